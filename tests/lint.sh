@@ -22,9 +22,9 @@ while read -r dependency; do
 done < <(cargo tree --locked -p mesh-core -e normal --depth 1 --prefix none | tail -n +2 | cut -d' ' -f1)
 
 # One module names openraft, one sled, one each SDK.
-grep -rlE '\bopenraft::' --include='*.rs' coordinator agent cli crates proto | grep -vE '^coordinator/(src|tests)/(consensus|store|raft)' &&
+grep -rlE '\bopenraft::' --include='*.rs' coordinator agent cli crates proto | grep -vE '^coordinator/(src|tests/all)/(consensus|store|raft)' &&
   complain "openraft is named outside the consensus and store modules"
-grep -rlE '\bsled::' --include='*.rs' coordinator agent cli crates proto | grep -vE '^coordinator/(src|tests)/(store|raft)' &&
+grep -rlE '\bsled::' --include='*.rs' coordinator agent cli crates proto | grep -vE '^coordinator/(src|tests/all)/(store|raft)' &&
   complain "sled is named outside the store"
 grep -rlE '\baws_sdk_' --include='*.rs' coordinator agent cli proto crates/core crates/runtime crates/manifest &&
   complain "an AWS SDK is named outside crates/providers"

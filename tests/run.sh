@@ -65,7 +65,8 @@ trap 'kill "$building" 2>/dev/null || true' EXIT
 if command -v cargo-nextest >/dev/null; then
   cargo nextest run --locked --workspace --no-fail-fast --profile whole --test-threads $((2 * $(nproc)))
 else
-  cargo test --locked --workspace --no-fail-fast
+  # All whole-mesh tests share one process here, and its limit of open files.
+  RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) < 4 ? $(nproc) : 4))} cargo test --locked --workspace --no-fail-fast
 fi
 
 if command -v python3 >/dev/null && { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; }; then

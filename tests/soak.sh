@@ -14,6 +14,8 @@ cd "$(dirname "$0")/.."
 runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} storms=${STORMS:-25} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
 waves=$(((runs + services - 1) / services))
 cargo build --locked --workspace --bins
+# All whole-mesh tests share one process and its limit of open files.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) < 4 ? $(nproc) : 4))}
 
 if ! compgen -G '/usr/lib*/faketime/libfaketimeMT.so.1' >/dev/null && ! compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null &&
   [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
@@ -39,46 +41,55 @@ echo "soak: deploy/ in checkov, and the units under a real systemd"
 tests/checkov.sh
 tests/systemd-boot.sh
 
-suite() { cargo test --locked -p mesh-suite "$@"; }
+# only FILTER CARGO-OPTIONS...: runs the tests whose names contain FILTER. Cargo passes when there are none; this fails.
+only() {
+  local filter=$1 listed
+  shift
+  listed=$(cargo test --locked "$@" -- --list "$filter")
+  grep -q ': test$' <<<"$listed" || { echo "soak: no test of \`$*\` matches \`$filter\`" >&2; exit 1; }
+  cargo test --locked "$@" -- --nocapture "$filter"
+}
+suite() { only "$1" -p mesh-suite --test all; }
 
 echo "soak: $((waves * services)) runs with random kills: MESH_SOAK_SEED=$seed MESH_SOAK_WAVES=$waves MESH_SOAK_SERVICES=$services"
-MESH_SOAK_SEED=$seed MESH_SOAK_WAVES=$waves MESH_SOAK_SERVICES=$services suite --test random_kills -- --nocapture
+MESH_SOAK_SEED=$seed MESH_SOAK_WAVES=$waves MESH_SOAK_SERVICES=$services suite random_kills::
 
 echo "soak: $cuts power cuts: MESH_SOAK_SEED=$seed MESH_SOAK_CUTS=$cuts MESH_SOAK_COMMITS=400"
-MESH_SOAK_SEED=$seed MESH_SOAK_CUTS=$cuts MESH_SOAK_COMMITS=400 suite --test power_cut -- --nocapture
+MESH_SOAK_SEED=$seed MESH_SOAK_CUTS=$cuts MESH_SOAK_COMMITS=400 suite power_cut::
 
 echo "soak: $log_cuts power cuts of a log: MESH_TEST_SEED=$seed MESH_SOAK_LOG_CUTS=$log_cuts"
-MESH_TEST_SEED=$seed MESH_SOAK_LOG_CUTS=$log_cuts cargo test --locked -p mesh-coordinator --test raft_store -- --nocapture power
+MESH_TEST_SEED=$seed MESH_SOAK_LOG_CUTS=$log_cuts only raft_store::power:: -p mesh-coordinator --test all
 
 echo "soak: $histories histories: MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories"
-MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories suite --test histories -- --nocapture
+MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories suite histories::
 
 echo "soak: $storms storms: MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms"
-MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite --test storms -- --nocapture
+MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite storms::
 
 echo "soak: a copy of $copy_items items: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
-MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite --test copies -- --nocapture arrive_whole
+MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite copies::a_table_and_a_bucket_arrive_whole
 
 echo "soak: the rows of docs/failure-model.md: MESH_SOAK_ROWS=all"
-MESH_SOAK_ROWS=all suite --test partitions --test losses -- --nocapture
+MESH_SOAK_ROWS=all suite partitions::
+MESH_SOAK_ROWS=all suite losses::
 
 echo "soak: all pairs of faults of the runbook's plan: MESH_EXHAUSTIVE=pairs"
-MESH_EXHAUSTIVE=pairs cargo test --locked -p mesh-models --test exhaustive -- --nocapture pairs
+MESH_EXHAUSTIVE=pairs only pairs -p mesh-models --test exhaustive
 
 echo "soak: every planted bug is found: MESH_SOAK_PLANTED=all"
-MESH_SOAK_PLANTED=all cargo test --locked --release -p mesh-sim --test planted -- --nocapture
+MESH_SOAK_PLANTED=all only planted:: --release -p mesh-sim --test all
 
 echo "soak: $seeds seeds of the core simulator, a tenth as many with the life of a fleet, and 500 with and without what rests: MESH_SOAK_RESTING=500"
 cargo build --locked --release -p mesh-sim
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$seeds"
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$(((seeds + 9) / 10))" --life
-MESH_SOAK_RESTING=500 cargo test --locked --release -p mesh-sim --test resting
+MESH_SOAK_RESTING=500 only resting:: --release -p mesh-sim --test all
 
 echo "soak: 1,000 whole-system seeds: MESH_WHOLE_SEEDS=1000"
 (cd tests/whole && MESH_WHOLE_SEEDS=1000 CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-../../target}/whole" cargo test --locked)
 
 for round in $(seq 1 "$rounds"); do
   echo "soak: round $round of $rounds of the whole-mesh suite"
-  suite --no-fail-fast
+  cargo test --locked -p mesh-suite --no-fail-fast
 done
 echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, a copy of $copy_items items, the rows of the failure model, $seeds seeds of the core, $rounds rounds of the suite: all passed"

@@ -4,4 +4,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export SCALE_SERVICES=${SERVICES:-100} SCALE_RUNS=${RUNS:-10000}
-cargo test --locked --release -q -p mesh-coordinator --test scale -- --nocapture | grep '^{'
+cargo test --locked --release -q -p mesh-coordinator --test all scale:: -- --nocapture | grep '^{'

@@ -2,7 +2,7 @@
 //!
 //! `cargo run -p mesh-providers --example postgres_gap -- [ROUNDS]`. One writer, one row a transaction, commits on disk.
 
-#[path = "../tests/postgres/rig.rs"]
+#[path = "../tests/all/postgres/rig.rs"]
 #[expect(dead_code, clippy::panic, reason = "the tests use more of it, and may end so")]
 mod rig;
 

@@ -2,7 +2,7 @@
 //!
 //! A lane *rests* while nothing can come of it: its way and what it asks are untouched by any fault, its process runs, and
 //! it passes. Its answers are not played then but reckoned, with the same draws, when somebody looks or before anything
-//! changes. `tests/resting.rs` plays seeds with and without.
+//! changes. `tests/all/resting.rs` plays seeds with and without.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,0 +1,10 @@
+//! Tests of `meshctl` that need no mesh. They are one program, because each further one is linked separately.
+
+mod attention;
+mod exit_codes;
+mod rendering;
+mod replay;
+mod runbook;
+mod runbook_import;
+mod simulate;
+mod terraform;

@@ -1,0 +1,68 @@
+//! `meshctl lint-runbook`: exit codes and formats of the real program, without a profile.
+
+#![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a test that finds something else fails")]
+
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+use serde_json::Value;
+
+const EXAMPLE: &str = include_str!("../../../examples/runbook.md");
+const SOUND: &str = "# Look\n\n```sh\naws s3 ls s3://logs --recursive\n```\n";
+
+fn lint(input: &str, args: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    command.arg("lint-runbook").args(args).env_remove("MESH_PROFILE").env("HOME", Path::new("/nonexistent"));
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("meshctl runs");
+    // A wrong call ends without reading.
+    let _ = child.stdin.take().expect("a pipe").write_all(input.as_bytes());
+    child.wait_with_output().expect("meshctl ends")
+}
+
+fn json(output: &Output) -> Value {
+    serde_json::from_slice(&output.stdout).expect("one JSON value")
+}
+
+#[test]
+fn errors_end_with_1_warnings_alone_with_0_and_a_wrong_call_with_2() {
+    let warned = "```sh\naws s3 cp /tmp/a-*.json s3://logs/\n```\n";
+    for (input, args, code) in [
+        (EXAMPLE, &["-"] as &[&str], 1),
+        (SOUND, &["-"], 0),
+        (warned, &["-"], 0),
+        ("", &[], 2),
+        ("", &["none.md"], 2),
+        ("", &["-", "--format", "xml"], 2),
+    ] {
+        let output = lint(input, args);
+        assert_eq!(output.status.code(), Some(code), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+#[test]
+fn text_begins_each_finding_with_its_place_and_says_what_comes_of_it_and_how_to_write_it() {
+    let text = String::from_utf8(lint(EXAMPLE, &["-"]).stdout).expect("text");
+    let line = EXAMPLE.lines().position(|line| line.contains("Z35SXDOTRQ7X7K")).expect("the zone") + 1;
+    let finding = text.split("\n\n").find(|finding| finding.contains("[alias-zone]")).expect("the finding");
+    assert!(finding.starts_with(&format!("stdin:{line}: error: ")), "{finding}");
+    for part in ["aws route53 change-resource-record-sets", "Route 53 refuses", "→ \"HostedZoneId\": \"Z1H1FL5HABSF5\""]
+    {
+        assert!(finding.contains(part), "{part} is missing in\n{finding}");
+    }
+}
+
+#[test]
+fn json_and_sarif_are_one_value_with_the_same_findings() {
+    let value = json(&lint(EXAMPLE, &["-", "--format", "json"]));
+    assert_eq!(value, json(&lint(EXAMPLE, &["-", "--json"])));
+    assert_eq!(value["ok"], false);
+    let log = json(&lint(EXAMPLE, &["-", "--format", "sarif"]));
+    let lines = |list: &Value, at: &str| {
+        let list = list.as_array().expect("a list");
+        list.iter().map(|one| one.pointer(at).and_then(Value::as_u64).expect("a line")).collect::<Vec<_>>()
+    };
+    let results = &log["runs"][0]["results"];
+    assert_eq!(lines(&value["findings"], "/line"), lines(results, "/locations/0/physicalLocation/region/startLine"));
+}

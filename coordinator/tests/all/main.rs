@@ -1,0 +1,10 @@
+//! Tests of the coordinator: its store, consensus, services and process. They are one program, because each further one is linked separately.
+
+mod fixture;
+mod raft_cluster;
+mod raft_store;
+mod releases;
+mod scale;
+mod server_process;
+mod server_rules;
+mod site;

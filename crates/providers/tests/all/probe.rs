@@ -1,0 +1,11 @@
+//! Each kind of probe against a server of its kind: what passes, what fails and in which words, and what is the prober's
+//! own trouble.
+
+#![allow(clippy::panic, clippy::indexing_slicing, reason = "what fails here fails a test")]
+
+mod grpc;
+mod http;
+mod names;
+mod prometheus;
+mod rig;
+mod tls;
