@@ -18,8 +18,10 @@ help:
 build:
 	$(CARGO) build --locked --workspace --bins
 
-demo: build
-	$(BIN)/meshctl demo --scenario incident
+# With --workspace the features of all crates are those of `make build`, so `make test` builds nothing twice.
+demo:
+	$(CARGO) build --locked --workspace $(addprefix --bin ,mesh-demo meshctl mesh-coordinator mesh-agent mesh-double)
+	$(BIN)/mesh-demo --scenario incident
 
 test: build
 	./tests/run.sh

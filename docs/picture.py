@@ -1,6 +1,6 @@
-"""Draws docs/incident.svg: what `meshctl demo --scenario incident` prints.
+"""Draws docs/incident.svg: what `mesh-demo --scenario incident` prints.
 
-    make build && pip install rich==15.0.0 && python3 docs/picture.py target/debug/meshctl docs/incident.svg
+    make build && pip install rich==15.0.0 && python3 docs/picture.py target/debug/mesh-demo docs/incident.svg
 """
 
 import fcntl
@@ -21,7 +21,7 @@ def recorded(program: str) -> str:
     """What the demo writes to a terminal."""
     child, terminal = pty.fork()
     if child == 0:
-        os.execv(program, [program, "demo", "--scenario", "incident"])
+        os.execv(program, [program, "--scenario", "incident"])
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 60, COLUMNS, 0, 0))
     output = b""
     while True:

@@ -18,7 +18,7 @@ skipped=0
 
 release() {
   [ "${release_built:-}" ] && return
-  cargo build --locked --release -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-bench
+  cargo build --locked --release -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench
   release_built=1
 }
 
@@ -33,7 +33,7 @@ false_failovers() {
 mesh_bench() {
   local status=0
   if [ "$build" = debug ]; then
-    cargo build --locked -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-bench
+    cargo build --locked -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench
   else
     release
   fi
@@ -46,7 +46,7 @@ mesh_bench() {
 
 # A PostgreSQL pair through a mesh in regions far apart: each run is mostly waiting.
 far_apart() {
-  local packages=(-p mesh-coordinator -p mesh-agent -p meshctl -p mesh-bench -p mesh-wan)
+  local packages=(-p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench -p mesh-wan)
   if [ "$build" = debug ]; then
     cargo build --locked "${packages[@]}"
   else
@@ -95,7 +95,7 @@ page() {
   local programs
   [ "$build" = debug ] || release
   programs=$(mktemp -d "$target/bench-XXXXXX")
-  ln "$target/$build"/{meshctl,mesh-agent,mesh-coordinator} "$target/debug/mesh-double" "$programs/"
+  ln "$target/$build"/{mesh-demo,meshctl,mesh-agent,mesh-coordinator} "$target/debug/mesh-double" "$programs/"
   MESH_BINARIES="$programs" timeout 3600 python3 tests/bench/page.py --services "${SERVICES:-1000}" --loads "${RUNS:-15}"
   rm -rf "$programs"
 }
@@ -106,9 +106,9 @@ run_overhead() {
   release
   lines=$(mktemp)
   programs=$(mktemp -d "$target/bench-XXXXXX")
-  ln "$target"/release/{meshctl,mesh-agent,mesh-coordinator} "$target/debug/mesh-double" "$programs/"
+  ln "$target"/release/{mesh-demo,meshctl,mesh-agent,mesh-coordinator} "$target/debug/mesh-double" "$programs/"
   for _ in $(seq 1 "$runs"); do
-    timeout 300 "$programs/meshctl" demo --scenario failover --json 2>/dev/null >>"$lines"
+    timeout 300 "$programs/mesh-demo" --scenario failover --json 2>/dev/null >>"$lines"
   done
   python3 - "$lines" <<'PY'
 import json, statistics, sys

@@ -9,7 +9,6 @@ use mesh_core::ids::{KeyId, RegionId, RunId, ServiceId, StepId};
 pub mod admin;
 pub mod check;
 pub mod copy;
-pub mod demo;
 pub mod drill;
 pub mod emergency;
 pub mod first_hour;
@@ -364,22 +363,6 @@ pub enum Command {
     },
     /// Print a completion script: `meshctl completions bash > /etc/bash_completion.d/meshctl`.
     Completions { shell: clap_complete::Shell },
-    /// Run a whole mesh on this machine, with a stand-in for AWS. Needs no cloud account.
-    Demo(demo::Demo),
-    /// Keeps a demo alive between commands.
-    #[command(hide = true)]
-    DemoHost {
-        #[arg(long)]
-        dir: PathBuf,
-        #[arg(long)]
-        empty: bool,
-    },
-    /// Runs a program that must not outlive this one.
-    #[command(hide = true)]
-    DemoChild {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
-        command: Vec<std::ffi::OsString>,
-    },
 }
 
 #[derive(Debug, Args)]

@@ -53,7 +53,7 @@ use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::mesh::Mesh;
 use crate::output::Output;
-use crate::{demo, profile};
+use crate::profile;
 
 #[derive(Clone, Debug)]
 pub struct Context {
@@ -171,8 +171,5 @@ pub async fn dispatch(context: &Context, command: Command) -> Outcome {
             context.output.data(&String::from_utf8_lossy(&script));
             Ok(Exit::Ok)
         }
-        Command::Demo(args) => demo::demo(context, args).await,
-        Command::DemoHost { dir, empty } => demo::host::run(context, &dir, empty).await,
-        Command::DemoChild { command } => demo::child::become_child(&command),
     }
 }

@@ -1,10 +1,9 @@
-//! `meshctl`, the operator's command line: a thin client of the coordinators, and the demo.
+//! `meshctl`, the operator's command line: a thin client of the coordinators.
 
 pub mod args;
 pub mod backup_file;
 pub mod check;
 pub mod commands;
-pub mod demo;
 pub mod doctor;
 pub mod draft;
 pub mod exit;
@@ -40,6 +39,12 @@ const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 /// Carries out one command line; errors are printed.
 pub fn run(cli: Cli) -> Exit {
     let output = Output::new(cli.json);
+    let context = commands::Context { output, profile: cli.profile, timeout: cli.timeout.map(Duration::from_secs) };
+    carry_out(&output, commands::dispatch(&context, cli.command))
+}
+
+/// Runs a command to its end on a new runtime, and prints its error.
+pub fn carry_out(output: &Output, command: impl Future<Output = failure::Outcome>) -> Exit {
     let traced = std::env::var(OTLP_ENDPOINT).ok();
     let runtime = match &traced {
         None => tokio::runtime::Builder::new_current_thread().enable_all().build(),
@@ -53,13 +58,12 @@ pub fn run(cli: Cli) -> Exit {
             return Exit::Failed;
         }
     };
-    let context = commands::Context { output, profile: cli.profile, timeout: cli.timeout.map(Duration::from_secs) };
     let dispatched = runtime.block_on(async {
         let exported = traced.map(|endpoint| telemetry::init_spans(&endpoint, "meshctl"));
         if let Some(Err(error)) = &exported {
-            context.output.note(&format!("{OTLP_ENDPOINT}: {error}"));
+            output.note(&format!("{OTLP_ENDPOINT}: {error}"));
         }
-        commands::dispatch(&context, cli.command).await
+        command.await
     });
     let exit = match dispatched {
         Ok(exit) => {

@@ -24,7 +24,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "deploy"))
 
 from browser import opened  # noqa: E402
 
-MESHCTL = pathlib.Path(os.environ["MESH_BINARIES"], "meshctl")
+BINARIES = pathlib.Path(os.environ["MESH_BINARIES"])
 GOAL_MS, GOAL_BYTES = 200, 150_000
 MANIFEST = """\
 apiVersion: mesh/v1
@@ -59,20 +59,24 @@ def main():
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
         scratch = pathlib.Path(scratch)
-        meshctl(scratch, "demo", "up", "--empty", "--dir", scratch / "demo")
+        run("mesh-demo", scratch, "up", "--empty", "--dir", scratch / "demo")
         try:
             with concurrent.futures.ThreadPoolExecutor(4) as pool:
                 list(pool.map(lambda number: apply(scratch, f"service-{number:04}"), range(args.services)))
             report(args.services, *measure(scratch, args.services, args.loads))
         finally:
-            meshctl(scratch, "demo", "down", "--dir", scratch / "demo")
+            run("mesh-demo", scratch, "down", "--dir", scratch / "demo")
 
 
 def meshctl(scratch, *args):
+    return run("meshctl", scratch, *args)
+
+
+def run(program, scratch, *args):
     env = {**os.environ, "MESH_PROFILE": str(scratch / "demo" / "profile.toml")}
-    ended = subprocess.run([MESHCTL, *args], env=env, capture_output=True, text=True, timeout=300)
+    ended = subprocess.run([BINARIES / program, *args], env=env, capture_output=True, text=True, timeout=300)
     if ended.returncode != 0:
-        raise RuntimeError(f"meshctl {args}: {ended.stdout}{ended.stderr}")
+        raise RuntimeError(f"{program} {args}: {ended.stdout}{ended.stderr}")
     return ended.stdout
 
 

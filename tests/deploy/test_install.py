@@ -113,16 +113,16 @@ def site(tmp_path):
     (work / "deploy").symlink_to(ROOT / "deploy")
     (work / "target" / "release").symlink_to(BINARIES)
     demo = tmp_path / "demo"
-    meshctl = BINARIES / "meshctl"
+    mesh_demo = BINARIES / "mesh-demo"
     env = {**os.environ, "HOME": str(tmp_path / "home"), "USER": "ann", "SITE": str(site), "NO_COLOR": "1", "PATH": f"{shims}:{os.environ['PATH']}"}
     env.pop("MESH_PROFILE", None)
-    subprocess.run([meshctl, "demo", "up", "--empty", "--dir", demo], env=env, check=True, timeout=WITHIN, capture_output=True)
+    subprocess.run([mesh_demo, "up", "--empty", "--dir", demo], env=env, check=True, timeout=WITHIN, capture_output=True)
     for region, agent in [("us-east-1", "use1-a"), ("us-west-2", "usw2-a"), ("eu-central-1", "euc1-a")]:
         (site / f"aws-{region}.toml").write_text(outside(demo / f"agent-{agent}" / "agent.toml"))
     yield tmp_path, env
     for pid in site.glob("*/root/*.pid"):
         subprocess.run(["kill", "-9", pid.read_text().strip()], check=False, capture_output=True)
-    subprocess.run([meshctl, "demo", "down", "--dir", demo], env=env, check=False, timeout=WITHIN, capture_output=True)
+    subprocess.run([mesh_demo, "down", "--dir", demo], env=env, check=False, timeout=WITHIN, capture_output=True)
 
 
 def outside(config):

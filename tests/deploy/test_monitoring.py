@@ -38,7 +38,7 @@ def scraped(program, tmp_path_factory):
     """What a coordinator and an agent of a demo expose, after they were started again with `[metrics]`."""
     demo = tmp_path_factory.mktemp("monitoring") / "demo"
     env = {**os.environ, "MESH_PROFILE": str(demo / "profile.toml")}
-    program("meshctl", "demo", "up", "--dir", demo, env=env)
+    program("mesh-demo", "up", "--dir", demo, env=env)
     try:
         host = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}.1"
         addresses = {}
@@ -46,8 +46,8 @@ def scraped(program, tmp_path_factory):
             addresses[name] = f"{host}:{port}"
             with open(demo / name / file, "a") as config:
                 config.write(f'\n[metrics]\nlisten = "{addresses[name]}"\n')
-        program("meshctl", "demo", "kill", REGION, "--dir", demo, env=env)
-        program("meshctl", "demo", "revive", REGION, "--dir", demo, env=env)
+        program("mesh-demo", "kill", REGION, "--dir", demo, env=env)
+        program("mesh-demo", "revive", REGION, "--dir", demo, env=env)
         for address in addresses.values():
             assert until_ready(address) == "ready\n" and get(address, "/healthz") == "ok\n"
         program("mesh-coordinator", "health", addresses["coordinator-2"], "--ready")
@@ -59,7 +59,7 @@ def scraped(program, tmp_path_factory):
             time.sleep(0.2)
         yield {name: get(address, "/metrics") for name, address in addresses.items()}
     finally:
-        program("meshctl", "demo", "down", "--dir", demo, env=env)
+        program("mesh-demo", "down", "--dir", demo, env=env)
 
 
 @pytest.mark.parametrize("name", PROGRAMS)

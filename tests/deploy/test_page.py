@@ -24,7 +24,7 @@ def browser(tmp_path):
 def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(program, browser, tmp_path):
     demo = tmp_path / "demo"
     env = {**os.environ, "MESH_PROFILE": str(demo / "profile.toml")}
-    program("meshctl", "demo", "up", "--dir", demo, env=env)
+    program("mesh-demo", "up", "--dir", demo, env=env)
     try:
         # The page of a coordinator that outlives us-east-1.
         profile = (demo / "profile.toml").read_text()
@@ -36,7 +36,7 @@ def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(progra
         browser.until("Everything is all right")
         browser.pictures("quiet")
         browser.run("window.untouched = true")
-        program("meshctl", "demo", "kill", "us-east-1", "--dir", demo, env=env)
+        program("mesh-demo", "kill", "us-east-1", "--dir", demo, env=env)
         browser.until("maip needs you", "at work on maip", "DOWN")
         browser.pictures("down")
         program("meshctl", "failover", "--to", "us-west-2", "--yes", "--no-wait", env=env)
@@ -53,4 +53,4 @@ def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(progra
         browser.pictures("run")
         assert not browser.complaints()
     finally:
-        program("meshctl", "demo", "down", "--dir", demo, env=env)
+        program("mesh-demo", "down", "--dir", demo, env=env)

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches};
 use mesh_core::ids::ServiceId;
 
@@ -46,10 +47,19 @@ impl ManifestFile {
 
 /// Reads the command line. The error is clap's: a mistake, or the help that was asked for.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    let matches = command().try_get_matches_from(words)?;
+    let matches = command().try_get_matches_from(words).map_err(point_to_the_demo)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.json |= has_format(&matches);
     Ok(cli)
+}
+
+fn point_to_the_demo(error: clap::Error) -> clap::Error {
+    if error.get(ContextKind::InvalidSubcommand) != Some(&ContextValue::String("demo".to_owned())) {
+        return error;
+    }
+    let message = "the demo is a separate program, `mesh-demo`. In the source tree, run `make demo`; or `make build`, then \
+                   `target/debug/mesh-demo up`\n";
+    clap::Error::raw(ErrorKind::InvalidSubcommand, message)
 }
 
 /// The command line as it is parsed and completed.
@@ -142,6 +152,15 @@ mod tests {
             assert_eq!(parsed(line).json, json, "{line}");
         }
         assert!(parse(["meshctl", "status", "-o", "yaml"].map(OsString::from)).is_err());
+    }
+
+    #[test]
+    fn demo_is_refused_with_the_name_of_its_program() {
+        for line in ["meshctl demo", "meshctl --json demo up --empty"] {
+            let error = parse(line.split(' ').map(OsString::from)).expect_err(line);
+            assert!(error.use_stderr() && error.to_string().contains("`mesh-demo`"), "{line}: {error}");
+        }
+        parsed("meshctl status demo");
     }
 
     #[test]

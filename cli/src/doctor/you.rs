@@ -19,7 +19,7 @@ pub fn without_profile(path: &Path, failure: &Failure) -> Finding {
         "correct it; docs/cli.md shows its three entries"
     } else {
         "write it: name of the mesh, its coordinators, [tls] with certificate, key and authorities (docs/cli.md); \
-         a new mesh starts with: meshctl pki init --dir DIR --mesh NAME; to look around without a cloud: meshctl demo up"
+         a new mesh starts with: meshctl pki init --dir DIR --mesh NAME; to look around without a cloud: mesh-demo up"
     };
     Finding::problem(format!("profile {}", path.display()), failure.message.clone(), mend)
 }
@@ -114,6 +114,6 @@ mod tests {
     fn without_a_profile_the_first_step_is_named() {
         let failure = Failure::usage("no profile at /nowhere");
         let finding = without_profile(Path::new("/nowhere"), &failure);
-        assert!(finding.mend.contains("meshctl pki init") && finding.mend.contains("meshctl demo"), "{}", finding.mend);
+        assert!(finding.mend.contains("meshctl pki init") && finding.mend.contains("mesh-demo"), "{}", finding.mend);
     }
 }

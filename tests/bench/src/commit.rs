@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use meshctl::demo::configs::Layout;
+use mesh_demo::configs::Layout;
 use serde_json::{Value, json};
 
 use crate::etcd::{Etcd, PutClient, Security};

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use meshctl::demo::child::Processes;
-use meshctl::demo::configs::Layout;
-use meshctl::demo::stand::{Stand, Story};
+use mesh_demo::child::Processes;
+use mesh_demo::configs::Layout;
+use mesh_demo::stand::{Stand, Story};
 use meshctl::output::Output;
 use serde_json::json;
 

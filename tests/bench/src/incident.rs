@@ -2,7 +2,7 @@
 //! all that it asks of them is their command line and their configuration files.
 
 use anyhow::Context;
-use meshctl::demo::incident::{Incident, play};
+use mesh_demo::incident::{Incident, play};
 use meshctl::output::Output;
 use serde_json::{Value, json};
 

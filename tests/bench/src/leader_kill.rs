@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use meshctl::demo::configs::Layout;
+use mesh_demo::configs::Layout;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tonic::Status;

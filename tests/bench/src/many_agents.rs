@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use mesh_demo::configs::Layout;
 use mesh_proto::v1;
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_runtime::files;
-use meshctl::demo::configs::Layout;
 use serde_json::{Value, json};
 
 use crate::mesh::Mesh;

@@ -11,9 +11,9 @@ use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::plan::{Action, PlanKind};
 use mesh_core::run::Run;
 use mesh_core::shift::Shares;
+use mesh_demo::maip::{NEW, OLD};
+use mesh_demo::ports;
 use mesh_support::name_server::{self, KEY, Kind, NameServer};
-use meshctl::demo::maip::{NEW, OLD};
-use meshctl::demo::ports;
 use serde_json::json;
 
 use crate::procfs::cpu_seconds;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use meshctl::demo::child::Programs;
+use mesh_demo::child::Programs;
 
 const TMPFS_MAGIC: i64 = 0x0102_1994;
 
@@ -20,7 +20,11 @@ impl Site {
             ensure!(path.is_file(), "{name} is not in {}", programs.display());
             Ok(path.canonicalize()?)
         };
+        // From this build, so that `programs` may hold those of an earlier commit.
+        let demo = std::env::current_exe()?.with_file_name("mesh-demo");
+        ensure!(demo.is_file(), "{} is missing: build the package mesh-demo", demo.display());
         let programs = Programs {
+            demo,
             meshctl: find("meshctl")?,
             coordinator: find("mesh-coordinator")?,
             agent: find("mesh-agent")?,

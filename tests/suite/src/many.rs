@@ -35,7 +35,7 @@ pub fn record(service: &str) -> String {
 
 /// The demo's world with `services` more in it.
 fn world(services: usize) -> Value {
-    let mut world: Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the demo's world");
+    let mut world: Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the demo's world");
     let fast: Value = serde_json::from_str(FAST).expect("settings");
     world["settings"] = fast;
     for service in (1..=services).map(name) {
@@ -94,7 +94,7 @@ impl Rig {
     /// A mesh with this many services beside the demo's own, whose providers are quick.
     pub async fn raise_many(services: usize) -> Self {
         let rig = Self::raise_in(&world(services).to_string()).await;
-        let port = meshctl::demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
+        let port = mesh_demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
         let names: Vec<String> = (1..=services).map(name).collect();
         let mut setup = vec!["traffic".to_owned(), "setup".to_owned(), "--yes".to_owned()];
         for service in &names {

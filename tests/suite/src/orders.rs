@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 
 use mesh_core::ids::{RunId, ServiceId};
 use mesh_core::run::Run;
+use mesh_demo::child::{Processes, Programs};
+use mesh_demo::configs::Layout;
+use mesh_demo::double::Ready;
+use mesh_demo::maip::{self, World};
+use mesh_demo::region_loss::until_well;
+use mesh_demo::stand;
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
 use mesh_support::postgres::{Pair, Place, Settings, bin_dir, wrappers_in};
 use mesh_wan::{Entered, Site, Wan};
-use meshctl::demo::child::{Processes, Programs};
-use meshctl::demo::configs::Layout;
-use meshctl::demo::double::Ready;
-use meshctl::demo::maip::{self, World};
-use meshctl::demo::region_loss::until_well;
-use meshctl::demo::stand;
 use meshctl::failure::Failure;
 use meshctl::mesh::Mesh;
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use meshctl::demo::child::signal_group;
+use mesh_demo::child::signal_group;
 use meshctl::mesh::Mesh;
 pub use rustix::process::Signal;
 use serde_json::Value;
@@ -61,7 +61,7 @@ impl Rig {
     /// Sets a further coordinator up as an administrator would, and starts it; nobody knows it yet. Returns its address.
     pub async fn start_coordinator(&mut self, id: u64, region: &str) -> String {
         let name = format!("coordinator-{id}");
-        let address = meshctl::demo::ports::free(1).unwrap_or_else(|failure| panic!("{failure}")).remove(0).to_string();
+        let address = mesh_demo::ports::free(1).unwrap_or_else(|failure| panic!("{failure}")).remove(0).to_string();
         let dir = self.stand.layout.dir.join(&name);
         let pki = self.stand.layout.dir.join("pki");
         let text = |path: &std::path::Path| path.display().to_string();

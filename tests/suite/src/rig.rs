@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use mesh_core::ids::{RunId, ServiceId};
 use mesh_core::run::{Run, RunState};
+use mesh_demo::child::{Processes, Programs, tail};
+use mesh_demo::configs::Layout;
+use mesh_demo::stand::{Stand, Story};
 use mesh_runtime::client::CallLimits;
-use meshctl::demo::child::{Processes, Programs, tail};
-use meshctl::demo::configs::Layout;
-use meshctl::demo::stand::{Stand, Story};
 use meshctl::failure::Failure;
 use meshctl::mesh::Mesh;
 use meshctl::output::Output;
@@ -35,7 +35,7 @@ pub struct Rig {
 impl Rig {
     /// A mesh with the service applied, its traffic record set up, and the keys of two approvers enrolled.
     pub async fn raise() -> Self {
-        Self::raise_in(meshctl::demo::maip::WORLD).await
+        Self::raise_in(mesh_demo::maip::WORLD).await
     }
 
     /// Its coordinators look once a second whether a standby could take over.
@@ -62,7 +62,7 @@ impl Rig {
 
     /// A mesh in the same world that knows no service and no keys yet.
     pub async fn raise_empty() -> Self {
-        Self::raise_empty_in(meshctl::demo::maip::WORLD).await
+        Self::raise_empty_in(mesh_demo::maip::WORLD).await
     }
 
     pub async fn raise_empty_in(world: &str) -> Self {

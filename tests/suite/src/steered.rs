@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use meshctl::demo::child::Processes;
-use meshctl::demo::lookup;
-use meshctl::demo::maip::{self, Plot};
-use meshctl::demo::stand::{Stand, Story};
+use mesh_demo::child::Processes;
+use mesh_demo::lookup;
+use mesh_demo::maip::{self, Plot};
+use mesh_demo::stand::{Stand, Story};
 use serde_json::Value;
 
 use crate::Rig;

@@ -14,13 +14,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use mesh_demo::child::{Processes, Programs};
+use mesh_demo::configs::Layout;
+use mesh_demo::double::Ready;
+use mesh_demo::maip::{self, Plot, SERVICE, World};
+use mesh_demo::region_loss;
+use mesh_demo::stand::{self, Stand, Story};
 use mesh_wan::{Counters, Entered, Site, Wan};
-use meshctl::demo::child::{Processes, Programs};
-use meshctl::demo::configs::Layout;
-use meshctl::demo::double::Ready;
-use meshctl::demo::maip::{self, Plot, SERVICE, World};
-use meshctl::demo::region_loss;
-use meshctl::demo::stand::{self, Stand, Story};
 use meshctl::output::Output;
 
 use crate::Rig;

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use meshctl::demo::maip::SERVICE;
-use meshctl::demo::writers::Writers;
+use mesh_demo::maip::SERVICE;
+use mesh_demo::writers::Writers;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use mesh_core::access::{Identity, Role};
 use mesh_core::ids::RegionId;
+use mesh_demo::configs::{Layout, MESH};
+use mesh_demo::maip::REGIONS;
 use mesh_runtime::pki::Authority;
 use mesh_runtime::tls::{Identities, TlsFiles};
-use meshctl::demo::configs::{Layout, MESH};
-use meshctl::demo::maip::REGIONS;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 

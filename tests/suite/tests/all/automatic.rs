@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use mesh_core::attention::Kind;
 use mesh_core::run::{Cause, RunState};
+use mesh_demo::maip::{NEW, WITNESS};
+use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;
 use mesh_suite::by_itself::{WEB, blocking, policy};
 use mesh_suite::rig::describe;
-use meshctl::demo::maip::{NEW, WITNESS};
-use meshctl::demo::region_loss::LOST;
 
 /// Several times the policy's `sustained`: what has not begun by then is not about to.
 const QUIET: Duration = Duration::from_secs(10);

@@ -12,13 +12,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mesh_core::run::RunState;
+use mesh_demo::maip::{NEW, SERVICE};
+use mesh_demo::region_loss::LOST;
 use mesh_runtime::clock::unix_now;
 use mesh_suite::Rig;
 use mesh_suite::ctl::Said;
 use mesh_suite::foreign::Foreign;
 use mesh_suite::rig::describe;
-use meshctl::demo::maip::{NEW, SERVICE};
-use meshctl::demo::region_loss::LOST;
 use meshctl::signing::{Signer, save_approval};
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Every scenario of `meshctl demo` holds, by its own verdict.
+//! Every scenario of `mesh-demo` holds, by its own verdict.
 
 #![allow(clippy::indexing_slicing, reason = "JSON of a failing test")]
 
@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use meshctl::args::demo::Scenario;
+use mesh_demo::args::Scenario;
 use serde_json::Value;
 
 /// Longer than the longest of them on a busy machine.
@@ -21,14 +21,14 @@ const HERE: [Scenario; 5] = [
 ];
 
 async fn holds(scenario: Scenario) {
-    let meshctl: PathBuf = mesh_suite::binaries().join("meshctl");
-    let played = tokio::process::Command::new(meshctl)
-        .args(["demo", "--json", "--scenario", scenario.name()])
+    let demo: PathBuf = mesh_suite::binaries().join("mesh-demo");
+    let played = tokio::process::Command::new(demo)
+        .args(["--json", "--scenario", scenario.name()])
         .env("NO_COLOR", "1")
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let played = tokio::time::timeout(WITHIN, played).await.expect("the scenario ends").expect("meshctl runs");
+    let played = tokio::time::timeout(WITHIN, played).await.expect("the scenario ends").expect("mesh-demo runs");
     let story = String::from_utf8_lossy(&played.stderr);
     let verdict: Value = serde_json::from_slice(&played.stdout).unwrap_or_default();
     assert!(played.status.success() && verdict["held"] == true, "{}\n{story}", verdict["failures"]);

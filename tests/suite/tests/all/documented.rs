@@ -1,4 +1,4 @@
-//! Every `meshctl` and `make` command in the code blocks of the documentation runs, as it stands there and in its order. Each
+//! Every `meshctl`, `mesh-demo` and `make` command in the code blocks of the documentation runs, as it stands there and in its order. Each
 //! block has a demo of its own, in which the block's files exist.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
@@ -102,7 +102,7 @@ fn blocks(page: &str) -> Vec<Vec<String>> {
 fn command(line: &str) -> Option<String> {
     let line = line.trim();
     let line = line.strip_prefix("target/debug/").unwrap_or(line);
-    let known = ["meshctl ", "make ", "export "].iter().any(|start| line.starts_with(start));
+    let known = ["meshctl ", "mesh-demo ", "make ", "export "].iter().any(|start| line.starts_with(start));
     known.then(|| line.split("  #").next().unwrap_or(line).split(" # ").next().unwrap_or(line).trim().to_owned())
 }
 
@@ -117,9 +117,9 @@ impl Desk {
         let desk = Self { home: tempfile::tempdir().expect("a directory"), exports: Vec::new() };
         std::os::unix::fs::symlink(root().join("examples"), desk.home.path().join("examples")).expect("a link");
         let has = |words: &str| block.iter().any(|command| command.contains(words));
-        if !has("meshctl demo up") && block.iter().any(|command| command.starts_with("meshctl")) {
+        if !has("mesh-demo up") && block.iter().any(|command| command.starts_with("mesh")) {
             let new = has("meshctl import") || has("meshctl keys");
-            desk.expect(if new { "meshctl demo up --empty" } else { "meshctl demo up" }).await;
+            desk.expect(if new { "mesh-demo up --empty" } else { "mesh-demo up" }).await;
         }
         if !has("meshctl import") {
             desk.fill("maip.yaml", "maip");
@@ -203,12 +203,12 @@ impl Desk {
 impl Drop for Desk {
     /// A demo outlives the command that started it, and would outlive a failing test.
     fn drop(&mut self) {
-        let meshctl = mesh_suite::binaries().join("meshctl");
-        let _ = std::process::Command::new(meshctl).args(["demo", "down", "--dir"]).arg(self.demo()).output();
+        let demo = mesh_suite::binaries().join("mesh-demo");
+        let _ = std::process::Command::new(demo).args(["down", "--dir"]).arg(self.demo()).output();
     }
 }
 
-/// Also what cannot run here is a command of this `meshctl`.
+/// Also what cannot run here is a command of this `meshctl` or `mesh-demo`.
 fn parse(command: &str) {
     let command = [" > ", " | "].iter().fold(command, |rest, end| rest.split(end).next().unwrap_or(rest));
     let (mut words, mut quoted) = (vec![String::new()], false);
@@ -222,7 +222,12 @@ fn parse(command: &str) {
         }
     }
     words.retain(|word| !word.is_empty());
-    if let Err(error) = Cli::try_parse_from(words) {
+    let refused = if command.starts_with("mesh-demo ") {
+        mesh_demo::args::Cli::try_parse_from(words).err()
+    } else {
+        Cli::try_parse_from(words).err()
+    };
+    if let Some(error) = refused {
         panic!("`{command}` is no command: {error}");
     }
 }
@@ -244,7 +249,7 @@ async fn all_run(page: &str) {
         for command in &block {
             desk.run(command).await;
         }
-        desk.expect("meshctl demo down").await;
+        desk.expect("mesh-demo down").await;
     }
 }
 

@@ -9,11 +9,11 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_demo::maip::{NEW, OLD};
+use mesh_demo::verdict::lost_writes;
+use mesh_demo::writers::{Writers, list};
 use mesh_suite::Rig;
 use mesh_suite::rig::LONG;
-use meshctl::demo::maip::{NEW, OLD};
-use meshctl::demo::verdict::lost_writes;
-use meshctl::demo::writers::{Writers, list};
 
 const POLL: Duration = Duration::from_millis(50);
 

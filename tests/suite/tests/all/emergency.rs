@@ -9,12 +9,12 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_demo::verdict::writers_max;
+use mesh_demo::{ports, region_loss};
 use mesh_suite::Rig;
 use mesh_suite::ctl::Said;
 use mesh_suite::rig::LONG;
 use mesh_suite::writing::{LEASED, WRITES, until_written};
-use meshctl::demo::verdict::writers_max;
-use meshctl::demo::{ports, region_loss};
 use serde_json::Value;
 
 const LOST: &str = "us-east-1";

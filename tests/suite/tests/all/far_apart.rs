@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
+use mesh_demo::maip::{Plot, SERVICE};
 use mesh_suite::Wide;
 use mesh_suite::wide::{PRIMARY, REGIONS, STANDBY, around, directions};
 use mesh_suite::witness::Witnesses;
-use meshctl::demo::maip::{Plot, SERVICE};
 
 #[tokio::test]
 async fn a_failover_by_hand_ends_at_100_ms_between_regions() {

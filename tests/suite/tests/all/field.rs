@@ -96,7 +96,7 @@ async fn status_says_that_somebody_changed_a_moved_name_back_and_the_command_men
 
 #[tokio::test]
 async fn of_two_zones_with_one_name_the_one_that_the_world_asks_is_told_before_there_is_a_token() {
-    let mut world: serde_json::Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the double's world");
+    let mut world: serde_json::Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the double's world");
     let mut twin = world["hosted_zones"][0].clone();
     twin["id"] = "ZELDER000000000".into();
     world["hosted_zones"].as_array_mut().expect("zones").push(twin);
@@ -117,7 +117,7 @@ async fn of_two_zones_with_one_name_the_one_that_the_world_asks_is_told_before_t
 
 #[tokio::test]
 async fn the_dry_run_and_the_report_name_what_a_failover_leaves_at_the_old_region() {
-    let mut world: serde_json::Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the double's world");
+    let mut world: serde_json::Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the double's world");
     let mut private = world["hosted_zones"][0].clone();
     (private["id"], private["private"]) = ("ZPRIVATE".into(), true.into());
     world["hosted_zones"].as_array_mut().expect("zones").push(private);
@@ -233,7 +233,7 @@ async fn a_name_that_is_an_alias_in_one_region_and_a_cname_in_the_other_moves_bo
 
 #[tokio::test]
 async fn a_protected_record_is_found_before_anything_is_closed() {
-    let mut world: serde_json::Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the double's world");
+    let mut world: serde_json::Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the double's world");
     world["hosted_zones"][0]["protected"] = serde_json::json!([[RECORD, "A"]]);
     let rig = Rig::raise_in(&world.to_string()).await;
     let dry = rig.ctl(&["failover", "--to", NEW, "--dry-run"]).await.expect(3);
@@ -242,7 +242,7 @@ async fn a_protected_record_is_found_before_anything_is_closed() {
 
 #[tokio::test]
 async fn the_names_of_a_service_are_found_among_many_zones() {
-    let mut world: serde_json::Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the double's world");
+    let mut world: serde_json::Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the double's world");
     let zones = world["hosted_zones"].as_array_mut().expect("zones");
     // Each has a record, so each would have to be read; Route 53 lists them by id, the service's last.
     let others = (0..40).map(|n| {

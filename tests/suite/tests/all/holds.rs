@@ -10,11 +10,11 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_demo::writers::Writers;
 use mesh_suite::Wide;
 use mesh_suite::fault::Fault;
 use mesh_suite::rig::LONG;
 use mesh_suite::wide::{FAR, PRIMARY, STANDBY, WITNESS, around, fenced, policy};
-use meshctl::demo::writers::Writers;
 use serde_json::Value;
 
 /// Of the policy, which asks for nothing here.

@@ -32,7 +32,7 @@ const WITHIN: Duration = Duration::from_secs(120);
 /// The demo's world, and what the example names.
 fn world() -> String {
     let read = |text: &str| -> Value { serde_json::from_str(text).expect("a world is JSON") };
-    let (mut world, kinds) = (read(meshctl::demo::maip::WORLD), read(KINDS));
+    let (mut world, kinds) = (read(mesh_demo::maip::WORLD), read(KINDS));
     let kinds = kinds.as_object().expect("an object").clone();
     world.as_object_mut().expect("an object").extend(kinds);
     world.to_string()

@@ -63,7 +63,7 @@ async fn a_late_change_of_records_is_refused_by_route_53() {
     let rig = Rig::raise().await;
     let foreign = Foreign::new(&rig).await;
     foreign.upsert(set(RECORD, RrType::Cname).values(30, &[OLD_ALB.1]).build()).await;
-    let port = meshctl::demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
+    let port = mesh_demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
     rig.adopt("late", &manifest(port)).await;
     rig.ctl(&["traffic", "setup", "--service", "late", "--yes"]).await.expect(0);
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use mesh_core::run::RunState;
+use mesh_demo::maip::{self, Plot};
 use mesh_suite::Rig;
 use mesh_suite::policies::{limit, limit_to_manifest, statements};
-use meshctl::demo::maip::{self, Plot};
 use serde_json::Value;
 
 /// `service:Operation` of every call that one of the agents made, with what came of it.

@@ -8,6 +8,9 @@
 use std::time::{Duration, Instant};
 
 use mesh_core::run::{Cause, RunState};
+use mesh_demo::maip::SERVICE;
+use mesh_demo::verdict::writers_max;
+use mesh_demo::writers::Writers;
 use mesh_runtime::client::CallLimits;
 use mesh_suite::Wide;
 use mesh_suite::fault::Fault;
@@ -17,9 +20,6 @@ use mesh_suite::wide::{
     policy,
 };
 use mesh_suite::writing::{WRITES, until_written};
-use meshctl::demo::maip::SERVICE;
-use meshctl::demo::verdict::writers_max;
-use meshctl::demo::writers::Writers;
 
 const SUSTAINED: Duration = Duration::from_secs(3);
 /// Several times as long: what has not begun by then is not about to.

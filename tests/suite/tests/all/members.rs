@@ -12,6 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use mesh_demo::maip::NEW;
+use mesh_demo::region_loss::LOST;
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_client::AgentSessionClient;
 use mesh_proto::v1::operator_client::OperatorClient;
@@ -25,8 +27,6 @@ use mesh_suite::ctl::meshctl;
 use mesh_suite::processes::Signal;
 use mesh_suite::rig::LONG;
 use mesh_suite::writing::{LEASED, WRITES, until_written};
-use meshctl::demo::maip::NEW;
-use meshctl::demo::region_loss::LOST;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 

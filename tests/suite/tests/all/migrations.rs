@@ -35,7 +35,7 @@ fn table(service: &str) -> String {
 
 /// A table and a bucket in each region for each service: nothing replicates them.
 fn world() -> String {
-    let mut world: Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("a world");
+    let mut world: Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("a world");
     let tables = world["dynamodb"].as_array_mut().expect("tables");
     let mut buckets = Vec::new();
     for service in [SHOP, STORE] {

@@ -11,12 +11,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use mesh_core::run::RunState;
+use mesh_demo::double::Double;
+use mesh_demo::maip::{NEW, OLD};
+use mesh_demo::{lookup, ports};
 use mesh_suite::Rig;
 use mesh_suite::rig::{LONG, describe};
 use mesh_support::name_server::{self, KEY, Kind, NameServer};
-use meshctl::demo::double::Double;
-use meshctl::demo::maip::{NEW, OLD};
-use meshctl::demo::{lookup, ports};
 
 /// Without them nothing can be committed.
 const MAJORITY: [&str; 2] = ["coordinator-2", "coordinator-3"];

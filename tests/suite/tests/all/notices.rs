@@ -9,11 +9,11 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_demo::maip::NEW;
+use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;
 use mesh_suite::by_itself::{WEB, policy};
 use mesh_suite::rig::LONG;
-use meshctl::demo::maip::NEW;
-use meshctl::demo::region_loss::LOST;
 use serde_json::Value;
 
 const POLL: Duration = Duration::from_millis(100);

@@ -14,6 +14,8 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_demo::maip::SERVICE;
+use mesh_demo::writers::Writers;
 use mesh_runtime::client::CallLimits;
 use mesh_suite::Wide;
 use mesh_suite::by_itself::blocking;
@@ -25,8 +27,6 @@ use mesh_suite::wide::{
     fenced, policy_by_name,
 };
 use mesh_suite::writing::{Question, WRITES, assert_nothing_is_written, until_written};
-use meshctl::demo::maip::SERVICE;
-use meshctl::demo::writers::Writers;
 use serde_json::Value;
 
 /// The policy's `sustained`, and for how long a row is held, which is longer than that and than a lease; in `make test`,

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use mesh_core::ids::{RunId, StepId};
 use mesh_core::run::{Cause, Run, RunState};
+use mesh_demo::child::Programs;
 use mesh_suite::orders::{Orders, PRIMARY, SERVICE, STANDBY, Setting, service};
 use mesh_suite::rig::describe;
 use mesh_support::postgres::{Pair, Server, Written};
-use meshctl::demo::child::Programs;
 
 const FAR: [Duration; 3] = [Duration::from_millis(60), Duration::from_millis(100), Duration::from_millis(150)];
 const SETTLES_WITHIN: Duration = Duration::from_secs(120);

@@ -17,12 +17,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use mesh_demo::child::{Processes, Programs};
+use mesh_demo::configs::Layout;
+use mesh_demo::stand;
 use mesh_suite::mounts::{Mount, skip_reason};
 use mesh_suite::power::{Left, Loop, Mark, PROGRAMS, Record, Recorder};
 use mesh_suite::rig::LONG;
-use meshctl::demo::child::{Processes, Programs};
-use meshctl::demo::configs::Layout;
-use meshctl::demo::stand;
 use meshctl::mesh::Mesh;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -67,8 +67,8 @@ impl Site {
         let dir = tempfile::Builder::new().prefix("mesh-power-").tempdir().expect("a temporary directory");
         let programs = Programs::beside(&mesh_suite::binaries().join("meshctl")).expect("the programs are built");
         let layout = Layout::create(dir.path()).expect("a layout");
-        let addresses = meshctl::demo::ports::free(1).expect("a free port");
-        let world = meshctl::demo::maip::World::read().expect("the demo's world");
+        let addresses = mesh_demo::ports::free(1).expect("a free port");
+        let world = mesh_demo::maip::World::read().expect("the demo's world");
         let config = layout.coordinators(&addresses, &world).expect("a configuration").remove(0).1;
         layout.profiles(&addresses).expect("profiles");
         let processes = Processes::tied_to_us(&programs);

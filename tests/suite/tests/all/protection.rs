@@ -9,9 +9,9 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_demo::maip::{NEW, OLD};
 use mesh_suite::Rig;
 use mesh_suite::rig::LONG;
-use meshctl::demo::maip::{NEW, OLD};
 use serde_json::{Value, json};
 
 const POLL: Duration = Duration::from_millis(200);

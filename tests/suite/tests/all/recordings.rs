@@ -10,12 +10,12 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use mesh_demo::maip::{NEW, WITNESS};
+use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;
 use mesh_suite::by_itself::{WEB, policy};
 use mesh_suite::ctl::meshctl;
 use mesh_suite::rig::LONG;
-use meshctl::demo::maip::{NEW, WITNESS};
-use meshctl::demo::region_loss::LOST;
 use serde_json::Value;
 
 /// Of a region that is well, before it dies.

@@ -14,12 +14,12 @@ use std::time::Instant;
 
 use mesh_core::ids::RunId;
 use mesh_core::run::RunState;
+use mesh_demo::maip::{NEW, SERVICE};
+use mesh_demo::region_loss::LOST;
+use mesh_demo::verdict::writers_max;
 use mesh_suite::Rig;
 use mesh_suite::rig::{LONG, describe};
 use mesh_suite::writing::{LEASED, WRITES, until_written};
-use meshctl::demo::maip::{NEW, SERVICE};
-use meshctl::demo::region_loss::LOST;
-use meshctl::demo::verdict::writers_max;
 
 fn config(rig: &Rig, node: u64) -> PathBuf {
     rig.stand.layout.dir.join(format!("coordinator-{node}")).join("coordinator.toml")

@@ -130,7 +130,7 @@ fn manifest(service: &str, needs: &str, port: u16) -> String {
 async fn raise() -> Rig {
     let rig = Rig::raise().await;
     create_records(&Foreign::new(&rig).await).await;
-    let port = meshctl::demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
+    let port = mesh_demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
     for (service, needs) in SERVICES {
         rig.adopt(service, &manifest(service, needs, port)).await;
     }

@@ -10,10 +10,10 @@
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
+use mesh_demo::lookup;
 use mesh_suite::Rig;
 use mesh_suite::foreign::{Foreign, NEW_ALB, OLD_ALB, ZONE, set};
 use mesh_suite::rig::LONG;
-use meshctl::demo::lookup;
 use serde_json::{Value, json};
 
 const EAST: &str = "192.0.2.1";

@@ -22,7 +22,7 @@ const NAME: &str = "db.maip.example.com";
 
 /// The demo's, with a second replica.
 fn world() -> String {
-    let mut world: Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the shipped world is well formed");
+    let mut world: Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the shipped world is well formed");
     let mut add = |list: &str, entry: Value| world[list].as_array_mut().expect("a list").push(entry);
     for (id, open) in [("sg-open-eu-central-1", true), ("sg-closed-eu-central-1", false)] {
         add("security_groups", json!({ "id": id, "region": EU, "open": open }));

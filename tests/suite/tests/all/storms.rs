@@ -16,14 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_core::run::{Cause, Run, RunState};
+use mesh_demo::double::{Double, Effect};
+use mesh_demo::maip::SERVICE;
+use mesh_demo::verdict::writers_max;
 use mesh_suite::Wide;
 use mesh_suite::rig::describe;
 use mesh_suite::storm::Storm;
 use mesh_suite::wide::{FAR, PRIMARY, STANDBY, fenced, policy};
 use mesh_suite::writing::{WRITES, until_written};
-use meshctl::demo::double::{Double, Effect};
-use meshctl::demo::maip::SERVICE;
-use meshctl::demo::verdict::writers_max;
 use serde_json::Value;
 
 const SEED: &str = "MESH_SOAK_SEED";

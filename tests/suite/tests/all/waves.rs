@@ -11,12 +11,12 @@
 use std::time::Duration;
 
 use mesh_core::run::{Cause, Run, RunState};
+use mesh_demo::maip::NEW;
+use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;
 use mesh_suite::by_itself::{blocking, policy};
 use mesh_suite::foreign::{Foreign, ZONE, set};
 use mesh_suite::rig::describe;
-use meshctl::demo::maip::NEW;
-use meshctl::demo::region_loss::LOST;
 use serde_json::Value;
 
 /// Several times the policy's `sustained`: what has not begun by then is not about to.

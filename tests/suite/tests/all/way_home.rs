@@ -172,7 +172,7 @@ async fn a_scheduled_switchover_starts_at_its_time_and_a_cancelled_one_never() {
 
 /// The demo's world with a network for databases in a third region. The double knows a subnet group by an instance in it.
 fn world_with_a_third_network() -> String {
-    let mut world: Value = serde_json::from_str(meshctl::demo::maip::WORLD).expect("the shipped world is well formed");
+    let mut world: Value = serde_json::from_str(mesh_demo::maip::WORLD).expect("the shipped world is well formed");
     let mut add = |list: &str, entry: Value| world[list].as_array_mut().expect("a list").push(entry);
     for (id, open) in [("sg-open-eu-central-1", true), ("sg-closed-eu-central-1", false)] {
         add("security_groups", json!({ "id": id, "region": EU, "open": open }));

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use mesh_demo::configs::Layout;
+use mesh_demo::maip::World;
 use mesh_runtime::tls::TlsFiles;
 use mesh_suite::{Rig, binaries};
-use meshctl::demo::configs::Layout;
-use meshctl::demo::maip::World;
 
 use super::papers;
 

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use meshctl::failure::Failure;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -14,9 +15,8 @@ use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::child::Processes;
-use super::dialler::Diallers;
-use crate::failure::Failure;
+use crate::child::Processes;
+use crate::dialler::Diallers;
 
 const BUFFER_BYTES: usize = 16 * 1024;
 /// Connections under way at one relay: agents that probe every second, each with a connection that may be stuck.

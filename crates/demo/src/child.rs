@@ -1,4 +1,4 @@
-//! Processes that the demo starts. In a scenario they end with it, also when it is killed; `demo up` lets them live.
+//! Processes that the demo starts. In a scenario they end with it, also when it is killed; `mesh-demo up` lets them live.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use meshctl::failure::{Failure, Outcome};
 use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
-
-use crate::failure::{Failure, Outcome};
 
 /// How long a process gets to end by itself after SIGTERM.
 const TERM_GRACE: Duration = Duration::from_secs(5);
@@ -20,6 +19,8 @@ const TAIL_LINES: usize = 12;
 /// The programs of the mesh, beside this one.
 #[derive(Clone, Debug)]
 pub struct Programs {
+    /// `mesh-demo`, which ties the life of each other program to that of its parent.
+    pub demo: PathBuf,
     pub meshctl: PathBuf,
     pub coordinator: PathBuf,
     pub agent: PathBuf,
@@ -33,18 +34,19 @@ impl Programs {
         Self::beside(&own)
     }
 
-    pub fn beside(meshctl: &Path) -> Result<Self, Failure> {
-        let dir = meshctl.parent().unwrap_or(Path::new("."));
+    pub fn beside(program: &Path) -> Result<Self, Failure> {
+        let dir = program.parent().unwrap_or(Path::new("."));
         let find = |name: &str| {
             let path = dir.join(name);
             if path.is_file() {
                 return Ok(path);
             }
-            Err(Failure::usage(format!("{name} is not beside meshctl in {}", dir.display()))
+            Err(Failure::usage(format!("{name} is not in {}", dir.display()))
                 .hint("build all programs with the same profile: `cargo build --workspace --bins`"))
         };
         Ok(Self {
-            meshctl: meshctl.to_owned(),
+            demo: find("mesh-demo")?,
+            meshctl: find("meshctl")?,
             coordinator: find("mesh-coordinator")?,
             agent: find("mesh-agent")?,
             double: find("mesh-double")?,
@@ -55,8 +57,8 @@ impl Programs {
 impl Programs {
     /// A meshctl command that ends when we end, however we end.
     pub fn meshctl(&self, profile: &Path) -> tokio::process::Command {
-        let mut command = tokio::process::Command::new(&self.meshctl);
-        command.arg("demo-child").arg("--").arg(&self.meshctl);
+        let mut command = tokio::process::Command::new(&self.demo);
+        command.arg("child").arg("--").arg(&self.meshctl);
         command.env("MESH_PROFILE", profile).stdin(Stdio::null()).kill_on_drop(true);
         command
     }
@@ -102,7 +104,7 @@ pub struct Processes {
 
 impl Processes {
     pub fn tied_to_us(programs: &Programs) -> Self {
-        Self { guard: Some(programs.meshctl.clone()), all: Vec::new() }
+        Self { guard: Some(programs.demo.clone()), all: Vec::new() }
     }
 
     pub fn living_on() -> Self {
@@ -124,7 +126,7 @@ impl Processes {
         let mut command = match &self.guard {
             Some(guard) => {
                 let mut command = Command::new(guard);
-                command.arg("demo-child").arg("--").arg(program);
+                command.arg("child").arg("--").arg(program);
                 command
             }
             None => Command::new(program),

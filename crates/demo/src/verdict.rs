@@ -6,9 +6,9 @@ use std::time::Duration;
 use mesh_core::time::duration_millis;
 use serde::Serialize;
 
-use super::checklist::Tick;
-use super::double::Effect;
-use super::writers::Accepted;
+use crate::checklist::Tick;
+use crate::double::Effect;
+use crate::writers::Accepted;
 
 /// The one JSON object of a scenario. A number that could not be observed is null.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -4,16 +4,16 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use meshctl::commands::Context;
+use meshctl::exit::Exit;
+use meshctl::failure::{Failure, Outcome};
+use meshctl::output::Output;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::child::Programs;
-use super::stand::Stand;
-use super::writers::Writers;
-use crate::commands::Context;
-use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::output::Output;
+use crate::child::Programs;
+use crate::stand::Stand;
+use crate::writers::Writers;
 
 /// Writes that must be accepted before anything happens, so that "lost" and "twice" can be seen.
 const WARM_WRITES: usize = 100;

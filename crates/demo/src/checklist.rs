@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::maip::resources::{NAMESPACE, NODES_DESIRED, REPLICAS, TASKS};
+use crate::maip::resources::{NAMESPACE, NODES_DESIRED, REPLICAS, TASKS};
 
 /// One box.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -8,12 +8,12 @@ use std::time::Duration;
 use mesh_core::access::{Identity, Role};
 use mesh_core::ids::RegionId;
 use mesh_runtime::pki::Authority;
+use meshctl::commands::pki::{Written, authority, init, issue};
+use meshctl::failure::Failure;
 use serde_json::{Value, json};
 
-use super::double::Ready;
-use super::maip::{REGIONS, World};
-use crate::commands::pki::{Written, authority, init, issue};
-use crate::failure::Failure;
+use crate::double::Ready;
+use crate::maip::{REGIONS, World};
 
 pub const MESH: &str = "demo";
 /// People of the demo who hold approval keys.
@@ -252,7 +252,7 @@ mod tests {
         let addresses: Vec<SocketAddr> = ["127.0.0.1:7001".parse().expect("an address")].to_vec();
         layout.profiles(&addresses).expect("written");
         for person in ["profile", "operator", "ann", "bob"] {
-            let profile = crate::profile::load(Some(&layout.profile_of(person))).expect("a profile");
+            let profile = meshctl::profile::load(Some(&layout.profile_of(person))).expect("a profile");
             assert_eq!((profile.mesh.as_str(), profile.coordinators.len()), (MESH, 1));
             assert!(profile.tls.certificate.exists() && profile.tls.authorities.exists());
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::double::Ready;
+use crate::double::Ready;
 
 pub mod resources;
 

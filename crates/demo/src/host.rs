@@ -1,24 +1,24 @@
-//! The process that keeps a demo alive between commands. Everything that `meshctl demo up` starts is its child and ends with
+//! The process that keeps a demo alive between commands. Everything that `mesh-demo up` starts is its child and ends with
 //! it, so one process is all that `down` has to find.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use meshctl::commands::Context;
+use meshctl::exit::Exit;
+use meshctl::failure::{Failure, Outcome};
 use serde::{Deserialize, Serialize};
 use tokio::net::{UnixListener, UnixStream};
 
-use super::child::{Processes, Programs};
-use super::control::{self, Answer, Refusal, Request, State};
-use super::double::Double;
-use super::keep::command;
-use super::maip::{self, Plot};
-use super::network::{INTERNET, Link, Network};
-use super::stage::asked_to_stop;
-use super::stand::{Stand, Story};
-use crate::commands::Context;
-use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
+use crate::child::{Processes, Programs};
+use crate::control::{self, Answer, Refusal, Request, State};
+use crate::double::Double;
+use crate::keep::command;
+use crate::maip::{self, Plot};
+use crate::network::{INTERNET, Link, Network};
+use crate::stage::asked_to_stop;
+use crate::stand::{Stand, Story};
 
 /// Outages of seconds instead of minutes: the databases of the double are as much quicker than those of AWS.
 pub const POLICY: &str = "policy:\n  sustained: 3s\n  fence-timeout: 10s\n";
@@ -51,7 +51,7 @@ enum Death {
     Refusing,
 }
 
-/// `meshctl demo-host`: raises the demo, says so, and serves until it is asked to end.
+/// `mesh-demo host`: raises the demo, says so, and serves until it is asked to end.
 pub async fn run(context: &Context, dir: &Path, empty: bool) -> Outcome {
     let story = Story { output: &context.output, began: Instant::now() };
     let raised = tokio::select! {

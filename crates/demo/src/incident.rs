@@ -8,30 +8,30 @@ use std::time::{Duration, Instant};
 
 use mesh_core::ids::ServiceId;
 use mesh_runtime::clock::unix_now;
+use meshctl::commands::Context;
+use meshctl::failure::{Failure, Outcome};
+use meshctl::mesh::Mesh;
+use meshctl::output::Output;
+use meshctl::profile;
+use meshctl::render::text;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
-use super::child::Programs;
-use super::configs::APPROVERS;
-use super::control::Request;
-use super::double::{Activity, Double, Span};
-use super::floor::union_ms;
-use super::host::Host;
-use super::lookup;
-use super::maip::{self, NEW, OLD, SERVICE, WRITER_NAME};
-use super::region_loss::until_well;
-use super::stage::{Judged, ending, stage, warm_up};
-use super::stand::{Stand, Story};
-use super::way_home::{self, Home};
-use super::writers::{WriterName, Writers};
-use crate::args::demo::Scenario;
-use crate::commands::Context;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::Mesh;
-use crate::output::Output;
-use crate::profile;
-use crate::render::text;
+use crate::args::Scenario;
+use crate::child::Programs;
+use crate::configs::APPROVERS;
+use crate::control::Request;
+use crate::double::{Activity, Double, Span};
+use crate::floor::union_ms;
+use crate::host::Host;
+use crate::lookup;
+use crate::maip::{self, NEW, OLD, SERVICE, WRITER_NAME};
+use crate::region_loss::until_well;
+use crate::stage::{Judged, ending, stage, warm_up};
+use crate::stand::{Stand, Story};
+use crate::way_home::{self, Home};
+use crate::writers::{WriterName, Writers};
 
 const SEEN_WITHIN: Duration = Duration::from_secs(60);
 const MOVED_WITHIN: Duration = Duration::from_secs(240);
@@ -101,7 +101,7 @@ pub async fn play(output: &Output, dir: &Path, programs: Programs, seen: &mut In
     let killed = now_ms();
     host.carry_out(Request::Kill { region: OLD.to_owned(), aws_only: false, refuse: false }).await?;
     let moved = tokio::spawn(until_name_points_to_new(host.stand.ready.dns.clone(), names(&host.stand)?));
-    story.tell(&format!("{OLD} dies, with everything in it. (In a demo of yours: `meshctl demo kill {OLD}`.)"));
+    story.tell(&format!("{OLD} dies, with everything in it. (In a demo of yours: `mesh-demo kill {OLD}`.)"));
     let acted = move_service(&host.stand, &story, killed, seen).await;
     seen.dns_moved_ms = finished(moved).await.map(|at| at.saturating_sub(killed));
     let acted = match acted {
@@ -144,7 +144,7 @@ fn writer_name(stand: &Stand) -> WriterName {
 }
 
 /// Returns once `region` has accepted the application's newest write.
-pub(super) async fn until_application_writes(writers: &Writers, region: &str) -> Result<(), Failure> {
+pub(crate) async fn until_application_writes(writers: &Writers, region: &str) -> Result<(), Failure> {
     let deadline = Instant::now() + SEEN_WITHIN;
     while writers.application_regions().last().is_none_or(|last| last != region) {
         if Instant::now() >= deadline {
@@ -291,7 +291,7 @@ async fn command(stand: &Stand, person: &str, args: &[&str]) -> Result<String, F
 }
 
 /// The real command; what it prints is part of an error only.
-pub(super) async fn command_within(
+pub(crate) async fn command_within(
     stand: &Stand,
     person: &str,
     args: &[&str],
@@ -346,7 +346,7 @@ impl Incident {
 
 /// The longest time, within a window, from one region's write to another's during which both accepted writes. A single write
 /// within the time of the other region's is a millisecond.
-pub(super) fn two_writers_ms(spans: &[Span], (from, to): (u64, u64)) -> u64 {
+pub(crate) fn two_writers_ms(spans: &[Span], (from, to): (u64, u64)) -> u64 {
     let both = spans.iter().filter(|span| span.region == OLD).flat_map(|old| {
         let new = spans.iter().filter(|span| span.region == NEW);
         new.map(|new| (old.from_ms.max(new.from_ms).max(from), old.to_ms.min(new.to_ms).min(to)))

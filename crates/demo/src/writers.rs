@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::lookup;
+use crate::lookup;
 
 /// Pause between two writes of one client.
 const EVERY: Duration = Duration::from_millis(5);

@@ -1,17 +1,22 @@
-//! `meshctl demo`.
+//! The command line.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct Demo {
-    /// What happens in the demo.
-    #[arg(long, value_enum, default_value_t = Scenario::Incident)]
-    pub scenario: Scenario,
+/// Runs a whole mesh on this machine, with a stand-in for AWS. Needs no cloud account.
+#[derive(Debug, Parser)]
+#[command(name = "mesh-demo", version, max_term_width = 110)]
+pub struct Cli {
+    /// Print one JSON value on standard output instead of text.
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// What to play if no command is given. Default: incident.
+    #[arg(long, value_enum)]
+    pub scenario: Option<Scenario>,
     #[command(subcommand)]
-    pub command: Option<DemoCommand>,
+    pub command: Option<Command>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -46,7 +51,7 @@ impl Scenario {
 }
 
 #[derive(Debug, Subcommand)]
-pub enum DemoCommand {
+pub enum Command {
     /// Start the mesh, the AWS double and the service, and leave them running.
     Up(Up),
     /// Stop what `up` started.
@@ -61,6 +66,20 @@ pub enum DemoCommand {
     Partition(Partition),
     /// Let all regions reach each other again. Dead regions stay dead.
     Heal(Place),
+    /// Keeps a demo alive between commands.
+    #[command(hide = true)]
+    Host {
+        #[arg(long)]
+        dir: PathBuf,
+        #[arg(long)]
+        empty: bool,
+    },
+    /// Runs a program that must not outlive the caller.
+    #[command(hide = true)]
+    Child {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
+        command: Vec<OsString>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -105,4 +124,23 @@ pub struct Place {
     /// Where its files are kept. Default: ~/.local/state/mesh-demo
     #[arg(long)]
     pub dir: Option<PathBuf>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_is_understood_before_and_after_a_command() {
+        for line in ["mesh-demo --json", "mesh-demo --json up", "mesh-demo up --json"] {
+            assert!(Cli::try_parse_from(line.split(' ')).expect(line).json, "{line}");
+        }
+    }
+
+    #[test]
+    fn the_options_of_a_child_are_its_own() {
+        let cli = Cli::try_parse_from("mesh-demo child -- meshctl --json status".split(' ')).expect("a command");
+        assert!(!cli.json);
+        assert!(matches!(cli.command, Some(Command::Child { command }) if command == ["meshctl", "--json", "status"]));
+    }
 }

@@ -15,24 +15,24 @@ use mesh_core::run::Run;
 use mesh_core::time::{Timestamp, duration_millis};
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
+use meshctl::commands::Context;
+use meshctl::failure::{Failure, Outcome};
+use meshctl::mesh::Mesh;
+use meshctl::output::{Output, Paint};
+use meshctl::profile;
+use meshctl::render::{text, why};
 use serde::Serialize;
 use tokio::task::JoinHandle;
 
-use super::child::{Processes, Programs};
-use super::double::Double;
-use super::lookup;
-use super::maip::{self, Plot, SERVICE, app_port};
-use super::stage::{Judged, POLL, ask, ending, stage, warm_up};
-use super::stand::{Stand, Story};
-use super::verdict::{effects_twice, first_in, lost_writes, writers_max};
-use super::writers::{Accepted, Writers, list};
-use crate::args::demo::Scenario;
-use crate::commands::Context;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::Mesh;
-use crate::output::{Output, Paint};
-use crate::profile;
-use crate::render::{text, why};
+use crate::args::Scenario;
+use crate::child::{Processes, Programs};
+use crate::double::Double;
+use crate::lookup;
+use crate::maip::{self, Plot, SERVICE, app_port};
+use crate::stage::{Judged, POLL, ask, ending, stage, warm_up};
+use crate::stand::{Stand, Story};
+use crate::verdict::{effects_twice, first_in, lost_writes, writers_max};
+use crate::writers::{Accepted, Writers, list};
 
 /// The region that scenario `region-loss` loses: not us-east-1, where the control plane of Route 53 is, without which no record
 /// can be changed.

@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use mesh_runtime::clock::unix_now;
+use meshctl::failure::Failure;
 use serde::Serialize;
 
-use super::double::Span;
-use super::host::Host;
-use super::incident::{command_within, two_writers_ms, until_application_writes};
-use super::maip::{NEW, OLD, SERVICE};
-use super::stand::Story;
-use super::verdict::lost_writes;
-use super::writers::{Writers, list};
-use crate::failure::Failure;
+use crate::double::Span;
+use crate::host::Host;
+use crate::incident::{command_within, two_writers_ms, until_application_writes};
+use crate::maip::{NEW, OLD, SERVICE};
+use crate::stand::Story;
+use crate::verdict::lost_writes;
+use crate::writers::{Writers, list};
 
 const HOME_WITHIN: Duration = Duration::from_secs(240);
 const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(20);

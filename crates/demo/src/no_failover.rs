@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 use mesh_core::decide::{Conclusion, JudgementRecord, RuleState};
 use mesh_core::detect::{Pattern, RegionVerdict, Sees, Verdict};
 use mesh_core::ids::{RegionId, ServiceId};
+use meshctl::commands::Context;
+use meshctl::failure::{Failure, Outcome};
+use meshctl::mesh::Mesh;
+use meshctl::output::Output;
+use meshctl::profile;
+use meshctl::render::why;
 use serde::Serialize;
 
-use super::child::{Processes, Programs};
-use super::dialler::Diallers;
-use super::maip::{self, NEW, OLD, Plot, SERVICE, WITNESS};
-use super::network::Network;
-use super::region_loss::until_well;
-use super::stage::{Judged, ask, ending, stage, warm_up};
-use super::stand::{Stand, Story};
-use super::writers::Writers;
-use crate::args::demo::Scenario;
-use crate::commands::Context;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::Mesh;
-use crate::output::Output;
-use crate::profile;
-use crate::render::why;
+use crate::args::Scenario;
+use crate::child::{Processes, Programs};
+use crate::dialler::Diallers;
+use crate::maip::{self, NEW, OLD, Plot, SERVICE, WITNESS};
+use crate::network::Network;
+use crate::region_loss::until_well;
+use crate::stage::{Judged, ask, ending, stage, warm_up};
+use crate::stand::{Stand, Story};
+use crate::writers::Writers;
 
 /// What the manifest says.
 const SUSTAINED: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! What `meshctl demo kill` and its like ask of the process that keeps a demo alive: a line of JSON each way, over a socket
+//! What `mesh-demo kill` and its like ask of the process that keeps a demo alive: a line of JSON each way, over a socket
 //! in the demo's directory.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,13 +8,12 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use meshctl::failure::Failure;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
-
-use crate::failure::Failure;
 
 const SOCKET: &str = "control";
 const LINE_BYTES_MAX: u64 = 64 * 1024;

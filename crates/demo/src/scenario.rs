@@ -6,24 +6,24 @@ use std::time::{Duration, Instant};
 use mesh_core::ids::RunId;
 use mesh_core::run::Run;
 use mesh_core::time::duration_millis;
+use meshctl::commands::Context;
+use meshctl::failure::{Failure, Outcome};
+use meshctl::mesh::Mesh;
+use meshctl::output::Output;
+use meshctl::profile;
+use meshctl::render::text;
 
-use super::checklist::{Outside, checklist};
-use super::child::{Processes, Programs};
-use super::double::{Activity, Double};
-use super::floor::floor_ms;
-use super::lookup;
-use super::maip::{NEW, OLD, SERVICE, app_port};
-use super::stage::{Judged, POLL, ask, ending, stage, warm_up};
-use super::stand::{Stand, Story};
-use super::verdict::{Verdict, effects_twice, lost_writes};
-use super::writers::{Writers, list};
-use crate::args::demo::Scenario;
-use crate::commands::Context;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::Mesh;
-use crate::output::Output;
-use crate::profile;
-use crate::render::text;
+use crate::args::Scenario;
+use crate::checklist::{Outside, checklist};
+use crate::child::{Processes, Programs};
+use crate::double::{Activity, Double};
+use crate::floor::floor_ms;
+use crate::lookup;
+use crate::maip::{NEW, OLD, SERVICE, app_port};
+use crate::stage::{Judged, POLL, ask, ending, stage, warm_up};
+use crate::stand::{Stand, Story};
+use crate::verdict::{Verdict, effects_twice, lost_writes};
+use crate::writers::{Writers, list};
 
 const DOCTOR_WITHIN: Duration = Duration::from_secs(60);
 const FAILOVER_WITHIN: Duration = Duration::from_secs(300);
@@ -34,9 +34,9 @@ const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(10);
 pub async fn run(context: &Context, scenario: Scenario) -> Outcome {
     match scenario {
         Scenario::Failover => stage(context, Verdict::new(scenario.name()), play).await,
-        Scenario::Incident => super::incident::run(context).await,
-        Scenario::RegionLoss | Scenario::ControlPlaneLoss => super::region_loss::run(context, scenario).await,
-        Scenario::PartitionNoFailover => super::no_failover::run(context).await,
+        Scenario::Incident => crate::incident::run(context).await,
+        Scenario::RegionLoss | Scenario::ControlPlaneLoss => crate::region_loss::run(context, scenario).await,
+        Scenario::PartitionNoFailover => crate::no_failover::run(context).await,
     }
 }
 
@@ -138,7 +138,7 @@ impl Seen<'_> {
         self.verdict.notices = self.note("notices", seen);
     }
 
-    async fn lost(&mut self, databases: &[(String, String)], accepted: &[super::writers::Accepted]) {
+    async fn lost(&mut self, databases: &[(String, String)], accepted: &[crate::writers::Accepted]) {
         let survivor = match databases.iter().find(|(region, _)| region == NEW) {
             Some((_, address)) => list(address).await,
             None => Err(format!("no database in {NEW}")),

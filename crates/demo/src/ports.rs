@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
-use crate::failure::Failure;
+use meshctl::failure::Failure;
 
 /// Bound all at once, so that no two are equal, then released.
 pub fn free(count: usize) -> Result<Vec<SocketAddr>, Failure> {

@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use mesh_core::ids::ServiceId;
 use mesh_runtime::client::CallLimits;
+use meshctl::failure::Failure;
+use meshctl::mesh::Mesh;
+use meshctl::output::Output;
+use meshctl::render::text;
 
-use super::child::{Processes, Programs, tail};
-use super::configs::{APPROVERS, Layout};
-use super::dialler::Diallers;
-use super::double::{Double, Ready};
-use super::maip::{self, Plot, World};
-use super::network::Network;
-use super::ports;
-use crate::failure::Failure;
-use crate::mesh::Mesh;
-use crate::output::Output;
-use crate::render::text;
+use crate::child::{Processes, Programs, tail};
+use crate::configs::{APPROVERS, Layout};
+use crate::dialler::Diallers;
+use crate::double::{Double, Ready};
+use crate::maip::{self, Plot, World};
+use crate::network::Network;
+use crate::ports;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const LEADER_WITHIN: Duration = Duration::from_secs(60);
@@ -195,7 +195,7 @@ impl Stand {
     }
 
     async fn start_agents(&mut self, network: Option<&Network>) -> Result<(), Failure> {
-        let addresses = crate::profile::load(Some(&self.layout.profile()))?.coordinators;
+        let addresses = meshctl::profile::load(Some(&self.layout.profile()))?.coordinators;
         let addresses = addresses.iter().filter_map(|address| address.parse().ok()).collect::<Vec<_>>();
         let listening = self.lease_endpoints()?;
         let agents = self.layout.agents(&addresses, &self.world, &self.ready, &listening)?;
@@ -212,7 +212,7 @@ impl Stand {
                 network.meet(&self.mesh);
             }
         }
-        let asked = Mesh::open(&crate::profile::load(Some(&self.layout.profile()))?)?.with_limits(ASK);
+        let asked = Mesh::open(&meshctl::profile::load(Some(&self.layout.profile()))?)?.with_limits(ASK);
         let deadline = Instant::now() + AGENTS_WITHIN;
         let mut connected = 0;
         while Instant::now() < deadline {
@@ -264,7 +264,7 @@ impl Stand {
 
     async fn arm(&self, service: &str) -> Result<(), Failure> {
         let service = ServiceId::new(service).map_err(|error| Failure::failed(error.to_string()))?;
-        let mesh = Mesh::open(&crate::profile::load(Some(&self.layout.profile()))?)?;
+        let mesh = Mesh::open(&meshctl::profile::load(Some(&self.layout.profile()))?)?;
         mesh.with_limits(CallLimits { total: COMMAND_WITHIN, ..CallLimits::default() }).set_armed(&service, true).await
     }
 
@@ -389,7 +389,7 @@ async fn behind_relays(
 
 /// What `meshctl coordinator found` does, as soon as all coordinators answer.
 pub async fn found(layout: &Layout, started: &mut Processes) -> Result<(), Failure> {
-    let mesh = Mesh::open(&crate::profile::load(Some(&layout.profile()))?)?.with_limits(FOUNDED_WITHIN);
+    let mesh = Mesh::open(&meshctl::profile::load(Some(&layout.profile()))?)?.with_limits(FOUNDED_WITHIN);
     let founding = mesh.found();
     tokio::pin!(founding);
     loop {
@@ -402,7 +402,7 @@ pub async fn found(layout: &Layout, started: &mut Processes) -> Result<(), Failu
 
 async fn wait_for_leader(layout: &Layout, started: &mut Processes) -> Result<u64, Failure> {
     found(layout, started).await?;
-    let mesh = Mesh::open(&crate::profile::load(Some(&layout.profile()))?)?.with_limits(ASK);
+    let mesh = Mesh::open(&meshctl::profile::load(Some(&layout.profile()))?)?.with_limits(ASK);
     let deadline = Instant::now() + LEADER_WITHIN;
     let mut last = None;
     while Instant::now() < deadline {

@@ -1,25 +1,25 @@
-//! `demo up` and the commands for what it leaves running: a mesh to play with, and disasters to give it.
+//! `mesh-demo up` and the commands for what it leaves running: a mesh to play with, and disasters to give it.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use meshctl::commands::Context;
+use meshctl::exit::Exit;
+use meshctl::failure::{Failure, Outcome};
+use meshctl::mesh::Mesh;
+use meshctl::output::Output;
+use meshctl::render::status::{Shown, View};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, Command};
 
-use super::child::signal_group;
-use super::configs::{APPROVERS, Layout};
-use super::control::{self, Request, State};
-use super::host::Raised;
-use crate::args::demo::{Kill, Partition, Revive, Up};
-use crate::commands::Context;
-use crate::exit::Exit;
-use crate::failure::{Failure, Outcome};
-use crate::mesh::Mesh;
-use crate::output::Output;
-use crate::render::status::{Shown, View};
+use crate::args::{Kill, Partition, Revive, Up};
+use crate::child::signal_group;
+use crate::configs::{APPROVERS, Layout};
+use crate::control::{self, Request, State};
+use crate::host::Raised;
 
 /// An earlier demo in the directory, whose files may be removed.
 const MARKS: [&str; 2] = ["world.json", "pki"];
@@ -43,9 +43,9 @@ fn place(given: Option<&Path>) -> Result<PathBuf, Failure> {
 /// A command for this demo, as it has to be typed.
 pub fn command(dir: &Path, what: &str) -> String {
     if default_place().is_some_and(|default| default == dir) {
-        return format!("meshctl demo {what}");
+        return format!("mesh-demo {what}");
     }
-    format!("meshctl demo {what} --dir {}", quoted(&dir.display().to_string()))
+    format!("mesh-demo {what} --dir {}", quoted(&dir.display().to_string()))
 }
 
 /// As a shell takes it for one word.
@@ -75,7 +75,7 @@ pub async fn up(context: &Context, up: &Up) -> Outcome {
     let mut host = start(&dir, up.empty)?;
     let raised = tokio::select! {
         raised = follow(&context.output, &mut host) => raised?,
-        () = super::stage::asked_to_stop() => {
+        () = crate::stage::asked_to_stop() => {
             end(&mut host).await;
             return Ok(Exit::Interrupted);
         }
@@ -114,13 +114,7 @@ fn start(dir: &Path, empty: bool) -> Result<Child, Failure> {
     let fail = |error: std::io::Error| Failure::failed(format!("cannot start the demo: {error}"));
     let own = std::env::current_exe().map_err(fail)?;
     let mut command = Command::new(own);
-    command
-        .arg("demo-host")
-        .arg("--dir")
-        .arg(dir)
-        .args(empty.then_some("--empty"))
-        .env("NO_COLOR", "1")
-        .process_group(0);
+    command.arg("host").arg("--dir").arg(dir).args(empty.then_some("--empty")).env("NO_COLOR", "1").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(fail)
 }
 
@@ -209,7 +203,7 @@ pub async fn status(context: &Context, dir: Option<&Path>) -> Outcome {
     };
     let state = state.map_err(Failure::from)?;
     let layout = Layout { dir };
-    let view = View::of(Mesh::open(&crate::profile::load(Some(&layout.profile()))?)?.status(false).await?)?;
+    let view = View::of(Mesh::open(&meshctl::profile::load(Some(&layout.profile()))?)?.status(false).await?)?;
     let running = state.processes.values().filter(|runs| **runs).count();
     let value = json!({
         "dir": layout.dir, "running": running, "dead": state.dead, "parted": state.parted, "mesh": view.json(),
@@ -282,12 +276,12 @@ mod tests {
     #[test]
     fn a_printed_command_names_the_directory_unless_it_is_the_default() {
         let elsewhere = Path::new("/tmp/another demo");
-        assert_eq!(command(elsewhere, "down"), "meshctl demo down --dir '/tmp/another demo'");
-        assert_eq!(command(Path::new("/tmp/x"), "kill us-east-1"), "meshctl demo kill us-east-1 --dir /tmp/x");
+        assert_eq!(command(elsewhere, "down"), "mesh-demo down --dir '/tmp/another demo'");
+        assert_eq!(command(Path::new("/tmp/x"), "kill us-east-1"), "mesh-demo kill us-east-1 --dir /tmp/x");
         let default = default_place().expect("tests have a HOME");
-        assert_eq!(command(&default, "down"), "meshctl demo down");
+        assert_eq!(command(&default, "down"), "mesh-demo down");
         let text = how_to_play(&Layout { dir: PathBuf::from("/tmp/x") });
-        let demo = text.lines().filter(|line| line.contains("meshctl demo"));
+        let demo = text.lines().filter(|line| line.contains("mesh-demo"));
         assert!(demo.clone().count() >= 3 && demo.clone().all(|line| line.ends_with("--dir /tmp/x")), "{text}");
     }
 

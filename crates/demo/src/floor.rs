@@ -9,7 +9,7 @@ use mesh_core::plan::Step;
 use mesh_core::run::Run;
 use serde_json::Value;
 
-use super::double::Activity;
+use crate::double::Activity;
 
 /// One step of the path, with the time in which nothing else held up the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
