@@ -5,9 +5,6 @@ cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
 venv=${MESH_VENV:-$target/venv}
 skipped=0
-seeds=${MESH_SIM_SEEDS:-10000}
-# A release build of the simulator pays off only for more seeds than these.
-if [ "$seeds" -gt 2000 ]; then simulator=release; else simulator=debug; fi
 
 echo "make test uses: cargo, python3 with venv; it installs into $venv: $(cat tests/boto3/requirements.txt tests/moto/requirements.txt tests/deploy/requirements.txt | sort -u | tr '\n' ' ')"
 
@@ -50,6 +47,27 @@ if ! name_servers; then
   skipped=$((skipped + 1))
 fi
 
+# beside NAME COMMAND...: starts the command in the background, with its output in NAME.log. `timeout` is there to pass a signal on
+# to all of the command's processes.
+declare -A started
+beside() {
+  timeout 1d "${@:2}" >"$target/$1.log" 2>&1 &
+  started[$1]=$!
+}
+# finish NAME: waits for the command, shows its output, and returns its status.
+finish() {
+  local status=0
+  wait "${started[$1]}" || status=$?
+  cat "$target/$1.log"
+  [ "$status" = 0 ] || echo "FAILED: $1, with status $status" >&2
+  return "$status"
+}
+trap 'jobs -pr | xargs -r kill 2>/dev/null || true' EXIT
+mkdir -p "$target"
+
+# The simulations are built in the processor time that everything else leaves. Errors show when they are run, further down.
+beside simulations-build nice -n 19 tests/simulations.sh --no-run
+
 cargo build --locked --workspace --bins
 if ! why=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1); then
   echo "SKIPPED: tests of regions far apart need root, network namespaces and TUN devices: $why"
@@ -57,11 +75,6 @@ if ! why=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1); then
 fi
 # Gigabytes that the build has just written would be written out under the first tests, whose meshes wait for fsync.
 sync
-# The simulations are built meanwhile, in the processor time that the tests leave. Errors show when they are run, further down.
-timeout 7200 nice -n 19 bash -c '(cd tests/whole && CARGO_TARGET_DIR="$0/whole" cargo test --locked --no-run)
-  [ "$1" = debug ] || cargo build --locked --release -p mesh-sim' "$target" "$simulator" >"$target/simulations.log" 2>&1 &
-building=$!
-trap 'kill "$building" 2>/dev/null || true' EXIT
 if command -v cargo-nextest >/dev/null; then
   cargo nextest run --locked --workspace --no-fail-fast --profile whole --test-threads $((2 * $(nproc)))
 else
@@ -69,33 +82,30 @@ else
   RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) < 4 ? $(nproc) : 4))} cargo test --locked --workspace --no-fail-fast
 fi
 
+# The Python suites leave much processor time, so they run beside each other and beside the simulations. If those are still being
+# built, cargo waits for that build.
+beside simulations nice -n 10 tests/simulations.sh
+
 if command -v python3 >/dev/null && { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; }; then
-  "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/boto3/requirements.txt
-  MESH_DOUBLE="$target/debug/mesh-double" "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/boto3
+  for suite in boto3 moto deploy; do
+    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r "tests/$suite/requirements.txt"
+  done
+  pytest=(env MESH_BINARIES="$target/debug" MESH_DOUBLE="$target/debug/mesh-double" "$venv/bin/python" -m pytest -q -p no:cacheprovider)
+  beside moto "${pytest[@]}" tests/moto
+
+  "${pytest[@]}" tests/boto3
   # The tables of AWS's facts against the service models that boto3 has.
   "$venv/bin/python" tests/facts.py "$("$venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')"
-else
-  echo "SKIPPED: the boto3 suite needs python3 with venv (Debian: python3-venv)"
-  skipped=$((skipped + 1))
-fi
-if [ -x "$venv/bin/python" ]; then
-  "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/moto/requirements.txt
-  MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/moto
-else
-  echo "SKIPPED: the suite against moto needs python3 with venv (Debian: python3-venv)"
-  skipped=$((skipped + 1))
-fi
 
-if [ -x "$venv/bin/python" ]; then
   command -v terraform >/dev/null || { echo 'SKIPPED: the plan of deploy/terraform, and `meshctl terraform` with the real program, need terraform'; skipped=$((skipped + 1)); }
   haproxy || { echo "SKIPPED: the test of the proxy that asks for the lease needs haproxy (Debian: haproxy)"; skipped=$((skipped + 1)); }
   command -v promtool >/dev/null || { echo "SKIPPED: playing the alert rules needs promtool (Debian: prometheus)"; skipped=$((skipped + 1)); }
   command -v chromedriver >/dev/null || { echo "SKIPPED: the web page in a real browser needs Chromium (Debian: chromium-driver)"; skipped=$((skipped + 1)); }
-  "$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/deploy/requirements.txt
-  MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/deploy
+  "${pytest[@]}" tests/deploy
+  finish moto
 else
-  echo "SKIPPED: the checks of deploy/ need python3 with venv (Debian: python3-venv)"
-  skipped=$((skipped + 1))
+  echo "SKIPPED: the boto3 suite, the suite against moto and the checks of deploy/ need python3 with venv (Debian: python3-venv)"
+  skipped=$((skipped + 3))
 fi
 
 if command -v systemd-analyze >/dev/null; then
@@ -105,13 +115,6 @@ else
   skipped=$((skipped + 1))
 fi
 
-wait "$building" || true
-trap - EXIT
-# A workspace of its own: docs/simulation.md says why.
-(cd tests/whole && CARGO_TARGET_DIR="$target/whole" cargo test --locked)
-
-# Seeds of 30 simulated minutes, most with five regions, as `make simulate SEEDS=10000` plays them.
-[ "$simulator" = debug ] || cargo build --locked --release -p mesh-sim
-"$target/$simulator/mesh-sim" swarm --seeds "$seeds"
+finish simulations
 
 echo "suites skipped: $skipped"
