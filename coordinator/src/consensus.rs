@@ -39,6 +39,7 @@ use types::{LogBytes, Raft};
 
 pub use errors::ConsensusError;
 pub use history::send_file;
+pub use members::MembershipChange;
 pub use network::Dial;
 pub use running::running;
 

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::consensus::ConsensusError;
 use crate::node::Node;
-use crate::operator::refusal;
+use crate::refusal;
 use crate::sessions::Session;
 
 /// Between two looks at the members' certificates.

@@ -18,11 +18,12 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
 
+use crate::agents::leases;
 use crate::consensus::Leadership;
+use crate::flights::{self, LateCalls};
 use crate::node::Node;
-use crate::sessions::leases;
+use crate::view;
 
-pub mod ahead;
 pub mod automatic;
 mod certificate;
 pub mod dispatch;
@@ -34,9 +35,7 @@ pub mod proposals;
 pub mod protection;
 mod schedule;
 mod traces;
-pub mod view;
 
-use late_calls::LateCalls;
 use lost::Lost;
 use proposals::Proposals;
 
@@ -151,7 +150,7 @@ fn round(
         let now = Instant::now();
         calls.note(fleet, now);
         let mut due = view.due(fleet);
-        due.retain(|command| !calls.bars(fleet, command, now) && !ahead::is_held(command, &held));
+        due.retain(|command| !calls.bars(fleet, command, now) && !flights::is_held(command, &held));
         let wakeup =
             engine::next_wakeup(fleet, &view.all).into_iter().chain(notice::next_wakeup(fleet, view.all.now)).min();
         (due, attention::stall::due(fleet, &stalls, view.all.now), notice::due(fleet, &view.all), wakeup)

@@ -6,13 +6,13 @@ use mesh_core::ids::RegionId;
 use mesh_core::time::Timestamp;
 use tokio_util::sync::CancellationToken;
 
-use crate::driver::automatic::judgements::Judgements;
+use crate::judgements::Judgements;
 use crate::peers::Peers;
 use crate::replicated::Replicated;
 use crate::sessions::Sessions;
 use crate::sessions::pongs::Pongs;
 use crate::sessions::signals::Signals;
-use crate::web::sign_in::SignIns;
+use crate::sign_in::SignIns;
 
 pub struct Node {
     pub mesh: String,

@@ -21,7 +21,6 @@ pub mod membership;
 pub mod naming;
 pub mod plans;
 pub mod reads;
-pub mod refusal;
 pub mod rollout;
 pub mod route;
 pub mod survey;

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{Hash32, RegionId, RunId, ServiceId};
+use mesh_core::ids::{Hash32, RunId, ServiceId};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use mesh_runtime::blocking;
 use tokio::sync::watch;
 use tonic::async_trait;
 
-use crate::consensus::{Backup, Consensus, ConsensusError, Leadership};
+use crate::consensus::{Backup, Consensus, ConsensusError, Leadership, MembershipChange};
 use crate::store::{Store, StoreError};
 
 #[async_trait]
@@ -63,14 +63,6 @@ pub trait Replicated: Send + Sync + 'static {
 
     /// The whole state and history as one file.
     async fn backup(&self) -> Result<Backup, ConsensusError>;
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MembershipChange {
-    AddLearner { id: u64, address: String, region: RegionId },
-    Promote(u64),
-    Remove(u64),
-    TransferLeader(u64),
 }
 
 impl dyn Replicated {

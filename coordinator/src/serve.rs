@@ -12,14 +12,14 @@ use tonic::service::{Routes, RoutesBuilder};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
+use crate::agents::service::AgentSessionService;
+use crate::agents::{pongs, relay, watchlist};
 use crate::consensus::RaftService;
 use crate::denials;
 use crate::driver;
 use crate::node::Node;
 use crate::operator::OperatorService;
 use crate::pki::{self, IssuingFiles, PkiService};
-use crate::sessions::service::AgentSessionService;
-use crate::sessions::{pongs, relay, watchlist};
 
 /// Names under which health is reported; the empty one is the process as a whole.
 const REPORTED: [&str; 4] = ["", "mesh.v1.Operator", "mesh.v1.AgentSession", "mesh.v1.Pki"];

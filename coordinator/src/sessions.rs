@@ -12,20 +12,15 @@ use mesh_core::time::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub mod aws_events;
-pub mod evidence;
-pub mod leases;
-pub mod outcome;
+use crate::flights::Ahead;
+
+pub mod lease_book;
 pub mod pongs;
-pub mod relay;
-pub mod service;
 pub mod session;
 pub mod signals;
-pub mod watchlist;
+pub mod watchlists;
 
 pub use session::Session;
-
-use crate::driver::ahead::Ahead;
 
 /// Agents of one mesh; what is remembered of them is this many times a few dozen bytes.
 pub const AGENTS_MAX: usize = 10_000;
@@ -36,8 +31,8 @@ pub struct Sessions {
     known: Mutex<Known>,
     changed: watch::Sender<u64>,
     pub ahead: Ahead,
-    pub leases: leases::LeaseBook,
-    pub watchlists: watchlist::Watchlists,
+    pub leases: lease_book::LeaseBook,
+    pub watchlists: watchlists::Watchlists,
 }
 
 #[derive(Default)]
@@ -65,7 +60,7 @@ pub struct Presence {
 
 impl Default for Sessions {
     fn default() -> Self {
-        let leases = leases::LeaseBook::default();
+        let leases = lease_book::LeaseBook::default();
         let changed = watch::channel(0).0;
         Self { known: Mutex::default(), changed, ahead: Ahead::default(), leases, watchlists: Default::default() }
     }

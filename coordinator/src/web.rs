@@ -23,11 +23,11 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 
 use crate::node::Node;
+use crate::sign_in;
 
 mod api;
 mod pages;
 mod read;
-pub mod sign_in;
 
 use read::Reader;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use mesh_core::ids::RegionId;
 use mesh_proto::v1;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
@@ -12,7 +13,6 @@ use openraft::metrics::RaftMetrics;
 use super::errors::{forwarded, stopped};
 use super::types::{Member, Types};
 use super::{Consensus, ConsensusError, Founder, admission, refused};
-use crate::replicated::MembershipChange;
 use crate::store::identity::GroupId;
 
 /// For a change to commit; a joint change commits twice.
@@ -281,4 +281,12 @@ fn committed<T>(changed: Changed<T>) -> Result<(), ConsensusError> {
         Ok(Err(RaftError::Fatal(fatal))) => Err(stopped(fatal)),
         Err(_) => Err(ConsensusError::Unavailable("the change has not committed in time".to_owned())),
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MembershipChange {
+    AddLearner { id: u64, address: String, region: RegionId },
+    Promote(u64),
+    Remove(u64),
+    TransferLeader(u64),
 }

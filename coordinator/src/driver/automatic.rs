@@ -11,21 +11,19 @@ use std::time::Duration;
 
 use mesh_core::decide::next::may_command;
 use mesh_core::decide::{self, Judgement};
-use mesh_core::detect;
 use mesh_core::engine::procedures;
-use mesh_core::fleet::{Command, Service};
+use mesh_core::fleet::Command;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::rollout;
 use mesh_core::time::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use super::proposals::Proposals;
+use crate::evidence::{Snapshot, judge, with_needed};
 use crate::node::Node;
-use crate::sessions::evidence::Snapshot;
 use crate::sessions::signals::ripening::Wait;
 
 pub mod editions;
-pub mod judgements;
 mod meters;
 mod rest;
 pub mod telling;
@@ -126,21 +124,6 @@ fn expect(node: &Node, judgement: &Judgement) {
         failing.into_iter().map(wait).collect()
     });
     node.signals.ripening.expect(&judgement.service, waits.unwrap_or_default());
-}
-
-/// What the mesh makes of the service, and of a target that a person asks about. `None`: there is no such service.
-pub fn judge(node: &Node, seen: &Snapshot, service: &ServiceId, to: Option<&RegionId>) -> Option<Judgement> {
-    node.replica.with_fleet(|fleet| {
-        let stored = fleet.services.get(service)?;
-        let evidence = seen.evidence(node, with_needed(stored));
-        let verdicts = detect::assess(stored, &evidence);
-        Some(decide::judge_to(fleet, service, to, &verdicts, &evidence))
-    })
-}
-
-/// Whether those have moved on which it depends is a rule, too.
-fn with_needed(service: &Service) -> impl Iterator<Item = &ServiceId> {
-    std::iter::once(&service.manifest.service).chain(&service.manifest.depends_on)
 }
 
 /// What the rollouts make due: their gates are asked as often as services are judged.

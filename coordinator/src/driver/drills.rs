@@ -19,7 +19,8 @@ use tracing::{info, warn};
 
 use crate::node::Node;
 use crate::operator::drills::{Obstacle, begin, failing, obstacle};
-use crate::operator::{check, plans, reads, refusal};
+use crate::operator::{check, plans, reads};
+use crate::refusal;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// After a refusal: what is in the way, such as another run, seldom ends at once.

@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::node::Node;
-use crate::operator::{plans, refusal};
+use crate::operator::plans;
+use crate::refusal;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Signals of a new leader, a verdict, a lag that falls: what is in the way and ends without a person does so within this time.

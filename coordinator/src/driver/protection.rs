@@ -26,9 +26,9 @@ use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
+use crate::evidence::Snapshot;
 use crate::node::Node;
 use crate::operator::{check, plans};
-use crate::sessions::evidence::Snapshot;
 
 mod seen;
 

@@ -14,8 +14,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use super::route::{self, Asked, Route, pass_on_stream};
-use super::{StreamOf, approvals, refusal};
+use super::{StreamOf, approvals};
 use crate::node::Node;
+use crate::refusal;
 use crate::store::machine::decode_command;
 
 /// Records read from the store at a time, and as many that wait for the reader.

@@ -8,10 +8,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
+use super::StreamOf;
 use super::route::{self, Asked, Route, pass_on_stream};
-use super::{StreamOf, refusal};
 use crate::consensus::send_file;
 use crate::node::Node;
+use crate::refusal;
 
 /// Pieces that wait for a slow reader.
 const PIECES_WAITING: usize = 2;

@@ -15,8 +15,9 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 use v1::control_run_request::Order;
 
-use super::{reads, refusal};
+use super::reads;
 use crate::node::Node;
+use crate::refusal;
 use crate::sessions::pongs::PERMIT_FOR;
 
 /// How long a pause waits for acknowledgements. After it, silence is by the end of the agents' permission.

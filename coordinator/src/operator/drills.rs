@@ -14,8 +14,9 @@ use mesh_proto::v1;
 use tonic::Status;
 use v1::control_drill_request::Order;
 
-use super::{reads, refusal};
+use super::reads;
 use crate::node::Node;
+use crate::refusal;
 
 const REASON_LEN_MAX: usize = 1024;
 

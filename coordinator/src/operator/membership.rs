@@ -7,10 +7,10 @@ use mesh_proto::v1;
 use tonic::Status;
 use v1::change_membership_request::Change;
 
-use super::{approvals, refusal};
-use crate::denials;
+use super::approvals;
+use crate::consensus::MembershipChange;
 use crate::node::Node;
-use crate::replicated::MembershipChange;
+use crate::{denials, refusal};
 
 /// Longest `host:port`: a DNS name of 253 characters.
 const ADDRESS_LEN_MAX: usize = 260;

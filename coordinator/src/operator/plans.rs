@@ -17,9 +17,10 @@ use mesh_proto::v1;
 use tonic::{Code, Status};
 
 use super::writes::unexpected;
-use super::{approvals, reads, refusal};
+use super::{approvals, reads};
+use crate::evidence::Snapshot;
 use crate::node::Node;
-use crate::sessions::evidence::Snapshot;
+use crate::refusal;
 
 pub use mesh_core::decide::WAVE_SIZE;
 

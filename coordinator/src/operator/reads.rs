@@ -1,7 +1,5 @@
 //! What is asked of the state alone.
 
-use std::collections::BTreeMap;
-
 use mesh_core::access::Identity;
 use mesh_core::attention;
 use mesh_core::aws_event::AwsEvent;
@@ -13,8 +11,10 @@ use mesh_proto::v1;
 use prost::Message;
 use tonic::Status;
 
-use super::{fit, refusal, why};
+use super::{fit, why};
 use crate::node::Node;
+use crate::refusal;
+use crate::view::open_intents;
 
 /// Signals in one status: half a message, whatever the number of agents. `why-not` counts all.
 const SIGNALS_SHOWN_MAX: usize = 8_192;
@@ -107,16 +107,6 @@ fn without_sources(mut status: v1::GetStatusResponse) -> v1::GetStatusResponse {
             .for_each(|entity| entity.source.clear());
     }
     status
-}
-
-/// How many intents are out with each agent that has any: only runs that have not ended can have them.
-pub fn open_intents(fleet: &Fleet) -> BTreeMap<&AgentId, u32> {
-    let mut open: BTreeMap<&AgentId, u32> = BTreeMap::new();
-    for (_, _, intent) in fleet.live_runs().flat_map(|(_, run)| run.open_intents()) {
-        let count = open.entry(&intent.agent).or_default();
-        *count = count.saturating_add(1);
-    }
-    open
 }
 
 pub async fn get_service(

@@ -6,8 +6,9 @@ use mesh_core::rollout::Order;
 use mesh_proto::v1;
 use tonic::Status;
 
-use super::{reads, refusal};
+use super::reads;
 use crate::node::Node;
+use crate::refusal;
 
 const TEXT_LEN_MAX: usize = 1024;
 

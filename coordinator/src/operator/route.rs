@@ -9,9 +9,9 @@ use mesh_runtime::{identity, telemetry};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::refusal;
 use crate::consensus::ConsensusError;
 use crate::node::Node;
+use crate::refusal;
 
 /// Longest that a passed-on request may take, unless it says otherwise.
 const PASS_ON_MAX: Duration = Duration::from_secs(15);

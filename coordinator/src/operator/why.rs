@@ -8,9 +8,8 @@ use mesh_proto::v1;
 use tonic::Status;
 
 use super::reads;
-use crate::driver::automatic;
+use crate::evidence::{self, Snapshot};
 use crate::node::Node;
-use crate::sessions::evidence::Snapshot;
 
 pub mod freeze;
 
@@ -31,7 +30,7 @@ pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> R
     let led_since = node.judgements.led_since();
     let led_since =
         led_since.ok_or_else(|| Status::unavailable("this coordinator has just become the leader: try again"))?;
-    let judgement = automatic::judge(node, &Snapshot::take(node, led_since), &service, to.as_ref());
+    let judgement = evidence::judge(node, &Snapshot::take(node, led_since), &service, to.as_ref());
     let judgement = judgement.ok_or_else(|| reads::no_service(&service))?;
     let judgement = v1::Judgement::from(JudgementRecord::from(&judgement));
     let now = node.now();

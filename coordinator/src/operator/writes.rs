@@ -11,8 +11,9 @@ use mesh_core::manifest::{Manifest, check};
 use mesh_proto::v1;
 use tonic::Status;
 
-use super::{naming, refusal};
+use super::naming;
 use crate::node::Node;
+use crate::refusal;
 
 /// An agent that was silent for this long has no lease: the longest lasts half as long.
 const RETIRE_SILENCE: Duration = LEASE_MAX.saturating_mul(2);

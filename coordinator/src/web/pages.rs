@@ -17,10 +17,11 @@ use sha2::{Digest, Sha256};
 use tonic::Status;
 
 use super::read::{Reader, Seen};
-use super::{Viewer, api, sign_in};
+use super::{Viewer, api};
+use crate::hex::hex;
 use crate::node::Node;
 use crate::operator::reads::{no_service, run_id, service_id};
-use crate::operator::refusal::hex;
+use crate::sign_in;
 
 /// Runs that the first page follows; each is read on its own.
 const GOING_MAX: usize = 4;

@@ -26,7 +26,8 @@ use tonic::{Code, Response, Status};
 
 use crate::node::Node;
 use crate::operator::route::{self, Route, pass_on_stream, pass_on_within};
-use crate::operator::{reads, refusal, why};
+use crate::operator::{reads, why};
+use crate::refusal;
 
 /// All who look share one read of the status in this time.
 const SHARED_FOR: Duration = Duration::from_millis(900);

@@ -13,7 +13,8 @@ use tonic::Status;
 
 use crate::node::Node;
 use crate::operator::control::{self, Halted};
-use crate::operator::{reads, refusal};
+use crate::operator::reads;
+use crate::refusal;
 
 /// A freeze is for an incident or a release; what is to last longer belongs into the manifest (`automatic: off`).
 const LASTING_MAX: Duration = Duration::from_secs(30 * 24 * 3600);

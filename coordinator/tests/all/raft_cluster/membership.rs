@@ -1,7 +1,6 @@
 //! Members come and go, and leadership is handed over.
 
-use mesh_coordinator::consensus::ConsensusError;
-use mesh_coordinator::replicated::MembershipChange;
+use mesh_coordinator::consensus::{ConsensusError, MembershipChange};
 
 use super::cluster::{Cluster, address, wait_for};
 

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use mesh_coordinator::consensus::{Backup, ConsensusError, Leadership};
-use mesh_coordinator::replicated::{MembershipChange, Replicated};
+use mesh_coordinator::consensus::{Backup, ConsensusError, Leadership, MembershipChange};
+use mesh_coordinator::replicated::Replicated;
 use mesh_core::fleet::{Command, Fleet, Reply};
 use mesh_core::ids::{Hash32, RunId, ServiceId};
 use mesh_core::time::Timestamp;

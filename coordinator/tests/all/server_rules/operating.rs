@@ -1,4 +1,4 @@
-use mesh_coordinator::replicated::MembershipChange;
+use mesh_coordinator::consensus::MembershipChange;
 use mesh_core::access::Role;
 use mesh_core::fleet::Command;
 use mesh_core::plan::{Action, PredictedLoss};

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use mesh_coordinator::sessions::evidence::Snapshot;
+use mesh_coordinator::evidence::Snapshot;
 use mesh_core::access::Role;
 use mesh_core::detect::Doubt;
 use mesh_core::fleet::Command;

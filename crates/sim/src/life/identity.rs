@@ -1,4 +1,4 @@
-//! Who is let in under an agent's name, as `coordinator/src/sessions/service.rs` decides it; and what somebody comes to who
+//! Who is let in under an agent's name, as `coordinator/src/agents/service.rs` decides it; and what somebody comes to who
 //! has an agent's key, its disk or its name.
 
 use std::time::Duration;

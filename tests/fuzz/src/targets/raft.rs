@@ -1,8 +1,8 @@
 //! What coordinators say to each other, and what people and agents ask of them.
 
+use mesh_coordinator::agents::outcome;
 use mesh_coordinator::consensus::convert;
 use mesh_coordinator::operator::{membership, plans};
-use mesh_coordinator::sessions::outcome;
 use mesh_proto::v1;
 use mesh_proto::v1::raft_message::Message as Said;
 use prost::Message;

@@ -22,13 +22,12 @@ use tracing::{debug, info, warn};
 use v1::from_agent::Message as Heard;
 use v1::to_agent::Message as Said;
 
-use super::session::{OUTBOUND_MAX, Outbound, Session, Stalled, Stalls};
-use super::signals::Age;
 use super::{aws_events, leases, outcome, relay};
 use crate::consensus::ConsensusError;
-use crate::denials;
 use crate::node::Node;
-use crate::operator::refusal;
+use crate::sessions::session::{OUTBOUND_MAX, Outbound, Session, Stalled, Stalls};
+use crate::sessions::signals::Age;
+use crate::{denials, refusal};
 
 /// Refused sessions, by agent and reason.
 static REFUSED: Seldom = Seldom::new();

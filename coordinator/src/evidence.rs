@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::detect::{Evidence, Observer, Observers, Sight};
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::{AgentId, ServiceId};
+use mesh_core::decide::{self, Judgement};
+use mesh_core::detect::{self, Evidence, Observer, Observers, Sight};
+use mesh_core::fleet::{Fleet, Service};
+use mesh_core::ids::{AgentId, RegionId, ServiceId};
 use mesh_core::time::{Timestamp, duration_millis};
 use tokio::time::Instant;
 
@@ -51,4 +52,19 @@ fn observers(node: &Node, fleet: &Fleet, now: Timestamp, instant: Instant) -> BT
         (agent.clone(), Observer { region: record.region.clone(), heard_at, doubt })
     });
     registered.collect()
+}
+
+/// What the mesh makes of the service, and of a target that a person asks about. `None`: there is no such service.
+pub fn judge(node: &Node, seen: &Snapshot, service: &ServiceId, to: Option<&RegionId>) -> Option<Judgement> {
+    node.replica.with_fleet(|fleet| {
+        let stored = fleet.services.get(service)?;
+        let evidence = seen.evidence(node, with_needed(stored));
+        let verdicts = detect::assess(stored, &evidence);
+        Some(decide::judge_to(fleet, service, to, &verdicts, &evidence))
+    })
+}
+
+/// Whether those have moved on which it depends is a rule, too.
+pub(crate) fn with_needed(service: &Service) -> impl Iterator<Item = &ServiceId> {
+    std::iter::once(&service.manifest.service).chain(&service.manifest.depends_on)
 }

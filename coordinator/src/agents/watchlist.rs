@@ -9,7 +9,6 @@ use mesh_core::shift::Shares;
 use mesh_proto::v1;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use prost::Message;
-use tokio::sync::watch;
 use tracing::error;
 
 use crate::denials;
@@ -33,26 +32,6 @@ struct Edition {
     peers: Vec<v1::PeerAgent>,
 }
 
-/// The newest watchlist. A commit that does not change it wakes no session: otherwise each would cost as many looks at
-/// the state as there are agents.
-#[derive(Debug)]
-pub struct Watchlists {
-    /// None before the first look at the state.
-    newest: watch::Sender<Option<Arc<v1::Watchlist>>>,
-}
-
-impl Default for Watchlists {
-    fn default() -> Self {
-        Self { newest: watch::channel(None).0 }
-    }
-}
-
-impl Watchlists {
-    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<v1::Watchlist>>> {
-        self.newest.subscribe()
-    }
-}
-
 /// Keeps the watchlist as the state has it, until the node drains. Started once a node.
 pub async fn run(node: Arc<Node>) {
     let mut applied = node.replica.applied();
@@ -70,7 +49,7 @@ pub async fn run(node: Arc<Node>) {
             if let Some(denied) = denied {
                 denials::take(&node, denied);
             }
-            node.sessions.watchlists.newest.send_replace(Some(Arc::new(watchlist)));
+            node.sessions.watchlists.publish(watchlist);
         }
         tokio::select! {
             () = node.draining.cancelled() => return,

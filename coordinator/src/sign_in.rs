@@ -13,7 +13,7 @@ use mesh_proto::v1;
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
-use crate::operator::refusal::hex;
+use crate::hex::hex;
 
 /// To open a link on the phone that lies beside the terminal.
 const LINK_FOR: Duration = Duration::from_secs(5 * 60);
@@ -42,7 +42,7 @@ struct Pass {
 }
 
 impl SignIns {
-    pub(super) fn open(&self, url: String) {
+    pub(crate) fn open(&self, url: String) {
         let _ = self.url.set(url);
     }
 
@@ -55,21 +55,21 @@ impl SignIns {
     }
 
     /// Whom a link signs in. It stays good.
-    pub(super) fn invited(&self, token: &str) -> Option<Identity> {
+    pub(crate) fn invited(&self, token: &str) -> Option<Identity> {
         find(&self.links, token)
     }
 
     /// Uses a link up. Returns the secret of the new session.
-    pub(super) fn enter(&self, token: &str) -> Option<Result<String, Status>> {
+    pub(crate) fn enter(&self, token: &str) -> Option<Result<String, Status>> {
         let used = locked(&self.links).remove(&hash(token)).filter(|pass| pass.until > Instant::now())?;
         Some(issue(&self.sessions, used.person, SESSION_FOR, SESSIONS_MAX))
     }
 
-    pub(super) fn person(&self, secrets: &[String]) -> Option<Identity> {
+    pub(crate) fn person(&self, secrets: &[String]) -> Option<Identity> {
         secrets.iter().find_map(|secret| find(&self.sessions, secret))
     }
 
-    pub(super) fn leave(&self, secrets: &[String]) {
+    pub(crate) fn leave(&self, secrets: &[String]) {
         let mut sessions = locked(&self.sessions);
         for secret in secrets {
             sessions.remove(&hash(secret));
@@ -117,12 +117,12 @@ fn cookie_name(node: u64) -> String {
 
 /// As long as the session. `Lax`, so that a link to a run that somebody posts in a chat opens it: with `Strict` a signed-in
 /// browser that follows it is asked to sign in. Forms, frames and scripts of other sites still come without the cookie.
-pub(super) fn cookie(node: u64, secret: &str, lasting: Duration) -> String {
+pub(crate) fn cookie(node: u64, secret: &str, lasting: Duration) -> String {
     format!("{}={secret}; Path=/; Max-Age={}; Secure; HttpOnly; SameSite=Lax", cookie_name(node), lasting.as_secs())
 }
 
 /// The secrets that a request brings for this node.
-pub(super) fn cookies(headers: &HeaderMap, node: u64) -> Vec<String> {
+pub(crate) fn cookies(headers: &HeaderMap, node: u64) -> Vec<String> {
     let name = cookie_name(node);
     let values = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let pairs = values.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));

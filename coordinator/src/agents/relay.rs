@@ -21,9 +21,9 @@ use v1::from_agent::Message as Said;
 use v1::to_agent::Message as Heard;
 
 use super::service::not_leader;
-use super::session::Outbound;
 use crate::node::Node;
 use crate::peers::lanes::Place;
+use crate::sessions::session::Outbound;
 
 /// From the agent and not taken by the connection to the leader yet; then nothing more is read from the agent.
 const WAITING_MAX: usize = 32;

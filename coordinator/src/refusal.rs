@@ -5,8 +5,9 @@ use mesh_core::fleet::{Command, Refusal, RefusalCode, Reply};
 use tonic::{Code, Status};
 use tracing::{Instrument, info_span};
 
+use crate::ahead;
 use crate::consensus::ConsensusError;
-use crate::driver::ahead;
+use crate::hex::hex;
 use crate::node::Node;
 
 /// Metadata of a refusal for want of approvals: what has to be signed.
@@ -114,8 +115,4 @@ fn subject(command: &Command) -> Option<String> {
         | Command::NoteLoss { .. }
         | Command::RaiseLevel { .. } => None,
     }
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -9,9 +9,8 @@ use mesh_proto::v1;
 use tonic::Status;
 use tracing::{info, warn};
 
-use crate::driver::ahead;
 use crate::node::Node;
-use crate::operator::refusal;
+use crate::{ahead, refusal};
 
 /// Of the refused receivers of a mail, as much is kept.
 const REFUSED_LEN_MAX: usize = 1_000;

@@ -8,7 +8,6 @@ use mesh_core::ids::AgentId;
 use mesh_core::time::Timestamp;
 
 use crate::node::Node;
-use crate::operator::reads::open_intents;
 
 /// Two views. An agent whose connection broke a moment ago may still act, so its intents are not lost yet: `all` has
 /// it. But it must not be given new ones: `connected` leaves it out.
@@ -57,4 +56,14 @@ impl View {
         due.extend(engine::next(fleet, &self.connected).into_iter().filter(opens));
         due
     }
+}
+
+/// How many intents are out with each agent that has any: only runs that have not ended can have them.
+pub fn open_intents(fleet: &Fleet) -> BTreeMap<&AgentId, u32> {
+    let mut open: BTreeMap<&AgentId, u32> = BTreeMap::new();
+    for (_, _, intent) in fleet.live_runs().flat_map(|(_, run)| run.open_intents()) {
+        let count = open.entry(&intent.agent).or_default();
+        *count = count.saturating_add(1);
+    }
+    open
 }

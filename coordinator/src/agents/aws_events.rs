@@ -8,9 +8,9 @@ use mesh_runtime::seldom::Seldom;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::session::Session;
 use crate::node::Node;
-use crate::operator::refusal;
+use crate::refusal;
+use crate::sessions::session::Session;
 
 static FULL: Seldom = Seldom::new();
 

@@ -2,7 +2,7 @@
 //! leader knows nothing, and waits.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::decide::last_look;
@@ -14,44 +14,15 @@ use mesh_core::lease::ledger::floor;
 use mesh_core::lease::{Ledger, Mono, News};
 use mesh_core::time::duration_millis;
 use mesh_proto::v1;
-use tokio::time::Instant;
 use tracing::{debug, info};
 use v1::to_agent::Message;
 
-use super::Session;
-use super::evidence::Snapshot;
+use crate::evidence::Snapshot;
 use crate::node::Node;
+use crate::sessions::Session;
 
 /// Standings in one message: as many as a mesh has services.
 const STANDINGS_MAX: usize = 1_000;
-
-pub struct LeaseBook {
-    /// Before any election of this process.
-    started: Instant,
-    of_term: Mutex<(u64, Ledger)>,
-}
-
-impl Default for LeaseBook {
-    fn default() -> Self {
-        Self { started: Instant::now(), of_term: Mutex::default() }
-    }
-}
-
-impl LeaseBook {
-    /// `None` for a term that is over. Whoever reads the state as well does so in here: then an answered lease is seen
-    /// by whoever sees its revocation.
-    pub fn with<T>(&self, term: u64, look: impl FnOnce(&mut Ledger, Mono) -> T) -> Option<T> {
-        let mut of_term = self.of_term.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = self.started.elapsed();
-        if term < of_term.0 {
-            return None;
-        }
-        if term > of_term.0 {
-            *of_term = (term, Ledger::elected(now));
-        }
-        Some(look(&mut of_term.1, now))
-    }
-}
 
 fn term(node: &Node) -> Option<u64> {
     let leadership = node.replica.leadership();

@@ -1,0 +1,9 @@
+//! What this node does for agents: it serves their sessions, answers their pings and commits what they report.
+
+pub mod aws_events;
+pub mod leases;
+pub mod outcome;
+pub mod pongs;
+pub mod relay;
+pub mod service;
+pub mod watchlist;

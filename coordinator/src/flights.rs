@@ -1,0 +1,97 @@
+//! Commands that are on their way to the log, and calls that can still arrive: what the driver must not overtake.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mesh_core::fleet::{Command, Fleet};
+use mesh_core::ids::ServiceId;
+use mesh_core::late_calls;
+use tokio::time::Instant;
+
+use crate::subject::subject;
+
+/// What foresight shares with the driver.
+#[derive(Default)]
+pub struct Ahead {
+    /// The proposals of one flight reach the log before those of the next.
+    order: Mutex<()>,
+    flights: Mutex<Flights>,
+    pub calls: Arc<LateCalls>,
+}
+
+#[derive(Default)]
+struct Flights {
+    last: u64,
+    /// In the order of their proposal. No more than outcomes that are being settled, each with what it makes due.
+    commands: Vec<(u64, ServiceId, Command)>,
+}
+
+impl Ahead {
+    /// Steps that are being opened this way. Read this before the state: what is let go meanwhile shows there.
+    pub fn held(&self) -> Vec<String> {
+        let flights = lock(&self.flights);
+        flights.commands.iter().filter(|(_, _, command)| opens(command)).map(|(_, _, one)| subject(one)).collect()
+    }
+
+    /// Hold this while a flight's proposals are handed over.
+    pub fn in_order(&self) -> MutexGuard<'_, ()> {
+        lock(&self.order)
+    }
+
+    /// Returns the flight's number.
+    pub fn begin<'c>(&self, service: &ServiceId, commands: impl Iterator<Item = &'c Command>) -> u64 {
+        let mut flights = lock(&self.flights);
+        flights.last = flights.last.wrapping_add(1);
+        let number = flights.last;
+        flights.commands.extend(commands.map(|command| (number, service.clone(), command.clone())));
+        number
+    }
+
+    pub fn end(&self, flight: u64) {
+        lock(&self.flights).commands.retain(|(number, _, _)| *number != flight);
+    }
+
+    pub fn flying(&self, service: &ServiceId) -> Vec<Command> {
+        let flights = lock(&self.flights);
+        flights.commands.iter().filter(|(_, of, _)| of == service).map(|(_, _, command)| command.clone()).collect()
+    }
+}
+
+/// Does the command open a step that is held?
+pub fn is_held(command: &Command, held: &[String]) -> bool {
+    opens(command) && held.contains(&subject(command))
+}
+
+fn opens(command: &Command) -> bool {
+    matches!(command, Command::OpenIntent { .. } | Command::Grant { .. })
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Debug)]
+pub struct LateCalls {
+    origin: Instant,
+    calls: Mutex<late_calls::LateCalls>,
+}
+
+impl Default for LateCalls {
+    fn default() -> Self {
+        Self { origin: Instant::now(), calls: Mutex::default() }
+    }
+}
+
+impl LateCalls {
+    pub fn note(&self, fleet: &Fleet, now: Instant) {
+        self.lock().note(fleet, now.saturating_duration_since(self.origin));
+    }
+
+    /// Must this command wait for a call that can still arrive?
+    pub fn bars(&self, fleet: &Fleet, command: &Command, now: Instant) -> bool {
+        self.lock().bars(fleet, command, now.saturating_duration_since(self.origin))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, late_calls::LateCalls> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,34 @@
+//! The leader's ledger of leases, one for each term.
+
+use std::sync::{Mutex, PoisonError};
+
+use mesh_core::lease::{Ledger, Mono};
+use tokio::time::Instant;
+
+pub struct LeaseBook {
+    /// Before any election of this process.
+    started: Instant,
+    of_term: Mutex<(u64, Ledger)>,
+}
+
+impl Default for LeaseBook {
+    fn default() -> Self {
+        Self { started: Instant::now(), of_term: Mutex::default() }
+    }
+}
+
+impl LeaseBook {
+    /// `None` for a term that is over. Whoever reads the state as well does so in here: then an answered lease is seen
+    /// by whoever sees its revocation.
+    pub fn with<T>(&self, term: u64, look: impl FnOnce(&mut Ledger, Mono) -> T) -> Option<T> {
+        let mut of_term = self.of_term.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.started.elapsed();
+        if term < of_term.0 {
+            return None;
+        }
+        if term > of_term.0 {
+            *of_term = (term, Ledger::elected(now));
+        }
+        Some(look(&mut of_term.1, now))
+    }
+}

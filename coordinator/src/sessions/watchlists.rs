@@ -1,0 +1,30 @@
+//! The watchlist that all sessions share.
+
+use std::sync::Arc;
+
+use mesh_proto::v1;
+use tokio::sync::watch;
+
+/// The newest watchlist. A commit that does not change it wakes no session: otherwise each would cost as many looks at
+/// the state as there are agents.
+#[derive(Debug)]
+pub struct Watchlists {
+    /// None before the first look at the state.
+    newest: watch::Sender<Option<Arc<v1::Watchlist>>>,
+}
+
+impl Default for Watchlists {
+    fn default() -> Self {
+        Self { newest: watch::channel(None).0 }
+    }
+}
+
+impl Watchlists {
+    pub fn publish(&self, watchlist: v1::Watchlist) {
+        self.newest.send_replace(Some(Arc::new(watchlist)));
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<v1::Watchlist>>> {
+        self.newest.subscribe()
+    }
+}
