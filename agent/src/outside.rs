@@ -22,10 +22,6 @@ impl Probes for Providers {
         Self::rds_lag(self, instance).await
     }
 
-    async fn dynamodb_lag(&self, table: &str, receiving: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
-        Self::dynamodb_lag(self, table, receiving).await
-    }
-
     async fn postgres_lag(
         &self,
         instance: &PostgresInstance,
@@ -35,8 +31,12 @@ impl Probes for Providers {
         Self::postgres_lag(self, instance, primary, timeout).await
     }
 
-    async fn declared_lag(&self, resource: &Declared) -> Result<Option<(Duration, Timestamp)>, String> {
-        Self::declared_lag(self, resource).await
+    async fn declared_lag(
+        &self,
+        resource: &Declared,
+        region: &RegionId,
+    ) -> Result<Option<(Duration, Timestamp)>, String> {
+        Self::declared_lag(self, resource, region).await
     }
 
     async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {

@@ -46,8 +46,6 @@ pub trait Probes: Send + Sync {
     async fn ask(&self, question: &probe::Question, about: &RegionId, timeout: Duration) -> Answer;
     /// The last published lag of a replica in this region and when it was measured.
     async fn rds_lag(&self, instance: &str) -> Result<Option<(Duration, Timestamp)>, String>;
-    /// The last published latency of a global table from this region to `receiving`, and when it was measured.
-    async fn dynamodb_lag(&self, table: &str, receiving: &RegionId) -> Result<Option<(Duration, Timestamp)>, String>;
     /// How far a PostgreSQL replica is behind now; `None` while it does not stream.
     async fn postgres_lag(
         &self,
@@ -55,8 +53,8 @@ pub trait Probes: Send + Sync {
         primary: Option<&PostgresInstance>,
         timeout: Duration,
     ) -> Result<Option<Duration>, String>;
-    /// How far this region's copy of the resource is behind, as last published, and when that was measured.
-    async fn declared_lag(&self, resource: &Declared) -> Result<Option<(Duration, Timestamp)>, String> {
+    /// How far the copy of the resource in a region is behind, as last published here, and when that was measured.
+    async fn declared_lag(&self, resource: &Declared, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
         Err(format!("nobody measures the lag of {}", resource.key()))
     }
     /// What the name answers instead of what the manifest says for the active region, if so.

@@ -106,38 +106,21 @@ impl Grants {
                 self.change("CopyFromOtherRegions", &["rds:CreateDBInstanceReadReplica"], sources);
                 self.change("GiveTheStandbyItsParameters", &["rds:ModifyDBInstance"], [holder.arn("rds", "pg:*")]);
             }
-            ResourceKind::DynamodbGlobalTable { .. } => {
-                self.look(&["dynamodb:DescribeGlobalTable", "dynamodb:DescribeTable"]);
-                self.look_elsewhere(&["cloudwatch:GetMetricStatistics"]);
-            }
-            ResourceKind::Eks { clusters } => {
-                self.look(&["eks:DescribeUpdate"]);
-                self.look_elsewhere(&["eks:DescribeCluster", "eks:DescribeNodegroup"]);
-                let Some(own) = clusters.get(holder.region) else { return };
-                if let Some(nodes) = &own.nodes {
-                    let group = holder.arn("eks", &format!("nodegroup/{}/{}/*", own.cluster, nodes.group));
-                    self.change("ScaleNodes", &["eks:UpdateNodegroupConfig"], [group]);
-                }
-            }
-            ResourceKind::Ecs { services } => {
-                self.look(&["ecs:DescribeTaskDefinition"]);
-                self.look_elsewhere(&["ecs:DescribeServices"]);
-                let Some(own) = services.get(holder.region) else { return };
-                let service = holder.arn("ecs", &format!("service/{}/{}", own.cluster, own.service));
-                self.change("ScaleTasks", &["ecs:UpdateService"], [service]);
-            }
-            ResourceKind::Msk { .. } => self.look_elsewhere(&["kafka:ListClustersV2"]),
             ResourceKind::Postgresql { .. } => {}
             ResourceKind::Declared(declared) => {
                 let Permissions { looks, looks_elsewhere, changes } = declared.permissions(holder.region);
                 self.look(looks);
                 self.look_elsewhere(looks_elsewhere);
-                for Change { name, actions, resources } in changes {
-                    let arn = |Arn { service, region, rest }| holder.arn_in(service, &region, &rest);
-                    self.change(name, actions, resources.into_iter().map(arn));
+                for change in changes {
+                    self.declared(change, holder);
                 }
             }
         }
+    }
+
+    fn declared(&mut self, Change { name, actions, resources }: Change, holder: &Holder<'_>) {
+        let arn = |Arn { service, region, rest }| holder.arn_in(service, &region, &rest);
+        self.change(name, actions, resources.into_iter().map(arn));
     }
 
     fn checks(&mut self, manifest: &Manifest) {
@@ -161,10 +144,9 @@ impl Grants {
     fn counts(&mut self, manifest: &Manifest, holder: &Holder<'_>) {
         for rule in &manifest.safety {
             let Predicate::ItemsEqual { resource: counted, .. } = &rule.rule else { continue };
-            let resource = manifest.resources.iter().find(|resource| resource.name == *counted);
-            if let Some(ResourceKind::DynamodbGlobalTable { table, .. }) = resource.map(|resource| &resource.kind) {
-                let table = holder.arn_in("dynamodb", "*", &format!("table/{table}"));
-                self.change("CountItemsForSafetyRules", &["dynamodb:Scan"], [table]);
+            let resource = manifest.declared().find(|(name, _)| name == counted);
+            if let Some(change) = resource.and_then(|(_, declared)| declared.counting()) {
+                self.declared(change, holder);
             }
         }
     }

@@ -111,12 +111,8 @@ impl Asker {
                 self.lag(&instance, answer)
             }
             Ask::DeclaredLag { resource } => {
-                let answer = self.bounded(self.probes.declared_lag(&resource)).await;
+                let answer = self.bounded(self.probes.declared_lag(&resource, &self.signal.region)).await;
                 self.lag(&self.signal.subject.clone(), answer)
-            }
-            Ask::TableLag { table } => {
-                let answer = self.bounded(self.probes.dynamodb_lag(&table, &self.signal.region)).await;
-                self.lag(&table, answer)
             }
             Ask::Records { traffic } => {
                 let began = self.clock.stamp();

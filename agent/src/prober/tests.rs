@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use mesh_core::ids::ServiceId;
+use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
 use mesh_core::manifest::{
     Check, Manifest, Objectives, Policy, Probe, RdsInstance, RegionRole, Resource, ResourceKind, RuleScope, SafetyRule,
     Vantage, WriterMode,
@@ -41,7 +42,12 @@ impl Probes for Scripted {
         }
     }
 
-    async fn dynamodb_lag(&self, table: &str, receiving: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
+    async fn declared_lag(
+        &self,
+        resource: &Declared,
+        receiving: &RegionId,
+    ) -> Result<Option<(Duration, Timestamp)>, String> {
+        let table = &resource.names()[receiving];
         self.urls.lock().expect("no panic").insert(format!("{table} to {receiving}"));
         self.rds_lag(table).await
     }
@@ -241,7 +247,10 @@ async fn the_active_region_measures_how_far_the_other_replicas_of_its_tables_are
     let measured = (Duration::from_millis(800), Timestamp::from_millis(42));
     let mut service = watched("us-west-2", "health");
     let regions = ["us-east-1", "us-west-2"].map(region).into();
-    let kind = ResourceKind::DynamodbGlobalTable { table: "orders".to_owned(), regions };
+    let kind = ResourceKind::Declared(Declared::DynamodbGlobalTable(DynamodbGlobalTable {
+        table: "orders".to_owned(),
+        regions,
+    }));
     service.manifest.resources = vec![Resource { name: "analytics".to_owned(), kind }];
     let lags = Scripted { lags: Mutex::new(vec![measured]), ..Scripted::default() };
     let rig = scripted(lags, vec![service.clone()]);
@@ -291,7 +300,10 @@ fn a_check_is_asked_only_from_where_it_says() {
 fn with_counted_table() -> Watched {
     let mut service = watched("us-east-1", "health");
     let regions = ["us-east-1", "us-west-2"].map(region).into();
-    let kind = ResourceKind::DynamodbGlobalTable { table: "orders".to_owned(), regions };
+    let kind = ResourceKind::Declared(Declared::DynamodbGlobalTable(DynamodbGlobalTable {
+        table: "orders".to_owned(),
+        regions,
+    }));
     service.manifest.resources = vec![Resource { name: "analytics".to_owned(), kind }];
     let rule = "items-equal(analytics)".parse().expect("a rule");
     service.manifest.safety = vec![SafetyRule { name: "same".to_owned(), scope: RuleScope::Service, rule }];

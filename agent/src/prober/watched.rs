@@ -5,7 +5,7 @@ use std::time::Duration;
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::safety::Predicate;
-use mesh_core::manifest::{Check, Manifest, PostgresInstance, Resource, ResourceKind, TrafficRecord};
+use mesh_core::manifest::{Check, Manifest, PostgresInstance, ResourceKind, TrafficRecord};
 use mesh_core::signal::RECORDS;
 use mesh_proto::v1;
 use mesh_providers::{Count, probe};
@@ -50,16 +50,12 @@ pub enum Ask {
     Lag {
         instance: String,
     },
-    /// From the asking agent's region to the one that it is about.
-    TableLag {
-        table: String,
-    },
     PostgresqlLag {
         instance: Box<PostgresInstance>,
         /// Asked too: a replica may not know that it hears nothing any more.
         primary: Option<Box<PostgresInstance>>,
     },
-    /// Of the copy in the agent's region.
+    /// Of the copy in the subject's region.
     DeclaredLag {
         resource: Box<Declared>,
     },
@@ -100,15 +96,8 @@ impl Watched {
             let ask = Ask::PostgresqlLag { instance: Box::new(instances.get(here)?.clone()), primary };
             Some((self.subject(here, name), lag_question(ask, REPLAY_LAG_EVERY)))
         });
-        let declared = self.manifest.declared().filter(|(_, declared)| {
-            self.active != *here && declared.lag().is_some() && declared.names().contains_key(here)
-        });
-        let copies = declared.map(|(name, declared)| {
-            let ask = Ask::DeclaredLag { resource: Box::new(declared.clone()) };
-            (self.subject(here, name), lag_question(ask, LAG_EVERY))
-        });
-        let counted = self.table_lags(here).into_iter().chain(self.counts(here));
-        checks.chain(copies).chain(lags).chain(replays).chain(counted).chain(self.records(here)).collect()
+        let lags = self.copies(here).into_iter().chain(lags).chain(replays);
+        checks.chain(lags).chain(self.counts(here)).chain(self.records(here)).collect()
     }
 
     /// What clients are led by, where the service is active.
@@ -135,8 +124,8 @@ impl Watched {
         let Predicate::ItemsEqual { resource, table } = rule else { return None };
         let kind = &self.manifest.resources.iter().find(|known| known.name == *resource)?.kind;
         let count = match (kind, table) {
-            (ResourceKind::DynamodbGlobalTable { table, regions }, None) if regions.contains(here) => {
-                Count::Table { table: table.clone(), from: self.active.clone() }
+            (ResourceKind::Declared(declared), None) if declared.names().contains_key(here) => {
+                Count::Items { resource: Box::new(declared.clone()), from: self.active.clone() }
             }
             (ResourceKind::Postgresql { instances }, Some(table)) => Count::Rows {
                 table: table.clone(),
@@ -149,13 +138,14 @@ impl Watched {
         Some(Question { ask, interval: COUNT_EVERY, timeout: COUNT_TIMEOUT, fail_after: 1, pass_after: 1 })
     }
 
-    fn table_lags(&self, here: &RegionId) -> Vec<(Subject, Question)> {
+    /// A standby measures the lag of its own copy. Where every copy accepts writes, the active region measures the others'.
+    fn copies(&self, here: &RegionId) -> Vec<(Subject, Question)> {
         let mut lags = Vec::new();
-        for Resource { name, kind } in self.manifest.resources.iter().filter(|_| self.active == *here) {
-            let ResourceKind::DynamodbGlobalTable { table, regions } = kind else { continue };
-            for receiving in regions.iter().filter(|region| *region != here) {
-                let ask = Ask::TableLag { table: table.clone() };
-                lags.push((self.subject(receiving, name), lag_question(ask, LAG_EVERY)));
+        for (name, declared) in self.manifest.declared().filter(|(_, declared)| declared.lag().is_some()) {
+            let measures = |region: &&RegionId| here == if declared.is_multi_writer() { &self.active } else { *region };
+            for region in declared.names().into_keys().filter(|region| **region != self.active).filter(measures) {
+                let ask = Ask::DeclaredLag { resource: Box::new(declared.clone()) };
+                lags.push((self.subject(region, name), lag_question(ask, LAG_EVERY)));
             }
         }
         lags

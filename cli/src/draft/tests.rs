@@ -1,3 +1,5 @@
+use mesh_core::kinds::Declared;
+use mesh_core::kinds::eks::EksCluster;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 use mesh_core::survey::{Cluster, Database, Finding, Kafka, NodeGroup, Sight, Table, TaskService, Zone, ZoneName};
 
@@ -162,15 +164,18 @@ fn validate_points_at_exactly_the_blanks_and_at_nothing_once_they_are_filled() {
     assert_eq!(manifest.notices.len(), 1);
 }
 
+fn clusters(manifest: &mesh_core::manifest::Manifest) -> &BTreeMap<mesh_core::ids::RegionId, EksCluster> {
+    let Some((_, Declared::Eks(eks))) = manifest.declared().find(|(_, declared)| declared.key() == "eks") else {
+        panic!("no clusters")
+    };
+    &eks.clusters
+}
+
 #[test]
 fn the_standby_is_to_become_what_the_primary_is() {
     let yaml = filled(&drafted(&maip(), "maip").yaml);
     let manifest = mesh_manifest::parse(&yaml, "draft.yaml").expect("a manifest");
-    let clusters = manifest.resources.iter().find_map(|resource| match &resource.kind {
-        mesh_core::manifest::ResourceKind::Eks { clusters } => Some(clusters),
-        _ => None,
-    });
-    let standby = clusters.expect("clusters").get(&region(WEST)).expect("a standby");
+    let standby = clusters(&manifest).get(&region(WEST)).expect("a standby");
     assert_eq!(
         (standby.nodes.as_ref().map(|nodes| nodes.desired), standby.namespace.as_str()),
         (Some(8), "maip-services")
@@ -543,11 +548,7 @@ fn a_cluster_without_a_managed_node_group_has_no_blank_for_one() {
     }
     let yaml = filled(&drafted(&world, "maip").yaml);
     let manifest = mesh_manifest::parse(&yaml, "draft.yaml").expect("a manifest");
-    let is_scaled_by_another = |kind: &mesh_core::manifest::ResourceKind| match kind {
-        mesh_core::manifest::ResourceKind::Eks { clusters } => clusters.values().all(|cluster| cluster.nodes.is_none()),
-        _ => false,
-    };
-    assert!(manifest.resources.iter().any(|resource| is_scaled_by_another(&resource.kind)), "{yaml}");
+    assert!(clusters(&manifest).values().all(|cluster| cluster.nodes.is_none()), "{yaml}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::plan::{PlanKind, PredictedLoss, Role, Step, System};
+use mesh_core::plan::{PlanKind, PredictedLoss, Role, Step};
 use mesh_core::run::{Cause, MeasuredLoss, Run, RunState, Work, WorkState};
 use mesh_core::time::Timestamp;
 
@@ -146,7 +146,7 @@ pub fn lost(run: &Run) -> Option<String> {
 
 /// Nothing was promoted. Nor is a global table, but what a lost region had not replicated yet is missing until it is back.
 fn loses_nothing(run: &Run) -> bool {
-    let has_tables = run.plan.steps.iter().any(|step| step.action.system() == System::Dynamodb);
+    let has_tables = run.plan.steps.iter().any(|step| step.action.is_of_multi_writer());
     let keeps_all = run.plan.kind == PlanKind::Switchover || !has_tables;
     run.state == RunState::Done && run.plan.loss == PredictedLoss::Nothing && keeps_all
 }

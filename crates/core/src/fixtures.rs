@@ -7,6 +7,9 @@ use crate::detect::Verdict;
 use crate::engine::{AgentPresence, View};
 use crate::fleet::{Command, Fleet, Reply};
 use crate::ids::{AgentId, Hash32, RegionId, ServiceId};
+use crate::kinds::Declared;
+use crate::kinds::dynamodb::DynamodbGlobalTable;
+use crate::kinds::ecs::{Ecs, EcsService};
 use crate::manifest::{
     Channel, Manifest, Notice, Objectives, Policy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole,
     Resource, ResourceKind, Routing, Severity, Steer, TrafficRecord, Verification, WriterMode,
@@ -187,4 +190,17 @@ pub fn start(fleet: &Fleet, to: &str) -> Command {
         safety: Vec::new(),
         approvals: Vec::new(),
     }
+}
+
+/// A global table with a replica in each of these regions.
+pub fn global_table(table: &str, regions: &[&str]) -> ResourceKind {
+    let regions = regions.iter().map(|name| region(name)).collect();
+    ResourceKind::Declared(Declared::DynamodbGlobalTable(DynamodbGlobalTable { table: table.to_owned(), regions }))
+}
+
+/// An ECS service with four tasks. `clusters`: regions, each with its cluster.
+pub fn task_service(service: &str, clusters: &[(&str, &str)]) -> ResourceKind {
+    let ecs = |cluster: &str| EcsService { cluster: cluster.to_owned(), service: service.to_owned(), tasks: 4 };
+    let services = clusters.iter().map(|(name, cluster)| (region(name), ecs(cluster))).collect();
+    ResourceKind::Declared(Declared::Ecs(Ecs { services }))
 }

@@ -5,10 +5,11 @@
 //! module here, a module in `mesh-providers`, and one line in each of the two lists (docs/adding-a-resource.md).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
+use crate::ids::{RegionId, StepId};
 use crate::manifest::check::Problems;
 use crate::manifest::keys::{Field, Kind, Record, Written, optional};
 use crate::manifest::{Manifest, ResourceKind};
@@ -16,7 +17,7 @@ use crate::plan::Role;
 
 /// What a plan, and people who read it, need to know of one step of a kind. In the texts `{target}` and `{source}` stand for
 /// the resource in the region that the service goes to and comes from, `{to}` and `{from}` for these regions, `{all}` for what
-/// the regions share.
+/// the regions share, `{as_of}` and `{lag_max}` for those of the [`Deed`]. [`Declares::words`] adds more.
 #[derive(Debug)]
 pub struct Facts {
     /// With the name of the resource behind it, the id of the step.
@@ -50,6 +51,24 @@ pub struct Deed<R, D> {
     pub does: D,
     pub from: RegionId,
     pub to: RegionId,
+    /// Of a step that changes capacity, and of its undo: the look that recorded the capacity before.
+    pub as_of: Option<StepId>,
+    /// Of a step of a move that waits for replication: the lag that is small enough.
+    pub lag_max: Duration,
+}
+
+impl<R, D> Deed<R, D> {
+    pub fn new(resource: R, does: D, from: &RegionId, to: &RegionId) -> Self {
+        Self { resource, does, from: from.clone(), to: to.clone(), as_of: None, lag_max: Duration::ZERO }
+    }
+}
+
+/// What a step acts on in one region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Object {
+    /// `ecs`, `kubernetes`.
+    pub system: &'static str,
+    pub name: String,
 }
 
 /// What an agent's role in one region has to be allowed, as AWS IAM names it.
@@ -81,11 +100,20 @@ pub struct Arn {
 
 /// What every kind says about itself.
 pub trait Declares {
+    /// Its steps.
+    type Does;
     /// Its key in a resource of the manifest.
     const KEY: &'static str;
     const DOC: &'static str;
     /// What tells how far a copy is behind its source. None: nothing does.
     const LAG: Option<&'static str> = None;
+    /// What messages call its part in one region.
+    const NOUN: &'static str = Self::KEY;
+    /// Every region's copy accepts writes and sends them to the others. So its steps need a copy in both regions, and the region
+    /// that sends measures the lag.
+    const MULTI_WRITER: bool = false;
+    /// A check of kind `aws-status` may name it.
+    const HAS_STATUS: bool = false;
 
     /// The regions that have it, each with the name that AWS knows it by.
     fn names(&self) -> BTreeMap<&RegionId, String>;
@@ -95,17 +123,38 @@ pub trait Declares {
         None
     }
 
+    /// What a step acts on in a region. `None`: there is nothing, so no plan has the step.
+    fn object(&self, _: Self::Does, region: &RegionId) -> Option<Object> {
+        self.names().remove(region).map(|name| Object { system: Self::KEY, name })
+    }
+
+    /// More placeholders for the texts of its steps, with their values in the target region.
+    fn words(&self, _: &RegionId) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// What a person should know before a plan moves the service to a region.
+    fn warning(&self, _: &RegionId) -> Option<String> {
+        None
+    }
+
+    /// The permission to count its items for a safety rule. `None`: it has no items.
+    fn counting(&self) -> Option<Change> {
+        None
+    }
+
     /// Rules beyond the types of the keys. `path` is that of the resource, with this kind's key.
     fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems);
 
     fn permissions(&self, region: &RegionId) -> Permissions;
 }
 
-/// Declares a resource: its type, its keys with defaults and documentation, and how both are turned into each other.
+/// Declares a resource, or a record in one: its type, its keys with defaults and documentation, and how both are turned into
+/// each other. Behind it, `where "a" needs "b"` names optional keys that need another one.
 macro_rules! keys {
     ($(#[$about:meta])* pub struct $Name:ident {
         $( $key:literal $(or $default:literal)? => $field:ident: $type:ty, $doc:literal; )+
-    }) => {
+    } $(where $( $needing:literal needs $needed:literal ),+)?) => {
         $(#[$about])*
         #[derive(Clone, Debug, PartialEq, Eq, ::serde::Serialize, ::serde::Deserialize)]
         pub struct $Name {
@@ -113,35 +162,46 @@ macro_rules! keys {
         }
 
         impl $Name {
-            pub const KEYS: $crate::manifest::keys::Record = $crate::manifest::keys::record(&[
-                $( $crate::manifest::keys::Field {
-                    key: $key,
-                    kind: <$type as $crate::manifest::keys::Key>::KIND,
-                    presence: $crate::kinds::keys!(@presence $($default)?),
-                    doc: $doc,
-                }, )+
-            ]);
+            pub const KEYS: $crate::manifest::keys::Record = $crate::manifest::keys::Record {
+                needs: &[$($( ($needing, $needed) ),+)?],
+                ..$crate::manifest::keys::record(&[
+                    $( $crate::manifest::keys::Field {
+                        key: $key,
+                        kind: <$type as $crate::manifest::keys::Member>::FIELD_KIND,
+                        presence: $crate::kinds::keys!(@presence $type $(, $default)?),
+                        doc: $doc,
+                    }, )+
+                ])
+            };
 
             pub fn read(keys: &::std::collections::BTreeMap<String, $crate::manifest::keys::Written>) -> Option<Self> {
-                use $crate::manifest::keys::Key;
-                Some(Self {
-                    $( $field: match keys.get($key) {
-                        Some(written) => <$type as Key>::read(written)?,
-                        None => $crate::kinds::keys!(@default $type $(, $default)?)?,
-                    }, )+
-                })
+                use $crate::manifest::keys::Member;
+                Some(Self { $( $field: Member::read_member(keys.get($key), $crate::kinds::keys!(@default $($default)?))?, )+ })
             }
 
             pub fn write(&self) -> ::std::collections::BTreeMap<String, $crate::manifest::keys::Written> {
-                use $crate::manifest::keys::Key;
-                ::std::collections::BTreeMap::from([$( ($key.to_owned(), self.$field.write()), )+])
+                use $crate::manifest::keys::Member;
+                let keys = [$( ($key, self.$field.write_member()), )+];
+                keys.into_iter().filter_map(|(key, written)| Some((key.to_owned(), written?))).collect()
+            }
+        }
+
+        impl $crate::manifest::keys::Key for $Name {
+            const KIND: $crate::manifest::keys::Kind = $crate::manifest::keys::Kind::Record(&Self::KEYS);
+
+            fn read(written: &$crate::manifest::keys::Written) -> Option<Self> {
+                if let $crate::manifest::keys::Written::ByName(keys) = written { Self::read(keys) } else { None }
+            }
+
+            fn write(&self) -> $crate::manifest::keys::Written {
+                $crate::manifest::keys::Written::ByName(Self::write(self))
             }
         }
     };
-    (@presence) => { $crate::manifest::keys::Presence::Required };
-    (@presence $default:literal) => { $crate::manifest::keys::Presence::Default($default) };
-    (@default $type:ty) => { None };
-    (@default $type:ty, $default:literal) => { <$type as Key>::parse($default) };
+    (@presence $type:ty) => { <$type as $crate::manifest::keys::Member>::PRESENCE };
+    (@presence $type:ty, $default:literal) => { $crate::manifest::keys::Presence::Default($default) };
+    (@default) => { None };
+    (@default $default:literal) => { Some($default) };
 }
 pub(crate) use keys;
 
@@ -192,6 +252,30 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(_) => $module::$Kind::LAG, )+ }
             }
 
+            pub const fn noun(&self) -> &'static str {
+                match self { $( Self::$Kind(_) => $module::$Kind::NOUN, )+ }
+            }
+
+            pub const fn is_multi_writer(&self) -> bool {
+                match self { $( Self::$Kind(_) => $module::$Kind::MULTI_WRITER, )+ }
+            }
+
+            pub const fn has_status(&self) -> bool {
+                match self { $( Self::$Kind(_) => $module::$Kind::HAS_STATUS, )+ }
+            }
+
+            fn words(&self, region: &RegionId) -> Vec<(&'static str, String)> {
+                match self { $( Self::$Kind(resource) => resource.words(region), )+ }
+            }
+
+            pub fn warning(&self, to: &RegionId) -> Option<String> {
+                match self { $( Self::$Kind(resource) => resource.warning(to), )+ }
+            }
+
+            pub fn counting(&self) -> Option<Change> {
+                match self { $( Self::$Kind(resource) => resource.counting(), )+ }
+            }
+
             pub fn names(&self) -> BTreeMap<&RegionId, String> {
                 match self { $( Self::$Kind(resource) => resource.names(), )+ }
             }
@@ -211,12 +295,10 @@ macro_rules! kinds {
             /// Every step that this kind knows, for a way between two regions.
             pub fn acts(&self, from: &RegionId, to: &RegionId) -> Vec<Act> {
                 match self {
-                    $( Self::$Kind(resource) => $module::Does::ALL.iter().map(|does| Act::$Kind(Deed {
-                        resource: resource.clone(),
-                        does: *does,
-                        from: from.clone(),
-                        to: to.clone(),
-                    })).collect(), )+
+                    $( Self::$Kind(resource) => {
+                        let act = |does: &$module::Does| Act::$Kind(Deed::new(resource.clone(), *does, from, to));
+                        $module::Does::ALL.iter().map(act).collect()
+                    } )+
                 }
             }
         }
@@ -235,6 +317,29 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(deed) => (&deed.from, &deed.to), )+ }
             }
 
+            pub fn object(&self, region: &RegionId) -> Option<Object> {
+                match self { $( Self::$Kind(deed) => deed.resource.object(deed.does, region), )+ }
+            }
+
+            /// [`Declares::MULTI_WRITER`] of its resource.
+            pub const fn is_of_multi_writer(&self) -> bool {
+                match self { $( Self::$Kind(_) => $module::$Kind::MULTI_WRITER, )+ }
+            }
+
+            pub const fn as_of(&self) -> Option<&StepId> {
+                match self { $( Self::$Kind(deed) => deed.as_of.as_ref(), )+ }
+            }
+
+            pub const fn lag_max(&self) -> Duration {
+                match self { $( Self::$Kind(deed) => deed.lag_max, )+ }
+            }
+
+            /// The same act with what the planner fixes beside the resource.
+            #[must_use]
+            pub fn with(self, as_of: Option<StepId>, lag_max: Duration) -> Self {
+                match self { $( Self::$Kind(deed) => Self::$Kind(Deed { as_of, lag_max, ..deed }), )+ }
+            }
+
             pub fn undo(&self) -> Option<Self> {
                 match self {
                     $( Self::$Kind(deed) => Some(Self::$Kind(Deed { does: deed.does.undo()?, ..deed.clone() })), )+
@@ -245,6 +350,10 @@ macro_rules! kinds {
 }
 
 kinds! {
+    DynamodbGlobalTable in dynamodb,
+    Eks in eks,
+    Ecs in ecs,
+    Msk in msk,
     Aurora in aurora,
     Elasticache in elasticache,
     AutoScaling in auto_scaling,
@@ -265,10 +374,19 @@ impl Declared {
         self.acts(&region, &region).iter().any(|act| takes.contains(&act.facts().role))
     }
 
-    /// Steps with which a move to `to` begins: they change nothing.
-    pub fn looks(&self, from: &RegionId, to: &RegionId) -> Vec<Act> {
-        let mut acts = self.acts(from, to);
-        acts.retain(|act| matches!(act.facts().role, Role::LookAtTarget | Role::Look));
+    /// Does a move only look at it?
+    pub fn is_only_looked_at(&self) -> bool {
+        let Some(region) = self.names().into_keys().next().cloned() else { return false };
+        self.acts(&region, &region).iter().all(Act::is_look)
+    }
+
+    /// The steps that examine its part in `here`, while `active` serves. They change nothing. A copy that accepts writes is
+    /// compared with the active region's, and that one with any other.
+    pub fn looks(&self, active: &RegionId, here: &RegionId) -> Vec<Act> {
+        let others = self.names().into_keys().filter(|region| *region != here);
+        let from = if self.is_multi_writer() { others.min_by_key(|region| *region != active) } else { Some(active) };
+        let mut acts = from.map(|from| self.acts(from, here)).unwrap_or_default();
+        acts.retain(|act| act.is_look() && act.has_object());
         acts
     }
 }
@@ -303,15 +421,23 @@ impl Act {
         }
     }
 
+    pub const fn is_look(&self) -> bool {
+        matches!(self.facts().role, Role::LookAtTarget | Role::Look)
+    }
+
+    /// Does the manifest name what it acts on? If not, no plan has it.
+    pub fn has_object(&self) -> bool {
+        let (from, _) = self.way();
+        self.object(self.region()).is_some() && (!self.is_of_multi_writer() || self.object(from).is_some())
+    }
+
     /// What no two calls may change at once: `aurora/shop`, `auto-scaling/us-east-1/web`.
     pub fn thing(&self, region: &RegionId) -> String {
         let resource = self.resource();
-        match resource.shared() {
-            Some(shared) => format!("{}/{shared}", resource.key()),
-            None => {
-                let name = resource.names().remove(region).unwrap_or_default();
-                format!("{}/{region}/{name}", resource.key())
-            }
+        match (resource.shared(), self.object(region)) {
+            (Some(shared), _) => format!("{}/{shared}", resource.key()),
+            (None, Some(Object { system, name })) => format!("{system}/{region}/{name}"),
+            (None, None) => format!("{}/{region}/", resource.key()),
         }
     }
 
@@ -319,17 +445,25 @@ impl Act {
         self.filled(self.facts().title)
     }
 
-    pub fn details(&self) -> String {
-        self.filled(self.facts().details)
+    /// `duration` puts a duration into words.
+    pub fn details(&self, duration: impl Fn(Duration) -> String) -> String {
+        self.filled(self.facts().details).replace("{lag_max}", &duration(self.lag_max()))
     }
 
     fn filled(&self, text: &str) -> String {
         let (from, to) = self.way();
         let resource = self.resource();
         let name = |region: &RegionId| resource.names().remove(region).unwrap_or_else(|| region.to_string());
-        let mut text = text.replace("{target}", &name(to)).replace("{source}", &name(from));
-        text = text.replace("{to}", to.as_str()).replace("{from}", from.as_str());
-        text.replace("{all}", resource.shared().unwrap_or_default())
+        let words = [
+            ("{target}", name(to)),
+            ("{source}", name(from)),
+            ("{to}", to.to_string()),
+            ("{from}", from.to_string()),
+            ("{all}", resource.shared().unwrap_or_default().to_owned()),
+            ("{as_of}", self.as_of().map_or("the look", StepId::as_str).to_owned()),
+        ];
+        let words = words.into_iter().chain(resource.words(to));
+        words.fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, &value))
     }
 }
 
@@ -338,12 +472,7 @@ impl Manifest {
     pub fn declared(&self) -> impl Iterator<Item = (&str, &Declared)> {
         self.resources.iter().filter_map(|resource| match &resource.kind {
             ResourceKind::Declared(declared) => Some((resource.name.as_str(), declared)),
-            ResourceKind::Rds { .. }
-            | ResourceKind::DynamodbGlobalTable { .. }
-            | ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Msk { .. }
-            | ResourceKind::Postgresql { .. } => None,
+            ResourceKind::Rds { .. } | ResourceKind::Postgresql { .. } => None,
         })
     }
 }

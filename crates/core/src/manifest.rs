@@ -140,24 +140,8 @@ pub enum ResourceKind {
         /// Automated backups of a promoted instance, in days (1 to 35). Failback needs them on.
         backup_retention_days: u32,
     },
-    DynamodbGlobalTable {
-        table: String,
-        regions: BTreeSet<RegionId>,
-    },
-    Eks {
-        clusters: BTreeMap<RegionId, EksCluster>,
-    },
-    Ecs {
-        services: BTreeMap<RegionId, EcsService>,
-    },
-    Msk {
-        /// Cluster name in each region.
-        clusters: BTreeMap<RegionId, String>,
-    },
     /// A primary that nobody else manages, and its streaming replicas.
-    Postgresql {
-        instances: BTreeMap<RegionId, PostgresInstance>,
-    },
+    Postgresql { instances: BTreeMap<RegionId, PostgresInstance> },
     /// Of a kind that has a module of its own.
     Declared(Declared),
 }
@@ -181,35 +165,6 @@ pub struct Placement {
     /// ARN or id. An encrypted replica needs one.
     pub kms_key: Option<String>,
     pub parameter_group: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EksCluster {
-    pub cluster: String,
-    /// `None`: something else adds nodes for waiting pods (Karpenter, scaling groups of one's own).
-    pub nodes: Option<Nodes>,
-    pub namespace: String,
-    /// Replicas of each deployment while the region is active; never lowered.
-    pub replicas: u32,
-    /// The deployments that are scaled, each with its own number. Empty: every deployment of the namespace.
-    pub deployments: BTreeMap<String, u32>,
-}
-
-/// A managed node group and its sizes while the region is active.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Nodes {
-    pub group: String,
-    pub min: u32,
-    pub max: u32,
-    pub desired: u32,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EcsService {
-    pub cluster: String,
-    pub service: String,
-    /// Running tasks while the region is active; never lowered.
-    pub tasks: u32,
 }
 
 /// One DNS name and what it answers while each region is active.
@@ -462,12 +417,7 @@ impl Manifest {
             ResourceKind::Rds { instances, backup_retention_days } => {
                 Some((resource.name.as_str(), instances, *backup_retention_days))
             }
-            ResourceKind::DynamodbGlobalTable { .. }
-            | ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Msk { .. }
-            | ResourceKind::Postgresql { .. }
-            | ResourceKind::Declared(_) => None,
+            ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => None,
         })
     }
 
@@ -475,12 +425,7 @@ impl Manifest {
     pub fn postgres(&self) -> impl Iterator<Item = (&str, &BTreeMap<RegionId, PostgresInstance>)> {
         self.resources.iter().filter_map(|resource| match &resource.kind {
             ResourceKind::Postgresql { instances } => Some((resource.name.as_str(), instances)),
-            ResourceKind::Rds { .. }
-            | ResourceKind::DynamodbGlobalTable { .. }
-            | ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Msk { .. }
-            | ResourceKind::Declared(_) => None,
+            ResourceKind::Rds { .. } | ResourceKind::Declared(_) => None,
         })
     }
 

@@ -246,33 +246,6 @@ pub enum Action {
     MeshDnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
     /// Its committed intent changes what agents answer. Waits until each of the zone's name servers that answers shows it.
     MeshDnsAnswer { zone: String, record: String, sets: Vec<RecordSet> },
-    /// Looks whether the node group can be scaled, and records how it stands.
-    EksCheckNodegroup { cluster: String, node_group: String },
-    /// UpdateNodegroupConfig: at least these sizes, until the group is active with them and healthy.
-    EksScaleNodegroup { cluster: String, node_group: String, min: u32, max: u32, desired: u32 },
-    /// UpdateNodegroupConfig: the sizes that step `as_of` recorded.
-    EksRestoreNodegroup { cluster: String, node_group: String, as_of: StepId },
-    /// Looks whether the deployments are there and may have these replicas, and records how they stand. No names: every
-    /// deployment is to have at least `replicas`.
-    KubernetesCheck { cluster: String, namespace: String, replicas: u32, deployments: BTreeMap<String, u32> },
-    /// Patches each deployment that has fewer replicas, and waits until all are ready. No names: every deployment has
-    /// at least `replicas`.
-    KubernetesScale { cluster: String, namespace: String, replicas: u32, deployments: BTreeMap<String, u32> },
-    /// Patches each deployment back to the replicas that step `as_of` recorded.
-    KubernetesRestore { cluster: String, namespace: String, as_of: StepId },
-    /// Looks whether the service is there, and records its desired count.
-    EcsCheckService { cluster: String, service: String },
-    /// UpdateService: at least this desired count, until the service is steady.
-    EcsScaleService { cluster: String, service: String, tasks: u32 },
-    /// UpdateService: the desired count that step `as_of` recorded.
-    EcsRestoreService { cluster: String, service: String, as_of: StepId },
-    /// Looks whether the cluster is active.
-    MskCheckCluster { cluster: String },
-    /// Looks whether the table is active in the step's region, as a replica beside `from`.
-    DynamodbCheckReplica { table: String, from: RegionId },
-    /// Waits until the replication latency from `from` is at most `lag_max`. CloudWatch of `from` alone has it: when
-    /// that does not answer, there is nothing to wait for.
-    DynamodbAwaitLag { table: String, from: RegionId, lag_max: Duration },
     /// Looks whether the target can take over: in recovery, a replica of `source`, and how far it is (or, with `promoted_ok`,
     /// promoted already).
     PostgresCheckReplica { instance: PostgresInstance, source: PostgresInstance, promoted_ok: bool },
@@ -444,18 +417,6 @@ impl Action {
             Self::DnsCreateToken { .. } => "dns-create-token",
             Self::MeshDnsCheck { .. } => "mesh-dns-check",
             Self::MeshDnsAnswer { .. } => "mesh-dns-answer",
-            Self::EksCheckNodegroup { .. } => "eks-check-nodegroup",
-            Self::EksScaleNodegroup { .. } => "eks-scale-nodegroup",
-            Self::EksRestoreNodegroup { .. } => "eks-restore-nodegroup",
-            Self::KubernetesCheck { .. } => "kubernetes-check",
-            Self::KubernetesScale { .. } => "kubernetes-scale",
-            Self::KubernetesRestore { .. } => "kubernetes-restore",
-            Self::EcsCheckService { .. } => "ecs-check",
-            Self::EcsScaleService { .. } => "ecs-scale",
-            Self::EcsRestoreService { .. } => "ecs-restore",
-            Self::MskCheckCluster { .. } => "msk-check",
-            Self::DynamodbCheckReplica { .. } => "dynamodb-check",
-            Self::DynamodbAwaitLag { .. } => "dynamodb-await-lag",
             Self::PostgresCheckReplica { .. } => "postgres-check-replica",
             Self::PostgresFence { .. } => "postgres-fence",
             Self::PostgresUnfence { .. } => "postgres-unfence",
@@ -490,11 +451,6 @@ impl Action {
             | System::Rds
             | System::Route53
             | System::Dns
-            | System::Eks
-            | System::Kubernetes
-            | System::Ecs
-            | System::Msk
-            | System::Dynamodb
             | System::ApiGateway
             | System::Cloudwatch
             | System::Hook
@@ -520,21 +476,6 @@ impl Action {
             | Self::RdsCreateReplica { former: FormerInstance { instance, .. } }
             | Self::RdsSetParameterGroup { former: FormerInstance { instance, .. } } => {
                 format!("rds/{region}/{instance}")
-            }
-            Self::EksCheckNodegroup { cluster, node_group }
-            | Self::EksScaleNodegroup { cluster, node_group, .. }
-            | Self::EksRestoreNodegroup { cluster, node_group, .. } => format!("eks/{region}/{cluster}/{node_group}"),
-            Self::KubernetesCheck { cluster, namespace, .. }
-            | Self::KubernetesScale { cluster, namespace, .. }
-            | Self::KubernetesRestore { cluster, namespace, .. } => {
-                format!("kubernetes/{region}/{cluster}/{namespace}")
-            }
-            Self::EcsCheckService { cluster, service }
-            | Self::EcsScaleService { cluster, service, .. }
-            | Self::EcsRestoreService { cluster, service, .. } => format!("ecs/{region}/{cluster}/{service}"),
-            Self::MskCheckCluster { cluster } => format!("msk/{region}/{cluster}"),
-            Self::DynamodbCheckReplica { table, .. } | Self::DynamodbAwaitLag { table, .. } => {
-                format!("dynamodb/{region}/{table}")
             }
             Self::Grant => "grant".to_owned(),
             Self::Route53Check { zone_id, record, .. }
@@ -592,19 +533,6 @@ impl Action {
             Self::RdsSetAside { .. } => "the instance is closed to everybody, or a replica of another source",
             Self::RdsCreateReplica { .. } => "the identifier is free, and the source keeps automated backups",
             Self::RdsSetParameterGroup { .. } => "the instance is available",
-            Self::EksCheckNodegroup { .. } => "none",
-            Self::EksScaleNodegroup { .. } => "the node group is active",
-            Self::EksRestoreNodegroup { .. } => "the node group is active, and its former sizes are known",
-            Self::KubernetesCheck { .. } => "none",
-            Self::KubernetesScale { .. } => "the deployments exist, and none carries a newer token",
-            Self::KubernetesRestore { .. } => {
-                "the deployments' former replicas are known, and none carries a newer token"
-            }
-            Self::EcsCheckService { .. } => "none",
-            Self::EcsScaleService { .. } => "the service is active",
-            Self::EcsRestoreService { .. } => "the service is active, and its former count is known",
-            Self::MskCheckCluster { .. } | Self::DynamodbCheckReplica { .. } => "none",
-            Self::DynamodbAwaitLag { .. } => "none",
             Self::Route53Check { .. } => "none",
             Self::Route53Replace { .. } => "the token of the name is there and not newer than this run's",
             Self::Route53CreateToken { .. } => "the zone exists and the name has records",
@@ -664,18 +592,6 @@ impl Action {
             }
             Self::RdsCreateReplica { .. } => "an instance of this name replicates from the source, or is being made to",
             Self::RdsSetParameterGroup { .. } => "the parameter group is in force, and the instance replicates",
-            Self::EksCheckNodegroup { .. } => "the node group is active; its sizes are recorded",
-            Self::EksScaleNodegroup { .. } => "the node group is active and healthy with at least these sizes",
-            Self::EksRestoreNodegroup { .. } => "the node group is active with its former sizes",
-            Self::KubernetesCheck { .. } => "the deployments are there; their replicas are recorded",
-            Self::KubernetesScale { .. } => "every deployment has at least these replicas, updated and ready",
-            Self::KubernetesRestore { .. } => "every deployment has its former replicas",
-            Self::EcsCheckService { .. } => "the service is active; its desired count is recorded",
-            Self::EcsScaleService { .. } => "the service is steady with at least this many running tasks",
-            Self::EcsRestoreService { .. } => "the service has its former desired count",
-            Self::MskCheckCluster { .. } => "the cluster is active",
-            Self::DynamodbCheckReplica { .. } => "the table and its replica here are active",
-            Self::DynamodbAwaitLag { .. } => "the newest latency, or that none can be read",
             Self::Route53Check { .. } => "the zone, the token, and no rule of Route 53 against the change",
             Self::Route53Replace { .. } => "the change is INSYNC, the token and every record set are ours",
             Self::Route53CreateToken { .. } => "the change is INSYNC and the token is there",

@@ -22,7 +22,6 @@ mod kinds;
 mod migration;
 mod postgres;
 mod protect;
-mod resources;
 mod shift;
 mod steer;
 mod switchover;
@@ -759,7 +758,7 @@ fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Vec<String> 
     warnings.extend(clients::warnings(manifest));
     warnings.extend(custom::warnings(manifest, from));
     warnings.extend(gateways::warnings(manifest, from));
-    warnings.extend(manifest.resources.iter().filter_map(|resource| resources::warning(resource, to)));
+    warnings.extend(manifest.resources.iter().filter_map(|resource| kinds::warning(resource, to)));
     warnings
 }
 

@@ -17,7 +17,7 @@ use crate::engine::first_change::changes;
 use crate::fleet::Service;
 use crate::ids::RegionId;
 use crate::manifest::{ResourceKind, WriterMode};
-use crate::plan::{Action, Plan, Role, Step};
+use crate::plan::{Action, Plan, Step};
 use crate::planner::PlanError;
 use crate::time::Timestamp;
 
@@ -105,7 +105,7 @@ impl Cause {
 
     /// What is missing where this look is stopped.
     const fn of_look(action: &Action) -> Self {
-        if matches!(action.role(), Role::LookAtTarget) || matches!(action, Action::DynamodbCheckReplica { .. }) {
+        if action.looks_at_replica() {
             Self::Replica
         } else if action.looks_at_name() {
             Self::Names
@@ -204,13 +204,9 @@ fn lag(service: &Service, to: &RegionId, lags: &[LagSample], now: Timestamp) -> 
     for resource in &service.manifest.resources {
         let must_be_known = match &resource.kind {
             ResourceKind::Rds { .. } | ResourceKind::Postgresql { .. } => service.manifest.writer == WriterMode::Single,
-            // No datapoint means that nothing was written.
-            ResourceKind::DynamodbGlobalTable { .. } => false,
+            // Where every copy accepts writes, no datapoint means that nothing was written.
             ResourceKind::Declared(declared) if declared.lag().is_some() => declared.is_promoted(),
-            ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Msk { .. }
-            | ResourceKind::Declared(_) => continue,
+            ResourceKind::Declared(_) => continue,
         };
         let name = &resource.name;
         let of_it = lags.iter().filter(|sample| *sample.resource == **name && sample.region == *to);

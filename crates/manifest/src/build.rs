@@ -8,12 +8,12 @@ use mesh_core::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, 
 use mesh_core::drill::{self, DrillPolicy};
 use mesh_core::ids::{NameError, RegionId};
 use mesh_core::kinds::{self, Declared};
-use mesh_core::manifest::keys::Written;
+use mesh_core::manifest::keys::{Kind, Record, Written};
 use mesh_core::manifest::{
-    AutomaticMode, Channel, Decimal, EcsService, EksCluster, LossPolicy, Manifest, Nodes, Notice, Objectives, Outlet,
-    Payload, Placement, Policy, PostgresInstance, Profile, ProtectPolicy, RdsInstance, RecordData, RecordKind,
-    RecordSet, RegionRole, Resource, ResourceKind, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes,
-    Steer, TrafficRecord, Variant, Verification, WriterMode,
+    AutomaticMode, Channel, Decimal, LossPolicy, Manifest, Notice, Objectives, Outlet, Payload, Placement, Policy,
+    PostgresInstance, Profile, ProtectPolicy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource,
+    ResourceKind, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer, TrafficRecord, Variant,
+    Verification, WriterMode,
 };
 use mesh_core::rollout::{RolloutSpec, Stage};
 
@@ -178,41 +178,44 @@ fn standby(fields: Fields<'_>) -> Standby {
 fn resource(fields: Fields<'_>) -> Option<Resource> {
     let of = |key| fields.record(key);
     let kind = if let Some((kind, keys)) = kinds::KEYS.iter().find_map(|kind| Some((*kind, of(kind)?))) {
-        let keys = keys.0.iter().map(|(key, value)| Some(((*key).to_owned(), written(value)?)));
-        ResourceKind::Declared(Declared::read(kind, &keys.collect::<Option<_>>()?)?)
+        ResourceKind::Declared(Declared::read(kind, &written_keys(kinds::keys_of(kind)?, keys)?)?)
     } else if let Some(rds) = of("rds") {
         ResourceKind::Rds {
             instances: rds.regions("instances", |value| value.record().and_then(rds_instance))?,
             backup_retention_days: rds.integer("backup-retention-days")?,
         }
-    } else if let Some(table) = of("dynamodb-global-table") {
-        ResourceKind::DynamodbGlobalTable { table: table.text("table")?, regions: table.names("regions")? }
-    } else if let Some(eks) = of("eks") {
-        ResourceKind::Eks { clusters: eks.regions("clusters", |value| value.record().and_then(eks_cluster))? }
-    } else if let Some(ecs) = of("ecs") {
-        ResourceKind::Ecs { services: ecs.regions("services", |value| value.record().and_then(ecs_service))? }
-    } else if let Some(postgres) = of("postgresql") {
-        ResourceKind::Postgresql {
-            instances: postgres.regions("instances", |value| value.record().and_then(postgres_instance))?,
-        }
     } else {
-        ResourceKind::Msk { clusters: of("msk")?.regions("clusters", Value::text)? }
+        ResourceKind::Postgresql {
+            instances: of("postgresql")?.regions("instances", |value| value.record().and_then(postgres_instance))?,
+        }
     };
     Some(Resource { name: fields.text("name")?, kind })
 }
 
 /// Of a kind that declares its own keys.
-fn written(value: &Value) -> Option<Written> {
-    Some(match value {
-        Value::Text(text) => Written::Text(text.clone()),
-        Value::Integer(number) => Written::Number(*number),
-        Value::List(items) => Written::Texts(items.iter().map(Value::text).collect::<Option<_>>()?),
-        Value::Regions(regions) => {
-            let region = |(region, of): (&String, &Value)| Some((RegionId::new(region.as_str()).ok()?, written(of)?));
+fn written_keys(record: &Record, fields: Fields<'_>) -> Option<BTreeMap<String, Written>> {
+    fields.0.iter().map(|(key, value)| Some(((*key).to_owned(), written(&record.field(key)?.kind, value)?))).collect()
+}
+
+fn written(kind: &Kind, value: &Value) -> Option<Written> {
+    Some(match (value, kind) {
+        (Value::Text(text), _) => Written::Text(text.clone()),
+        (Value::Integer(number), _) => Written::Number(*number),
+        (Value::List(items), _) => Written::Texts(items.iter().map(Value::text).collect::<Option<_>>()?),
+        (Value::Regions(regions), Kind::Regions(kind)) => {
+            let region =
+                |(region, of): (&String, &Value)| Some((RegionId::new(region.as_str()).ok()?, written(kind, of)?));
             Written::ByRegion(regions.iter().map(region).collect::<Option<_>>()?)
         }
+        (Value::Regions(names), Kind::Names(kind)) => {
+            let member = |(name, of): (&String, &Value)| Some((name.clone(), written(kind, of)?));
+            Written::ByName(names.iter().map(member).collect::<Option<_>>()?)
+        }
+        (Value::Record(_), Kind::Record(record)) => Written::ByName(written_keys(record, value.record()?)?),
+        // The reader has checked each value against its kind.
+        (Value::Regions(_) | Value::Record(_), _) => return None,
         // No kind declares a key of these.
-        Value::Boolean(_) | Value::Decimal(_) | Value::Duration(_) | Value::Word(_) | Value::Record(_) => return None,
+        (Value::Boolean(_) | Value::Decimal(_) | Value::Duration(_) | Value::Word(_), _) => return None,
     })
 }
 
@@ -238,35 +241,6 @@ fn postgres_instance(fields: Fields<'_>) -> Option<PostgresInstance> {
         password_file: fields.text("password-file"),
         ca_file: fields.record("tls").and_then(|tls| tls.text("ca-file")),
         data_directory: fields.text("data-directory"),
-    })
-}
-
-fn eks_cluster(fields: Fields<'_>) -> Option<EksCluster> {
-    let nodes = |nodes: Fields<'_>| {
-        Some(Nodes {
-            group: fields.text("node-group")?,
-            min: nodes.integer("min")?,
-            max: nodes.integer("max")?,
-            desired: nodes.integer("desired")?,
-        })
-    };
-    Some(EksCluster {
-        cluster: fields.text("cluster")?,
-        nodes: match fields.record("nodes") {
-            Some(given) => Some(nodes(given)?),
-            None => None,
-        },
-        namespace: fields.text("namespace")?,
-        replicas: fields.integer("replicas")?,
-        deployments: fields.counts("deployments")?,
-    })
-}
-
-fn ecs_service(fields: Fields<'_>) -> Option<EcsService> {
-    Some(EcsService {
-        cluster: fields.text("cluster")?,
-        service: fields.text("service")?,
-        tasks: fields.integer("tasks")?,
     })
 }
 
@@ -490,10 +464,6 @@ impl<'a> Fields<'a> {
 
     fn integer(self, key: &str) -> Option<u32> {
         if let Value::Integer(value) = self.0.get(key)? { Some(*value) } else { None }
-    }
-
-    fn counts(self, key: &str) -> Option<BTreeMap<String, u32>> {
-        self.by_name(key, |count| if let Value::Integer(count) = count { Some(*count) } else { None })
     }
 
     /// None given: empty.

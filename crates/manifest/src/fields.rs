@@ -11,7 +11,6 @@ use mesh_core::manifest::keys::{default, joined, optional, record, required, wor
 
 const NAME: &str = "Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.";
 const STATUS: Kind = Kind::Integer { min: 100, max: 599 };
-const COUNT: Kind = Kind::Integer { min: 0, max: 100_000 };
 const TEXT_BY_REGION: Kind = Kind::Regions(&Kind::Text);
 
 pub static MANIFEST: Record = record(&[
@@ -148,16 +147,12 @@ static RESOURCE_FIELDS: [Field; OLDER.len() + kinds::FIELDS.len()] = joined(NAME
 static RESOURCE_KINDS: [&str; OLDER_KINDS.len() + kinds::KEYS.len()] = joined("", &OLDER_KINDS, kinds::KEYS);
 
 const NAMED: Field = required("name", Kind::Name, NAME);
-const OLDER: [Field; 7] = [
+const OLDER: [Field; 3] = [
     NAMED,
     optional("rds", Kind::Record(&RDS), "A primary DB instance and its cross-region read replicas."),
-    optional("dynamodb-global-table", Kind::Record(&DYNAMODB), "A DynamoDB global table."),
-    optional("eks", Kind::Record(&EKS), "EKS clusters, their node groups and deployments."),
-    optional("ecs", Kind::Record(&ECS), "ECS services."),
-    optional("msk", Kind::Record(&MSK), "MSK clusters."),
     optional("postgresql", Kind::Record(&POSTGRESQL), "A PostgreSQL primary and its streaming replicas."),
 ];
-const OLDER_KINDS: [&str; 6] = ["rds", "dynamodb-global-table", "eks", "ecs", "msk", "postgresql"];
+const OLDER_KINDS: [&str; 2] = ["rds", "postgresql"];
 
 static RDS: Record = record(&[
     required("instances", Kind::Regions(&Kind::Record(&RDS_INSTANCE)), "The instance in every region of the service."),
@@ -185,53 +180,6 @@ static RDS_INSTANCE: Record = record(&[
     optional("kms-key", Kind::Text, "The key of such a new replica, if the database is encrypted: keys are regional."),
     optional("parameter-group", Kind::Text, "The parameter group of such a new replica: groups are regional."),
 ]);
-
-static DYNAMODB: Record = record(&[
-    required("table", Kind::Text, "Table name."),
-    required("regions", Kind::List(&Kind::Name), "Regions with a replica."),
-]);
-
-static EKS: Record =
-    record(&[required("clusters", Kind::Regions(&Kind::Record(&EKS_CLUSTER)), "The cluster in each region.")]);
-
-static EKS_CLUSTER: Record = Record {
-    fields: &[
-        required("cluster", Kind::Text, "Cluster name."),
-        optional(
-            "node-group",
-            Kind::Text,
-            "Managed node group that is scaled. Leave it out where something else adds nodes, as Karpenter does.",
-        ),
-        optional("nodes", Kind::Record(&NODES), "Scaling of the node group while the region is active."),
-        required("namespace", Kind::Text, "Namespace of the deployments."),
-        required("replicas", COUNT, "Replicas that each deployment has at least while the region is active."),
-        optional(
-            "deployments",
-            Kind::Names(&COUNT),
-            "Replicas by deployment name. Without it, every deployment of the namespace is scaled.",
-        ),
-    ],
-    one_of: &[],
-    at_most_one: &[],
-    needs: &[("node-group", "nodes"), ("nodes", "node-group")],
-};
-
-static ECS: Record =
-    record(&[required("services", Kind::Regions(&Kind::Record(&ECS_SERVICE)), "The service in each region.")]);
-
-static ECS_SERVICE: Record = record(&[
-    required("cluster", Kind::Text, "Cluster name."),
-    required("service", Kind::Text, "Service name."),
-    required("tasks", COUNT, "Tasks that run at least while the region is active."),
-]);
-
-static NODES: Record = record(&[
-    required("min", COUNT, "Smallest size."),
-    required("max", COUNT, "Largest size."),
-    required("desired", COUNT, "Desired size."),
-]);
-
-static MSK: Record = record(&[required("clusters", TEXT_BY_REGION, "Cluster name in each region.")]);
 
 static POSTGRESQL: Record = record(&[required(
     "instances",

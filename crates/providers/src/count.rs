@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use mesh_core::ids::RegionId;
+use mesh_core::kinds::Declared;
 use mesh_core::manifest::PostgresInstance;
 
 use crate::Providers;
@@ -15,8 +16,8 @@ const AGAIN_WITHIN: Duration = Duration::from_secs(5);
 /// What is counted: here, and in the region that is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Count {
-    /// A table of DynamoDB.
-    Table { table: String, from: RegionId },
+    /// A resource of a kind that has items.
+    Items { resource: Box<Declared>, from: RegionId },
     /// A table of a PostgreSQL database, `schema.name` or a name of the schema `public`.
     Rows { table: String, there: Box<PostgresInstance>, here: Box<PostgresInstance> },
 }
@@ -35,8 +36,8 @@ impl Providers {
 
     async fn count_once(&self, count: &Count) -> Result<(u64, u64), String> {
         match count {
-            Count::Table { table, from } => {
-                self.tables.count(table, from).await.map_err(crate::aws::error::ReadError::reason)
+            Count::Items { resource, from } => {
+                self.kinds.count(resource, from).await.map_err(crate::aws::error::ReadError::reason)
             }
             Count::Rows { table, there, here } => {
                 let there = self.servers.count(there, table).await?;

@@ -7,45 +7,59 @@ use aws_config::SdkConfig;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{RegionId, StepId};
 use mesh_core::kinds::{Act, Declared, Declares, Deed};
-use mesh_core::survey::Thing;
+use mesh_core::survey::{Finding, Thing};
 use mesh_core::time::Timestamp;
 use serde::Deserialize;
 
+use crate::aws::bearer::Bearer;
 use crate::aws::cloudwatch::CloudWatch;
 use crate::aws::config::elsewhere;
-use crate::aws::error::ReadError;
+use crate::aws::eks::Eks;
+use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
+use crate::probe::AwsResource;
 
 /// What a module does for its resource.
 trait Provided: Declares + Sized {
-    type Does;
-    const CODES: Codes;
+    const CODES: Codes = Codes::NONE;
 
-    /// `accepted`: a call of this intent was.
+    /// `accepted`: the reference of this intent's call, if AWS has accepted one.
     async fn observe(
         aws: &Aws,
         job: &Job,
         deed: &Deed<Self, Self::Does>,
-        accepted: bool,
+        accepted: Option<&str>,
     ) -> Result<Observation, ReadError>;
 
-    /// `before`: what the look that asked for the call left.
-    async fn call(aws: &Aws, deed: &Deed<Self, Self::Does>, before: &str) -> CallResult;
+    /// `before`: what the look that asked for the call left. A kind whose steps change nothing has no call.
+    async fn call(_: &Aws, job: &Job, _: &Deed<Self, Self::Does>, _before: &str) -> CallResult {
+        CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", job.action.name()) }
+    }
 
-    /// What is in this region, for `meshctl import`.
-    async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError>;
+    /// What is in this region, for `meshctl import`. A kind that has a list of its own in the inventory returns nothing.
+    async fn discover(_: &Aws) -> Result<Listed<Thing>, ReadError> {
+        Ok(Listed { items: Vec::new(), more: false })
+    }
 
-    /// How far this region's copy is behind, as last published, and when that was measured.
-    async fn lag(&self, _: &Aws, _: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
+    /// How far the copy in a region is behind, as last published in this one, and when that was measured.
+    async fn lag(&self, _: &Aws, _: &RegionId, _: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
         Ok(None)
     }
-}
 
-/// What AWS means by codes that only one service has.
-struct Codes {
-    not_found: &'static [&'static str],
-    /// The call was not carried out, since the resource was in a state that passes.
-    not_now: &'static [&'static str],
+    /// The number of its items in another region, and here.
+    async fn count(&self, _: &Aws, _: &RegionId) -> Result<(u64, u64), ReadError> {
+        Err(ReadError::NotFound(format!("{} has no items", Self::KEY)))
+    }
+
+    /// What a check of kind `aws-status` asks about in a region.
+    fn status(&self, _: &RegionId) -> Option<AwsResource> {
+        None
+    }
+
+    /// What `meshctl doctor` adds to a look that succeeded.
+    fn advice(_: &Deed<Self, Self::Does>, _subject: &str, _read_back: &str) -> Option<Finding> {
+        None
+    }
 }
 
 /// What the clients of all kinds are made from.
@@ -54,16 +68,28 @@ pub(crate) struct Aws {
     region: RegionId,
     call_timeout: Duration,
     metric_period_s: u32,
+    /// It keeps the connections to clusters.
+    pub(crate) kubernetes: eks::pods::Api,
 }
 
 macro_rules! kinds {
     ($( $Kind:ident in $module:ident ),+ $(,)?) => {
-        $( mod $module; )+
+        $( pub(crate) mod $module; )+
 
-        const CODES: &[Codes] = &[$( mesh_core::kinds::$module::$Kind::CODES, )+];
+        pub(crate) const CODES: &[Codes] = &[$( mesh_core::kinds::$module::$Kind::CODES, )+];
+
+        pub(crate) fn status(resource: &Declared, region: &RegionId) -> Option<AwsResource> {
+            match resource { $( Declared::$Kind(resource) => Provided::status(resource, region), )+ }
+        }
+
+        pub(crate) fn advice(act: &Act, subject: &str, read_back: &str) -> Option<Finding> {
+            match act {
+                $( Act::$Kind(deed) => <mesh_core::kinds::$module::$Kind as Provided>::advice(deed, subject, read_back), )+
+            }
+        }
 
         impl Aws {
-            pub(crate) async fn observe(&self, job: &Job, act: &Act, accepted: bool) -> Observation {
+            pub(crate) async fn observe(&self, job: &Job, act: &Act, accepted: Option<&str>) -> Observation {
                 let seen = match act {
                     $( Act::$Kind(deed) => {
                         <mesh_core::kinds::$module::$Kind as Provided>::observe(self, job, deed, accepted).await
@@ -72,20 +98,27 @@ macro_rules! kinds {
                 seen.unwrap_or_else(Observation::from)
             }
 
-            pub(crate) async fn call(&self, act: &Act, before: &str) -> CallResult {
+            pub(crate) async fn call(&self, job: &Job, act: &Act, before: &str) -> CallResult {
                 match act {
-                    $( Act::$Kind(deed) => <mesh_core::kinds::$module::$Kind as Provided>::call(self, deed, before).await, )+
+                    $( Act::$Kind(deed) => {
+                        <mesh_core::kinds::$module::$Kind as Provided>::call(self, job, deed, before).await
+                    } )+
                 }
             }
 
             pub(crate) async fn lag(
                 &self,
                 resource: &Declared,
+                region: &RegionId,
                 now: Timestamp,
             ) -> Result<Option<(Duration, Timestamp)>, ReadError> {
                 match resource {
-                    $( Declared::$Kind(resource) => Provided::lag(resource, self, now).await, )+
+                    $( Declared::$Kind(resource) => Provided::lag(resource, self, region, now).await, )+
                 }
+            }
+
+            pub(crate) async fn count(&self, resource: &Declared, from: &RegionId) -> Result<(u64, u64), ReadError> {
+                match resource { $( Declared::$Kind(resource) => Provided::count(resource, self, from).await, )+ }
             }
 
             /// What is here of each kind, by its key. A service that is slow to answer keeps no other waiting.
@@ -99,6 +132,10 @@ macro_rules! kinds {
 }
 
 kinds! {
+    DynamodbGlobalTable in dynamodb,
+    Eks in eks,
+    Ecs in ecs,
+    Msk in msk,
     Aurora in aurora,
     Elasticache in elasticache,
     AutoScaling in auto_scaling,
@@ -107,7 +144,8 @@ kinds! {
 
 impl Aws {
     pub(crate) fn new(config: &SdkConfig, region: &RegionId, call_timeout: Duration, metric_period_s: u32) -> Self {
-        Self { config: config.clone(), region: region.clone(), call_timeout, metric_period_s }
+        let kubernetes = eks::pods::Api::new(Eks::new(config), Bearer::new(config, region), call_timeout);
+        Self { config: config.clone(), region: region.clone(), call_timeout, metric_period_s, kubernetes }
     }
 
     /// For clients of this region; of another one, which may be the dead one, with short deadlines.
@@ -125,19 +163,25 @@ impl Aws {
     }
 }
 
-pub(crate) fn is_not_found(code: &str) -> bool {
-    CODES.iter().any(|of| of.not_found.contains(&code))
+/// What a step read back.
+fn recorded<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>) -> Option<T> {
+    serde_json::from_str(job.evidence.get(step?)?).ok()
 }
 
-pub(crate) fn is_not_now(code: &str) -> bool {
-    CODES.iter().any(|of| of.not_now.contains(&code))
+/// The look that recorded what an undo restores, for messages.
+fn as_of<R, D>(deed: &Deed<R, D>) -> &str {
+    deed.as_of.as_ref().map_or("the look", StepId::as_str)
+}
+
+/// The manifest names nothing for a step in a region. No plan has such a step.
+fn unnamed(what: &str, region: &RegionId) -> ReadError {
+    ReadError::NotFound(format!("the manifest names no {what} in {region}"))
 }
 
 /// In step `own`, or while it is taken back: what the step `other` of the same resource read back. Ids are `<name>-<resource>`.
 fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, own: &str, other: &str) -> Option<T> {
     let resource = job.step.as_str().strip_prefix(own)?;
-    let step = StepId::new(format!("{other}{resource}")).ok()?;
-    serde_json::from_str(job.evidence.get(&step)?).ok()
+    recorded(job, StepId::new(format!("{other}{resource}")).ok().as_ref())
 }
 
 /// Ready, unless a call of this intent was accepted: then its effect is on the way.

@@ -12,23 +12,15 @@ use mesh_core::plan::Action;
 use mesh_core::time::{Timestamp, duration_millis};
 
 use crate::aws::apigateway::ApiGateway;
-use crate::aws::bearer::Bearer;
-use crate::aws::cloudwatch::{CloudWatch, Latency};
-use crate::aws::ecs::Ecs;
-use crate::aws::eks::Eks;
-use crate::aws::kafka::Kafka;
+use crate::aws::cloudwatch::CloudWatch;
 use crate::aws::rds::Rds;
 use crate::aws::route53::Route53;
 use crate::aws::sns::Sns;
 use crate::aws::sts::{Caller, Sts};
 use crate::config::{ProvidersConfig, SetupError};
 use crate::dns::Resolver;
-use crate::dynamodb::Tables;
-use crate::ecs::Services;
-use crate::eks::NodeGroups;
 use crate::gateway::Stages;
 use crate::hook::Hooks;
-use crate::kubernetes::Workloads;
 use crate::outlets::Outlets;
 use crate::postgres::Servers;
 use crate::probe::Trouble;
@@ -40,7 +32,7 @@ use crate::rfc2136::{Fault, Zones};
 use crate::route53::{Records, health};
 use crate::sns::Notices;
 use crate::verify::{self, Question};
-use crate::{Provider, ServerSeen, aws, clients, kinds, kubernetes, mesh_dns, msk, resolvers};
+use crate::{Provider, ServerSeen, aws, clients, kinds, mesh_dns, resolvers};
 
 pub struct Providers {
     region: RegionId,
@@ -54,16 +46,11 @@ pub struct Providers {
     served: mesh_dns::Zones,
     notices: Notices,
     outlets: Outlets,
-    node_groups: NodeGroups,
-    workloads: Workloads,
-    services: Services,
-    kafka: Kafka,
-    pub(crate) tables: Tables,
     pub(crate) servers: Servers,
     hooks: Hooks,
     programs: Programs,
     stages: Stages,
-    kinds: kinds::Aws,
+    pub(crate) kinds: kinds::Aws,
 }
 
 impl Providers {
@@ -72,7 +59,6 @@ impl Providers {
         config.aws.check()?;
         let resolver = Resolver::new(config.nameservers.clone());
         let regional = aws::config::load(&config.region, &config.aws).await;
-        let eks = Eks::new(&regional);
         let asker = Asker::new(&config, regional.clone(), resolver.clone());
         Ok(Arc::new(Self {
             call_timeout: config.aws.call_timeout,
@@ -92,15 +78,6 @@ impl Providers {
             ),
             notices: Notices::new(Sns::new(&regional), config.region.clone()),
             outlets: Outlets::new(asker.dialer().clone(), config.aws.call_timeout),
-            node_groups: NodeGroups(eks.clone()),
-            workloads: Workloads(kubernetes::Api::new(
-                eks,
-                Bearer::new(&regional, &config.region),
-                config.aws.call_timeout,
-            )),
-            services: Services(Ecs::new(&regional)),
-            kafka: Kafka::new(&regional),
-            tables: Tables::new(&regional, &config.region, config.aws.cloudwatch_period_s, config.aws.call_timeout),
             servers: Servers::new(config.credentials_dir.clone(), &config.postgresql, resolver.clone()),
             hooks: Hooks(config.hooks.clone()),
             programs: Programs::new(&config),
@@ -123,31 +100,13 @@ impl Providers {
         self.databases.lag(instance, unix_now()).await.map_err(aws::error::ReadError::reason)
     }
 
-    /// How far `receiving` is behind this region in a global table, as last published here, and the time it is of.
-    /// `None`: nothing was published in the last ten minutes, since nothing was written. A strongly consistent table is never
-    /// behind.
-    pub async fn dynamodb_lag(
+    /// How far the copy of a resource in `region` is behind, as last published here, and the time that is of.
+    pub async fn declared_lag(
         &self,
-        table: &str,
-        receiving: &RegionId,
+        resource: &Declared,
+        region: &RegionId,
     ) -> Result<Option<(Duration, Timestamp)>, String> {
-        let cloudwatch = &self.databases.cloudwatch;
-        match cloudwatch.replication_latency(table, receiving, unix_now()).await {
-            Ok(Latency::Measured(points)) => match points.last() {
-                Some(point) => Ok(Some((point.lag, point.at))),
-                None => {
-                    let found = self.tables.dynamodb.table(table).await.map_err(aws::error::ReadError::reason)?;
-                    Ok(found.is_strong.then(|| (Duration::ZERO, unix_now())))
-                }
-            },
-            Ok(Latency::Unreachable(reason)) => Err(reason),
-            Err(error) => Err(error.reason()),
-        }
-    }
-
-    /// How far this region's copy of a resource is behind, as last published, and the time that is of.
-    pub async fn declared_lag(&self, resource: &Declared) -> Result<Option<(Duration, Timestamp)>, String> {
-        self.kinds.lag(resource, unix_now()).await.map_err(aws::error::ReadError::reason)
+        self.kinds.lag(resource, region, unix_now()).await.map_err(aws::error::ReadError::reason)
     }
 
     /// What a name answers instead of what the manifest says for the active region, if so.
@@ -192,18 +151,6 @@ impl Providers {
             | Action::RdsSetAside { .. }
             | Action::RdsCreateReplica { .. }
             | Action::RdsSetParameterGroup { .. }
-            | Action::EksCheckNodegroup { .. }
-            | Action::EksScaleNodegroup { .. }
-            | Action::EksRestoreNodegroup { .. }
-            | Action::KubernetesCheck { .. }
-            | Action::KubernetesScale { .. }
-            | Action::KubernetesRestore { .. }
-            | Action::EcsCheckService { .. }
-            | Action::EcsScaleService { .. }
-            | Action::EcsRestoreService { .. }
-            | Action::MskCheckCluster { .. }
-            | Action::DynamodbCheckReplica { .. }
-            | Action::DynamodbAwaitLag { .. }
             | Action::PostgresCheckReplica { .. }
             | Action::PostgresFence { .. }
             | Action::PostgresUnfence { .. }
@@ -300,19 +247,6 @@ impl Provider for Providers {
                 };
                 verify::observe(job, &question, self.call_timeout, self.asker.dialer()).await
             }
-            Action::EksCheckNodegroup { .. }
-            | Action::EksScaleNodegroup { .. }
-            | Action::EksRestoreNodegroup { .. } => self.node_groups.observe(job, accepted).await,
-            Action::KubernetesCheck { .. } | Action::KubernetesScale { .. } | Action::KubernetesRestore { .. } => {
-                self.workloads.observe(job).await
-            }
-            Action::EcsCheckService { .. } | Action::EcsScaleService { .. } | Action::EcsRestoreService { .. } => {
-                self.services.observe(job, accepted).await
-            }
-            Action::MskCheckCluster { cluster } => msk::observe(&self.kafka, cluster).await,
-            Action::DynamodbCheckReplica { .. } | Action::DynamodbAwaitLag { .. } => {
-                self.tables.observe(job, unix_now()).await
-            }
             Action::PostgresCheckReplica { .. }
             | Action::PostgresFence { .. }
             | Action::PostgresUnfence { .. }
@@ -328,7 +262,7 @@ impl Provider for Providers {
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.observe(job).await,
             Action::ApiGatewayClose { .. } | Action::ApiGatewayOpen { .. } => self.stages.observe(job).await,
             Action::RunProgram { program } => self.programs.observe(job, program, accepted).await,
-            Action::Kind { act } => self.kinds.observe(job, act, accepted.is_some()).await,
+            Action::Kind { act } => self.kinds.observe(job, act, accepted).await,
             Action::Grant | Action::Wait { .. } | Action::Approve { .. } | Action::OtherRun { .. } => {
                 Observation::Blocked { reason: format!("a {} is committed, not carried out", job.action.name()) }
             }
@@ -357,11 +291,6 @@ impl Provider for Providers {
             Action::DnsReplace { .. } | Action::DnsCreateToken { .. } => self.zones.call(job, before).await,
             Action::SnsNotify { .. } => self.notices.call(job).await,
             Action::Notify { .. } => self.outlets.call(job).await,
-            Action::EksScaleNodegroup { .. } | Action::EksRestoreNodegroup { .. } => {
-                self.node_groups.call(job, before).await
-            }
-            Action::KubernetesScale { .. } | Action::KubernetesRestore { .. } => self.workloads.call(job, before).await,
-            Action::EcsScaleService { .. } | Action::EcsRestoreService { .. } => self.services.call(job, before).await,
             Action::PostgresFence { .. }
             | Action::PostgresUnfence { .. }
             | Action::PostgresPromote { .. }
@@ -369,7 +298,7 @@ impl Provider for Providers {
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.call(job).await,
             Action::ApiGatewayClose { .. } | Action::ApiGatewayOpen { .. } => self.stages.call(job, before).await,
             Action::RunProgram { program } => self.programs.call(job, program).await,
-            Action::Kind { act } => self.kinds.call(act, before).await,
+            Action::Kind { act } => self.kinds.call(job, act, before).await,
             Action::RdsCheckReplica { .. }
             | Action::RdsAwaitCaughtUp { .. }
             | Action::RdsAwaitLag { .. }
@@ -380,12 +309,6 @@ impl Provider for Providers {
             | Action::PostgresClients { .. }
             | Action::ClientsLeave { .. }
             | Action::ResolversAnswer { .. }
-            | Action::EksCheckNodegroup { .. }
-            | Action::KubernetesCheck { .. }
-            | Action::EcsCheckService { .. }
-            | Action::MskCheckCluster { .. }
-            | Action::DynamodbCheckReplica { .. }
-            | Action::DynamodbAwaitLag { .. }
             | Action::Route53Check { .. }
             | Action::SteerCheck { .. }
             | Action::SteerMove { .. }

@@ -5,8 +5,31 @@ use std::time::Duration;
 
 use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
+use mesh_core::kinds::{Act, Deed};
 use mesh_core::plan::{Action, Retry};
 use mesh_core::run::Direction;
+
+pub(crate) fn here() -> RegionId {
+    RegionId::new("us-west-2").expect("a name")
+}
+
+/// Of a move to [`here`].
+pub(crate) fn deed<R, D>(resource: R, does: D) -> Deed<R, D> {
+    Deed::new(resource, does, &RegionId::new("us-east-1").expect("a name"), &here())
+}
+
+pub(crate) fn of_cluster(does: eks::Does) -> Action {
+    let cluster = EksCluster {
+        cluster: "maip".to_owned(),
+        node_group: Some("nodes".to_owned()),
+        nodes: Some(Nodes { min: 4, max: 20, desired: 8 }),
+        namespace: "maip-services".to_owned(),
+        replicas: 4,
+        deployments: BTreeMap::new(),
+    };
+    Action::Kind { act: Act::Eks(deed(Eks { clusters: [(here(), cluster)].into() }, does)) }
+}
 
 pub(crate) fn job(step: &str, action: Action) -> Job {
     Job {
@@ -16,7 +39,7 @@ pub(crate) fn job(step: &str, action: Action) -> Job {
         direction: Direction::Forward,
         token: "7.12".parse().expect("a token"),
         key: format!("maip-g7/{step}"),
-        region: RegionId::new("us-west-2").expect("a name"),
+        region: here(),
         action,
         time_left: Duration::from_secs(60),
         retry: Retry {

@@ -98,42 +98,6 @@ impl From<&Action> for v1::Action {
             Action::DnsCreateToken { zone, record } => {
                 Wire::DnsCreateToken(v1::DnsName { zone, record, sets: Vec::new() })
             }
-            Action::EksCheckNodegroup { cluster, node_group } => {
-                Wire::EksCheckNodegroup(v1::EksNodegroup { cluster, node_group, as_of: String::new() })
-            }
-            Action::EksScaleNodegroup { cluster, node_group, min, max, desired } => {
-                Wire::EksScaleNodegroup(v1::EksScaleNodegroup { cluster, node_group, min, max, desired })
-            }
-            Action::EksRestoreNodegroup { cluster, node_group, as_of } => {
-                Wire::EksRestoreNodegroup(v1::EksNodegroup { cluster, node_group, as_of: as_of.into() })
-            }
-            Action::KubernetesCheck { cluster, namespace, replicas, deployments } => {
-                Wire::KubernetesCheck(v1::KubernetesCheck { cluster, namespace, replicas, deployments })
-            }
-            Action::KubernetesScale { cluster, namespace, replicas, deployments } => {
-                Wire::KubernetesScale(v1::KubernetesScale { cluster, namespace, replicas, deployments })
-            }
-            Action::KubernetesRestore { cluster, namespace, as_of } => {
-                Wire::KubernetesRestore(v1::KubernetesRestore { cluster, namespace, as_of: as_of.into() })
-            }
-            Action::EcsCheckService { cluster, service } => {
-                Wire::EcsCheckService(v1::EcsTarget { cluster, service, as_of: String::new() })
-            }
-            Action::EcsScaleService { cluster, service, tasks } => {
-                Wire::EcsScaleService(v1::EcsScaleService { cluster, service, tasks })
-            }
-            Action::EcsRestoreService { cluster, service, as_of } => {
-                Wire::EcsRestoreService(v1::EcsTarget { cluster, service, as_of: as_of.into() })
-            }
-            Action::MskCheckCluster { cluster } => Wire::MskCheckCluster(v1::MskCheckCluster { cluster }),
-            Action::DynamodbCheckReplica { table, from } => {
-                Wire::DynamodbCheckReplica(v1::DynamodbCheckReplica { table, from: from.into() })
-            }
-            Action::DynamodbAwaitLag { table, from, lag_max } => Wire::DynamodbAwaitLag(v1::DynamodbAwaitLag {
-                table,
-                from: from.into(),
-                lag_max_ms: duration_millis(lag_max),
-            }),
             Action::PostgresCheckReplica { instance, source, promoted_ok } => {
                 Wire::PostgresCheckReplica(v1::PostgresCheckReplica {
                     instance: Some((&instance).into()),
@@ -324,73 +288,6 @@ impl TryFrom<v1::Action> for Action {
                 let (zone, record, _) = decode_dns(name)?;
                 Ok(Self::DnsCreateToken { zone, record })
             }
-            Wire::EksCheckNodegroup(wire) => {
-                let (cluster, node_group) = decode_node_group(wire.cluster, wire.node_group)?;
-                Ok(Self::EksCheckNodegroup { cluster, node_group })
-            }
-            Wire::EksScaleNodegroup(v1::EksScaleNodegroup { cluster, node_group, min, max, desired }) => {
-                let (cluster, node_group) = decode_node_group(cluster, node_group)?;
-                Ok(Self::EksScaleNodegroup { cluster, node_group, min, max, desired })
-            }
-            Wire::EksRestoreNodegroup(wire) => {
-                let as_of = Fields("EksNodegroup").name("as_of", wire.as_of)?;
-                let (cluster, node_group) = decode_node_group(wire.cluster, wire.node_group)?;
-                Ok(Self::EksRestoreNodegroup { cluster, node_group, as_of })
-            }
-            Wire::KubernetesCheck(v1::KubernetesCheck { cluster, namespace, replicas, deployments }) => {
-                const F: Fields = Fields("KubernetesCheck");
-                Ok(Self::KubernetesCheck {
-                    cluster: F.text("cluster", cluster)?,
-                    namespace: F.text("namespace", namespace)?,
-                    replicas,
-                    deployments: F.counts("deployments", deployments)?,
-                })
-            }
-            Wire::KubernetesScale(v1::KubernetesScale { cluster, namespace, replicas, deployments }) => {
-                const F: Fields = Fields("KubernetesScale");
-                Ok(Self::KubernetesScale {
-                    cluster: F.text("cluster", cluster)?,
-                    namespace: F.text("namespace", namespace)?,
-                    replicas,
-                    deployments: F.counts("deployments", deployments)?,
-                })
-            }
-            Wire::KubernetesRestore(v1::KubernetesRestore { cluster, namespace, as_of }) => {
-                const F: Fields = Fields("KubernetesRestore");
-                Ok(Self::KubernetesRestore {
-                    cluster: F.text("cluster", cluster)?,
-                    namespace: F.text("namespace", namespace)?,
-                    as_of: F.name("as_of", as_of)?,
-                })
-            }
-            Wire::EcsCheckService(wire) => {
-                let (cluster, service) = decode_ecs(wire.cluster, wire.service)?;
-                Ok(Self::EcsCheckService { cluster, service })
-            }
-            Wire::EcsScaleService(v1::EcsScaleService { cluster, service, tasks }) => {
-                let (cluster, service) = decode_ecs(cluster, service)?;
-                Ok(Self::EcsScaleService { cluster, service, tasks })
-            }
-            Wire::EcsRestoreService(wire) => {
-                let as_of = Fields("EcsTarget").name("as_of", wire.as_of)?;
-                let (cluster, service) = decode_ecs(wire.cluster, wire.service)?;
-                Ok(Self::EcsRestoreService { cluster, service, as_of })
-            }
-            Wire::MskCheckCluster(v1::MskCheckCluster { cluster }) => {
-                Ok(Self::MskCheckCluster { cluster: Fields("MskCheckCluster").text("cluster", cluster)? })
-            }
-            Wire::DynamodbCheckReplica(v1::DynamodbCheckReplica { table, from }) => {
-                const F: Fields = Fields("DynamodbCheckReplica");
-                Ok(Self::DynamodbCheckReplica { table: F.text("table", table)?, from: F.name("from", from)? })
-            }
-            Wire::DynamodbAwaitLag(v1::DynamodbAwaitLag { table, from, lag_max_ms }) => {
-                const F: Fields = Fields("DynamodbAwaitLag");
-                Ok(Self::DynamodbAwaitLag {
-                    table: F.text("table", table)?,
-                    from: F.name("from", from)?,
-                    lag_max: F.duration("lag_max_ms", lag_max_ms)?,
-                })
-            }
             Wire::PostgresCheckReplica(v1::PostgresCheckReplica { instance, source, promoted_ok }) => {
                 const F: Fields = Fields("PostgresCheckReplica");
                 let (instance, source) = (F.message("instance", instance)?, F.message("source", source)?);
@@ -529,16 +426,6 @@ fn decode_dns(wire: v1::DnsName) -> Result<(String, String, Vec<RecordSet>), Dec
     const F: Fields = Fields("DnsName");
     let v1::DnsName { zone, record, sets } = wire;
     Ok((F.text("zone", zone)?, F.text("record", record)?, F.list("sets", sets)?))
-}
-
-fn decode_node_group(cluster: String, node_group: String) -> Result<(String, String), DecodeError> {
-    const F: Fields = Fields("EksNodegroup");
-    Ok((F.text("cluster", cluster)?, F.text("node_group", node_group)?))
-}
-
-fn decode_ecs(cluster: String, service: String) -> Result<(String, String), DecodeError> {
-    const F: Fields = Fields("EcsTarget");
-    Ok((F.text("cluster", cluster)?, F.text("service", service)?))
 }
 
 fn decode_verify(wire: v1::HttpVerify) -> Result<Action, DecodeError> {

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use mesh_core::kinds::{Act, Declared};
 use mesh_core::manifest::keys::Written;
+use mesh_core::time::duration_millis;
 
 use crate::DecodeError;
+use crate::bounds::LIST_LEN_MAX;
 use crate::fields::{Decoded, Fields, by_name, strings};
 use crate::v1::{self, key_value::Value};
 
@@ -35,6 +37,8 @@ impl From<&Act> for v1::KindAct {
             does: act.facts().name.to_owned(),
             from: from.to_string(),
             to: to.to_string(),
+            as_of: act.as_of().map(ToString::to_string),
+            lag_max_ms: duration_millis(act.lag_max()),
         }
     }
 }
@@ -44,10 +48,13 @@ impl TryFrom<v1::KindAct> for Act {
 
     fn try_from(wire: v1::KindAct) -> Result<Self, DecodeError> {
         const F: Fields = Fields("KindAct");
-        let v1::KindAct { resource, does, from, to } = wire;
+        let v1::KindAct { resource, does, from, to, as_of, lag_max_ms } = wire;
         let resource: Declared = F.message("resource", resource)?;
         let (from, to) = (F.name("from", from)?, F.name("to", to)?);
-        Self::named(&resource, &does, &from, &to).ok_or_else(|| F.refuse("does", "is no step of this kind"))
+        let act =
+            Self::named(&resource, &does, &from, &to).ok_or_else(|| F.refuse("does", "is no step of this kind"))?;
+        let as_of = as_of.map(|step| F.name("as_of", step)).transpose()?;
+        Ok(act.with(as_of, F.duration("lag_max_ms", lag_max_ms)?))
     }
 }
 
@@ -56,12 +63,9 @@ pub(super) fn encode_keys(keys: &BTreeMap<String, Written>) -> BTreeMap<String, 
 }
 
 pub(super) fn decode_keys(of: Fields, keys: BTreeMap<String, v1::KeyValue>) -> Decoded<BTreeMap<String, Written>> {
-    of.len("keys", keys.len(), KEYS_MAX)?;
+    of.len("keys", keys.len(), LIST_LEN_MAX)?;
     keys.into_iter().map(|(key, value)| Ok((of.text("keys", key)?, of.nested("keys", value)?))).collect()
 }
-
-/// No kind has a third of them.
-const KEYS_MAX: usize = 32;
 
 impl From<&Written> for v1::KeyValue {
     fn from(written: &Written) -> Self {
@@ -70,6 +74,7 @@ impl From<&Written> for v1::KeyValue {
             Written::Number(number) => Value::Number(*number),
             Written::Texts(texts) => Value::Texts(v1::KeyTexts { texts: strings(texts) }),
             Written::ByRegion(regions) => Value::ByRegion(v1::KeyByRegion { regions: by_name(regions, Into::into) }),
+            Written::ByName(names) => Value::ByName(v1::KeyByName { names: encode_keys(names) }),
         };
         Self { value: Some(value) }
     }
@@ -84,6 +89,7 @@ impl TryFrom<v1::KeyValue> for Written {
             Value::Text(text) => Ok(Self::Text(F.text("text", text)?)),
             Value::Number(number) => Ok(Self::Number(number)),
             Value::Texts(v1::KeyTexts { texts }) => Ok(Self::Texts(F.text_set("texts", texts)?)),
+            Value::ByName(v1::KeyByName { names }) => Ok(Self::ByName(decode_keys(F, names)?)),
             Value::ByRegion(v1::KeyByRegion { regions }) => {
                 Ok(Self::ByRegion(F.map("by_region", regions, |path, value| F.nested(path, value))?))
             }

@@ -1,6 +1,4 @@
-use mesh_core::manifest::{
-    EcsService, EksCluster, Nodes, Placement, PostgresInstance, RdsInstance, Resource, ResourceKind,
-};
+use mesh_core::manifest::{Placement, PostgresInstance, RdsInstance, Resource, ResourceKind};
 
 use crate::DecodeError;
 use crate::fields::{Fields, by_name, strings};
@@ -14,12 +12,6 @@ impl From<&Resource> for v1::Resource {
                 instances: by_name(instances, Into::into),
                 backup_retention_days: *backup_retention_days,
             }),
-            ResourceKind::DynamodbGlobalTable { table, regions } => {
-                Kind::DynamodbGlobalTable(v1::DynamodbGlobalTable { table: table.clone(), regions: strings(regions) })
-            }
-            ResourceKind::Eks { clusters } => Kind::Eks(v1::EksResource { clusters: by_name(clusters, Into::into) }),
-            ResourceKind::Ecs { services } => Kind::Ecs(v1::EcsResource { services: by_name(services, Into::into) }),
-            ResourceKind::Msk { clusters } => Kind::Msk(v1::MskResource { clusters: by_name(clusters, Clone::clone) }),
             ResourceKind::Postgresql { instances } => {
                 Kind::Postgresql(v1::PostgresResource { instances: by_name(instances, Into::into) })
             }
@@ -50,24 +42,6 @@ impl TryFrom<Kind> for ResourceKind {
                     instances: F.map("instances", instances, |path, instance| F.nested(path, instance))?,
                     backup_retention_days,
                 })
-            }
-            Kind::DynamodbGlobalTable(v1::DynamodbGlobalTable { table, regions }) => {
-                const F: Fields = Fields("DynamodbGlobalTable");
-                Ok(Self::DynamodbGlobalTable {
-                    table: F.text("table", table)?,
-                    regions: F.name_set("regions", regions)?,
-                })
-            }
-            Kind::Eks(v1::EksResource { clusters }) => {
-                const F: Fields = Fields("EksResource");
-                Ok(Self::Eks { clusters: F.map("clusters", clusters, |path, cluster| F.nested(path, cluster))? })
-            }
-            Kind::Ecs(v1::EcsResource { services }) => {
-                const F: Fields = Fields("EcsResource");
-                Ok(Self::Ecs { services: F.map("services", services, |path, service| F.nested(path, service))? })
-            }
-            Kind::Msk(v1::MskResource { clusters }) => {
-                Ok(Self::Msk { clusters: Fields("MskResource").text_map("clusters", clusters)? })
             }
             Kind::Postgresql(v1::PostgresResource { instances }) => {
                 const F: Fields = Fields("PostgresResource");
@@ -148,55 +122,5 @@ impl TryFrom<v1::RdsPlacement> for Placement {
             kms_key: F.text_optional("kms_key", kms_key)?,
             parameter_group: F.text_optional("parameter_group", parameter_group)?,
         })
-    }
-}
-
-impl From<&EksCluster> for v1::EksCluster {
-    fn from(eks: &EksCluster) -> Self {
-        let EksCluster { cluster, nodes, namespace, replicas, deployments } = eks;
-        let nodes = nodes.clone().map(|Nodes { group, min, max, desired }| v1::EksNodes { group, min, max, desired });
-        Self {
-            cluster: cluster.clone(),
-            nodes,
-            namespace: namespace.clone(),
-            replicas: *replicas,
-            deployments: deployments.clone(),
-        }
-    }
-}
-
-impl TryFrom<v1::EksCluster> for EksCluster {
-    type Error = DecodeError;
-
-    fn try_from(wire: v1::EksCluster) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("EksCluster");
-        let v1::EksCluster { cluster, nodes, namespace, replicas, deployments } = wire;
-        let nodes = nodes.map(|v1::EksNodes { group, min, max, desired }| {
-            Ok(Nodes { group: F.text("nodes.group", group)?, min, max, desired })
-        });
-        Ok(Self {
-            cluster: F.text("cluster", cluster)?,
-            nodes: nodes.transpose()?,
-            namespace: F.text("namespace", namespace)?,
-            replicas,
-            deployments: F.counts("deployments", deployments)?,
-        })
-    }
-}
-
-impl From<&EcsService> for v1::EcsService {
-    fn from(ecs: &EcsService) -> Self {
-        let EcsService { cluster, service, tasks } = ecs;
-        Self { cluster: cluster.clone(), service: service.clone(), tasks: *tasks }
-    }
-}
-
-impl TryFrom<v1::EcsService> for EcsService {
-    type Error = DecodeError;
-
-    fn try_from(wire: v1::EcsService) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("EcsService");
-        let v1::EcsService { cluster, service, tasks } = wire;
-        Ok(Self { cluster: F.text("cluster", cluster)?, service: F.text("service", service)?, tasks })
     }
 }

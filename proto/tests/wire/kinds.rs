@@ -1,10 +1,11 @@
 //! Resources of the kinds that declare their own keys. A new kind is among them by itself, and changes no golden file.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::{Declared, FIELDS, keys_of};
-use mesh_core::manifest::keys::{Kind, Written};
+use mesh_core::manifest::keys::{Kind, Record, Written};
 use mesh_core::manifest::{Resource, ResourceKind};
 use mesh_core::plan::Action;
 use mesh_core::survey::{Sight, Thing};
@@ -22,6 +23,8 @@ fn written(kind: &Kind, nth: u32) -> Written {
         ),
         Kind::List(_) => Written::Texts([format!("one-{nth}"), format!("two-{nth}")].into()),
         Kind::Integer { .. } | Kind::Percent => Written::Number(nth),
+        Kind::Names(inner) => Written::ByName([(format!("name.{nth}"), written(inner, nth))].into()),
+        Kind::Record(record) => Written::ByName(members(record, nth)),
         // A type that is written otherwise is refused below.
         Kind::Text
         | Kind::Name
@@ -31,15 +34,16 @@ fn written(kind: &Kind, nth: u32) -> Written {
         | Kind::Seconds
         | Kind::Window
         | Kind::Rule
-        | Kind::Word(_)
-        | Kind::Names(_)
-        | Kind::Record(_) => Written::Text(format!("text-{nth}")),
+        | Kind::Word(_) => Written::Text(format!("text-{nth}")),
     }
 }
 
+fn members(record: &Record, first: u32) -> BTreeMap<String, Written> {
+    record.fields.iter().zip(first..).map(|(field, nth)| (field.key.to_owned(), written(&field.kind, nth))).collect()
+}
+
 fn keys(kind: &str) -> BTreeMap<String, Written> {
-    let fields = keys_of(kind).expect("a table of keys").fields;
-    fields.iter().zip(7..).map(|(field, nth)| (field.key.to_owned(), written(&field.kind, nth))).collect()
+    members(keys_of(kind).expect("a table of keys"), 7)
 }
 
 fn declared() -> impl Iterator<Item = Declared> {
@@ -54,7 +58,9 @@ pub fn resources() -> Vec<Resource> {
 
 pub fn actions() -> Vec<Action> {
     let [from, to] = regions();
-    declared().flat_map(|declared| declared.acts(&from, &to)).map(|act| Action::Kind { act }).collect()
+    let acts = declared().flat_map(|declared| declared.acts(&from, &to));
+    let both = acts.flat_map(|act| [act.clone().with(Some(id("look")), Duration::from_millis(30_001)), act]);
+    both.map(|act| Action::Kind { act }).collect()
 }
 
 pub fn things() -> BTreeMap<String, Sight<Vec<Thing>>> {

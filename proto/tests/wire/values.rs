@@ -28,11 +28,10 @@ use mesh_core::manifest::steps::{
     CustomStep, Does, OnFailure, Place, Procedure, ProcedureStep, Question, Side, Soak, Task,
 };
 use mesh_core::manifest::{
-    Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, EcsService, EksCluster, LossPolicy, Manifest, Metric,
-    Missing, Nodes, Notice, Objectives, Outlet, Payload, Placement, Policy, PostgresInstance, PostgresqlRole, Probe,
-    ProtectPolicy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource, ResourceKind, Routing,
-    RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer, Threshold, TrafficRecord, Vantage, Variant,
-    Verification, WriterMode,
+    Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, LossPolicy, Manifest, Metric, Missing, Notice,
+    Objectives, Outlet, Payload, Placement, Policy, PostgresInstance, PostgresqlRole, Probe, ProtectPolicy,
+    RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource, ResourceKind, Routing, RuleScope, SafetyRule,
+    Severity, Standby, StandbyServes, Steer, Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
 };
 use mesh_core::notice::{Episode, Episodes, Telling};
 use mesh_core::plan::{
@@ -486,13 +485,6 @@ fn resources() -> Vec<Resource> {
         closed_security_group: closed.to_owned(),
         placement: Default::default(),
     };
-    let cluster = |name: &str, n: u32| EksCluster {
-        cluster: name.to_owned(),
-        nodes: (n > 0).then(|| Nodes { group: format!("{name}-nodes"), min: n, max: n + 20, desired: n + 8 }),
-        namespace: "maip".to_owned(),
-        replicas: n + 1,
-        deployments: (0..n).map(|i| (format!("app-{i}"), i)).collect(),
-    };
     let resource = |name: &str, kind| Resource { name: name.to_owned(), kind };
     vec![
         resource(
@@ -502,24 +494,6 @@ fn resources() -> Vec<Resource> {
                 backup_retention_days: 7,
             },
         ),
-        resource(
-            "table",
-            ResourceKind::DynamodbGlobalTable {
-                table: "analytics".to_owned(),
-                regions: set([region("us-east-1"), region("us-west-2")]),
-            },
-        ),
-        resource("cluster", ResourceKind::Eks { clusters: by_region(cluster("east", 1), cluster("west", 4)) }),
-        resource(
-            "reports",
-            ResourceKind::Ecs {
-                services: by_region(
-                    EcsService { cluster: "east".to_owned(), service: "reports".to_owned(), tasks: 3 },
-                    EcsService { cluster: "west".to_owned(), service: "reports".to_owned(), tasks: 4 },
-                ),
-            },
-        ),
-        resource("kafka", ResourceKind::Msk { clusters: texts("kafka", "dr-kafka") }),
         resource(
             "ledger",
             ResourceKind::Postgresql { instances: by_region(server("east", true), server("west", false)) },
@@ -640,42 +614,8 @@ pub fn actions() -> Vec<Action> {
         },
     ]
     .into_iter()
-    .chain(compute_actions())
-    .chain(data_actions())
     .chain(postgres_actions())
     .collect()
-}
-
-fn compute_actions() -> Vec<Action> {
-    let text = str::to_owned;
-    let (cluster, node_group, namespace, service) = (text("dr-eks"), text("dr-nodes"), text("maip"), text("reports"));
-    vec![
-        Action::EksCheckNodegroup { cluster: cluster.clone(), node_group: node_group.clone() },
-        Action::EksScaleNodegroup {
-            cluster: cluster.clone(),
-            node_group: node_group.clone(),
-            min: 4,
-            max: 20,
-            desired: 8,
-        },
-        Action::EksRestoreNodegroup { cluster: cluster.clone(), node_group, as_of: id("eks-check-nodegroup-cluster") },
-        Action::KubernetesCheck {
-            cluster: cluster.clone(),
-            namespace: namespace.clone(),
-            replicas: 4,
-            deployments: [(text("api"), 6), (text("worker"), 2)].into(),
-        },
-        Action::KubernetesScale {
-            cluster: cluster.clone(),
-            namespace: namespace.clone(),
-            replicas: 4,
-            deployments: [(text("api"), 6), (text("worker"), 2)].into(),
-        },
-        Action::KubernetesRestore { cluster: cluster.clone(), namespace, as_of: id("kubernetes-check-cluster") },
-        Action::EcsCheckService { cluster: cluster.clone(), service: service.clone() },
-        Action::EcsScaleService { cluster: cluster.clone(), service: service.clone(), tasks: 3 },
-        Action::EcsRestoreService { cluster, service, as_of: id("ecs-check-reports") },
-    ]
 }
 
 fn server(name: &str, whole: bool) -> PostgresInstance {
@@ -779,15 +719,6 @@ pub fn throttle() -> Fence {
     };
     let stages = BTreeMap::from([(region("us-east-1"), stage("aeast")), (region("us-west-2"), stage("awest"))]);
     Fence::ApiGatewayThrottle { name: "web".to_owned(), stages }
-}
-
-fn data_actions() -> Vec<Action> {
-    let (table, from) = ("analytics".to_owned(), region("us-east-1"));
-    vec![
-        Action::MskCheckCluster { cluster: "dr-kafka".to_owned() },
-        Action::DynamodbCheckReplica { table: table.clone(), from: from.clone() },
-        Action::DynamodbAwaitLag { table, from, lag_max: ms(30_001) },
-    ]
 }
 
 fn retry() -> Retry {

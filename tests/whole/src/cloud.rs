@@ -311,10 +311,6 @@ impl Probes for Hand {
         Ok(None)
     }
 
-    async fn dynamodb_lag(&self, _: &str, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
-        Ok(None)
-    }
-
     async fn postgres_lag(
         &self,
         instance: &PostgresInstance,

@@ -55,10 +55,6 @@ impl Probes for Slow {
         Ok(None)
     }
 
-    async fn dynamodb_lag(&self, _: &str, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
-        Ok(None)
-    }
-
     async fn postgres_lag(
         &self,
         _: &PostgresInstance,
@@ -158,10 +154,6 @@ async fn a_failure_seen_by_an_agent_that_was_held_up_is_no_evidence() {
         }
 
         async fn rds_lag(&self, _: &str) -> Result<Option<(Duration, Timestamp)>, String> {
-            Ok(None)
-        }
-
-        async fn dynamodb_lag(&self, _: &str, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
             Ok(None)
         }
 

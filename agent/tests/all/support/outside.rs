@@ -9,6 +9,7 @@ use mesh_agent::agent::Outside;
 use mesh_agent::prober::Probes;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
+use mesh_core::kinds::Declared;
 use mesh_core::manifest::PostgresInstance;
 use mesh_core::survey::{Answer, Finding, Question};
 use mesh_core::time::Timestamp;
@@ -64,7 +65,7 @@ impl Probes for Thing {
         Ok(Some((Duration::from_secs(2), Timestamp::from_millis(7))))
     }
 
-    async fn dynamodb_lag(&self, _: &str, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
+    async fn declared_lag(&self, _: &Declared, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
         Ok(Some((Duration::from_secs(1), Timestamp::from_millis(7))))
     }
 

@@ -4,13 +4,13 @@
 //! loss of its primary looks the same.
 
 use mesh_core::execute::{NOT_ALLOWED, REPLICATION_BROKEN};
-use mesh_core::plan::{Action, Role};
+use mesh_core::plan::Action;
 use mesh_core::protection::Seen;
 use mesh_proto::v1::CheckVerdict;
 use serde_json::Value;
 
 pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
-    let is_replica = look.role() == Role::LookAtTarget || matches!(look, Action::DynamodbCheckReplica { .. });
+    let is_replica = look.looks_at_replica();
     match verdict {
         CheckVerdict::Satisfied => trouble(look, &detail).map_or(Seen::Well, Seen::Stops),
         // It is being changed. A node group that is goes on serving.
@@ -47,6 +47,8 @@ fn trouble(look: &Action, read_back: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use mesh_core::kinds::{Act, Deed, eks};
+
     use super::*;
 
     fn rds() -> Action {
@@ -60,7 +62,9 @@ mod tests {
     }
 
     fn nodes() -> Action {
-        Action::EksCheckNodegroup { cluster: "maip".to_owned(), node_group: "nodes".to_owned() }
+        let here = "us-west-2".parse().expect("a region");
+        let resource = eks::Eks { clusters: std::collections::BTreeMap::new() };
+        Action::Kind { act: Act::Eks(Deed::new(resource, eks::Does::CheckNodes, &here, &here)) }
     }
 
     fn satisfied(look: &Action, read_back: &str) -> Seen {

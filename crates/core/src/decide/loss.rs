@@ -96,10 +96,9 @@ fn signal_of(manifest: &Manifest, resource: &str) -> String {
     let kind = manifest.resources.iter().find(|known| known.name == resource).map(|known| &known.kind);
     let signal = match kind {
         Some(ResourceKind::Rds { .. }) => "CloudWatch's ReplicaLag",
-        Some(ResourceKind::DynamodbGlobalTable { .. }) => "CloudWatch's ReplicationLatency",
         Some(ResourceKind::Postgresql { .. }) => "replayed WAL",
         Some(ResourceKind::Declared(declared)) => declared.lag().unwrap_or("lag"),
-        Some(_) | None => "lag",
+        None => "lag",
     };
     format!("{signal} of {resource}")
 }

@@ -135,6 +135,7 @@ impl Does {
 }
 
 impl Declares for Aurora {
+    type Does = Does;
     const KEY: &'static str = "aurora";
     const DOC: &'static str = "An Aurora Global Database.";
     const LAG: Option<&'static str> = Some("CloudWatch's AuroraGlobalDBRPOLag");

@@ -78,6 +78,7 @@ impl Does {
 }
 
 impl Declares for AutoScaling {
+    type Does = Does;
     const KEY: &'static str = "auto-scaling";
     const DOC: &'static str = "EC2 Auto Scaling groups.";
 

@@ -76,6 +76,7 @@ impl Does {
 }
 
 impl Declares for Elasticache {
+    type Does = Does;
     const KEY: &'static str = "elasticache";
     const DOC: &'static str = "An ElastiCache Global Datastore.";
 

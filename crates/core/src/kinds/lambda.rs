@@ -99,6 +99,7 @@ impl Does {
 }
 
 impl Declares for LambdaEventSource {
+    type Does = Does;
     const KEY: &'static str = "lambda-event-source";
     const DOC: &'static str = "Event source mappings of Lambda functions.";
 

@@ -34,8 +34,34 @@ fn lambda() -> Declared {
     Declared::LambdaEventSource(lambda::LambdaEventSource { mappings: mappings.collect() })
 }
 
+fn table(regions: &[&str]) -> Declared {
+    let regions = regions.iter().map(|name| region(name)).collect();
+    Declared::DynamodbGlobalTable(dynamodb::DynamodbGlobalTable { table: "orders".to_owned(), regions })
+}
+
+fn cluster() -> eks::EksCluster {
+    eks::EksCluster {
+        cluster: "shop".to_owned(),
+        node_group: Some("nodes".to_owned()),
+        nodes: Some(eks::Nodes { min: 4, max: 20, desired: 8 }),
+        namespace: "web".to_owned(),
+        replicas: 4,
+        deployments: [("api".to_owned(), 6), ("worker.v2".to_owned(), 2)].into(),
+    }
+}
+
+fn eks(cluster: eks::EksCluster) -> Declared {
+    Declared::Eks(eks::Eks { clusters: [(region(WEST), cluster)].into() })
+}
+
+fn ecs() -> Declared {
+    let service = ecs::EcsService { cluster: "shop".to_owned(), service: "web".to_owned(), tasks: 4 };
+    Declared::Ecs(ecs::Ecs { services: [(region(WEST), service)].into() })
+}
+
 fn all() -> Vec<Declared> {
-    vec![aurora(), elasticache(), auto_scaling(), lambda()]
+    let msk = Declared::Msk(msk::Msk { clusters: both("kafka-east", "kafka-west") });
+    vec![table(&[EAST, WEST]), eks(cluster()), ecs(), msk, aurora(), elasticache(), auto_scaling(), lambda()]
 }
 
 fn served(resources: Vec<Declared>) -> Service {
@@ -74,7 +100,7 @@ fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() 
             assert!(names.insert(facts.name), "{} names two steps", facts.name);
             assert_eq!(Act::named(&declared, facts.name, &from, &to), Some(act.clone()));
             assert!(act.undo().is_none_or(|undo| undo.facts().part_of == PartOf::Undo), "{}", facts.name);
-            let words = format!("{} {}", act.title(), act.details());
+            let words = format!("{} {}", act.title(), act.details(|lag| format!("{lag:?}")));
             assert!(!words.contains(['{', '}']), "{}: {words}", facts.name);
             // With the longest name of a resource behind it.
             assert!(facts.name.len() + 1 + 32 <= 63 - "second-".len(), "{} is too long", facts.name);
@@ -151,4 +177,51 @@ fn a_cache_takes_writes_after_the_grant_and_before_traffic_comes() {
     let cache = after(&plan, "elasticache-failover-elasticache");
     assert!(cache.contains("grant"), "{cache:?}");
     assert!(after(&plan, "route53-replace-api").contains("elasticache-failover-elasticache"));
+}
+
+#[test]
+fn nodes_and_pods_are_two_objects_and_each_is_restored_from_its_own_look() {
+    let plan =
+        plan_failover(&served(vec![aurora(), eks(cluster())]), &region(WEST), &Evidence::default()).expect("a plan");
+    assert_eq!(after(&plan, "kubernetes-scale-eks"), set(&["eks-scale-nodegroup-eks"]));
+    for (id, thing, look) in [
+        ("eks-scale-nodegroup-eks", "eks/us-west-2/shop/nodes", "eks-check-nodegroup-eks"),
+        ("kubernetes-scale-eks", "kubernetes/us-west-2/shop/web", "kubernetes-check-eks"),
+    ] {
+        let step = plan.step(&StepId::new(id).expect("a name")).expect("it is there");
+        let Some(Action::Kind { act }) = &step.undo else { panic!("{id} has no undo") };
+        assert_eq!((act.thing(&step.region).as_str(), act.as_of().map(StepId::as_str)), (thing, Some(look)));
+    }
+}
+
+#[test]
+fn a_cluster_without_a_node_group_has_no_step_for_nodes() {
+    let declared = eks(eks::EksCluster { node_group: None, nodes: None, deployments: BTreeMap::new(), ..cluster() });
+    assert_eq!(Declared::read("eks", &declared.write()).as_ref(), Some(&declared));
+    let plan = plan_failover(&served(vec![aurora(), declared]), &region(WEST), &Evidence::default()).expect("a plan");
+    assert!(after(&plan, "kubernetes-scale-eks").contains("kubernetes-check-eks"));
+    assert!(plan.steps.iter().all(|step| !step.id.as_str().contains("nodegroup")));
+}
+
+#[test]
+fn a_table_is_awaited_within_the_objective_if_both_regions_have_it() {
+    let wait = StepId::new("dynamodb-await-lag-dynamodb-global-table").expect("a name");
+    let planned = |regions: &[&str]| {
+        let service = written_in(WriterMode::Multi, vec![table(regions)]);
+        plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan").step(&wait).cloned()
+    };
+    let step = planned(&[EAST, WEST]).expect("a step");
+    let Action::Kind { act } = &step.action else { panic!("{step:?}") };
+    assert_eq!((act.lag_max(), step.timeout), (maip().objectives.rpo, maip().policy.gate_timeout));
+    assert_eq!(planned(&[WEST]), None);
+}
+
+#[test]
+fn a_table_is_compared_with_the_region_that_serves() {
+    let other_end = |here: &str, active: &str| {
+        table(&["a", "b", "c"]).looks(&region(active), &region(here)).first().map(|act| act.way().0.clone())
+    };
+    assert_eq!(other_end("c", "b"), Some(region("b")));
+    assert_eq!(other_end("b", "b"), Some(region("a")));
+    assert_eq!(other_end("elsewhere", "b"), None);
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::clients::{CLIENTS, Clients, Moved};
 use crate::ids::RegionId;
 use crate::manifest::{
-    Channel, Manifest, Nodes, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode, postgres,
+    Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode, postgres,
 };
 
 mod automatic;
@@ -21,7 +21,6 @@ mod traffic;
 /// Bounds that keep a plan and a log entry small. No runbook seen so far has a third of them.
 pub const REGIONS_MAX: usize = 8;
 pub const ITEMS_MAX: usize = 16;
-pub const DEPLOYMENTS_MAX: usize = 64;
 pub const RECORD_SETS_MAX: usize = 16;
 pub const TEXT_MAX: usize = 1024;
 /// Longest source that is read, and kept beside the manifest: it is in the log and in every snapshot.
@@ -229,60 +228,6 @@ fn check_resource(manifest: &Manifest, resource: &Resource, path: &str, found: &
                 "RDS keeps 1 to 35 days; failback needs at least 1",
             );
         }
-        ResourceKind::DynamodbGlobalTable { table, regions } => {
-            check_text(table, &format!("{path}.dynamodb-global-table.table"), found);
-            check_regions(manifest, regions.iter(), &format!("{path}.dynamodb-global-table.regions"), found);
-        }
-        ResourceKind::Eks { clusters } => {
-            let at = format!("{path}.eks.clusters");
-            check_regions(manifest, clusters.keys(), &at, found);
-            for (region, cluster) in clusters {
-                if let Some(Nodes { group, min, max, desired }) = &cluster.nodes {
-                    let good = min <= desired && desired <= max;
-                    found.unless(
-                        good,
-                        &format!("{at}.{region}.nodes"),
-                        "not min <= desired <= max",
-                        "put them in order",
-                    );
-                    check_text(group, &format!("{at}.{region}.node-group"), found);
-                }
-                for (key, value) in [("cluster", &cluster.cluster), ("namespace", &cluster.namespace)] {
-                    check_text(value, &format!("{at}.{region}.{key}"), found);
-                }
-                let at = format!("{at}.{region}.deployments");
-                found.unless(
-                    cluster.deployments.len() <= DEPLOYMENTS_MAX,
-                    &at,
-                    format!("{} deployments", cluster.deployments.len()),
-                    format!("at most {DEPLOYMENTS_MAX}; leave it out to scale every deployment of the namespace"),
-                );
-                for name in cluster.deployments.keys() {
-                    found.unless(
-                        is_kubernetes_name(name),
-                        &format!("{at}.{name}"),
-                        format!("{name:?} is no name of a deployment"),
-                        "1 to 253 of a-z, 0-9, '-' and '.'",
-                    );
-                }
-            }
-        }
-        ResourceKind::Ecs { services } => {
-            let at = format!("{path}.ecs.services");
-            check_regions(manifest, services.keys(), &at, found);
-            for (region, service) in services {
-                for (key, value) in [("cluster", &service.cluster), ("service", &service.service)] {
-                    check_text(value, &format!("{at}.{region}.{key}"), found);
-                }
-            }
-        }
-        ResourceKind::Msk { clusters } => {
-            let at = format!("{path}.msk.clusters");
-            check_regions(manifest, clusters.keys(), &at, found);
-            for (region, name) in clusters {
-                check_text(name, &format!("{at}.{region}"), found);
-            }
-        }
         ResourceKind::Postgresql { instances } => {
             postgres::check_instances(manifest, instances, &format!("{path}.postgresql.instances"), found);
         }
@@ -403,15 +348,6 @@ fn check_clients(manifest: &Manifest, found: &mut Problems) {
     found.unless((1..=100).contains(percent), "policy.moved", "out of range", "1% to 100%");
     let good = (Duration::from_secs(60)..=Duration::from_secs(3600)).contains(within);
     found.unless(good, "policy.moved-timeout", "out of range", "1m to 1h");
-}
-
-/// A DNS subdomain, RFC 1123.
-fn is_kubernetes_name(name: &str) -> bool {
-    let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    name.len() <= 253
-        && name.starts_with(inner)
-        && name.ends_with(inner)
-        && name.chars().all(|c| inner(c) || c == '-' || c == '.')
 }
 
 /// Of a database: the primary or a replica is in each region of the service.

@@ -119,6 +119,8 @@ pub enum Written {
     Number(u32),
     Texts(BTreeSet<String>),
     ByRegion(BTreeMap<RegionId, Written>),
+    /// The keys of a record, or values by names that the manifest chooses.
+    ByName(BTreeMap<String, Written>),
 }
 
 /// A type of Rust that can stand at a key of a [`crate::kinds`] module.
@@ -131,6 +133,60 @@ pub trait Key: Sized {
     /// A default, as the declaration has it.
     fn parse(_: &str) -> Option<Self> {
         None
+    }
+}
+
+/// The type of a key in a record: a [`Key`], or a type that lets the manifest leave the key out.
+pub trait Member: Sized {
+    const FIELD_KIND: Kind;
+    const PRESENCE: Presence;
+
+    /// `default`: as the declaration has it. Returns `None` if the value does not fit, or is missing and required.
+    fn read_member(written: Option<&Written>, default: Option<&str>) -> Option<Self>;
+    /// Returns `None` if the key is left out.
+    fn write_member(&self) -> Option<Written>;
+}
+
+impl<T: Key> Member for T {
+    const FIELD_KIND: Kind = T::KIND;
+    const PRESENCE: Presence = Presence::Required;
+
+    fn read_member(written: Option<&Written>, default: Option<&str>) -> Option<Self> {
+        written.map_or_else(|| T::parse(default?), T::read)
+    }
+
+    fn write_member(&self) -> Option<Written> {
+        Some(self.write())
+    }
+}
+
+impl<T: Key> Member for Option<T> {
+    const FIELD_KIND: Kind = T::KIND;
+    const PRESENCE: Presence = Presence::Optional;
+
+    fn read_member(written: Option<&Written>, _: Option<&str>) -> Option<Self> {
+        written.map_or(Some(None), |written| T::read(written).map(Some))
+    }
+
+    fn write_member(&self) -> Option<Written> {
+        self.as_ref().map(T::write)
+    }
+}
+
+/// Counts by name. Without the key there are none.
+impl Member for BTreeMap<String, u32> {
+    const FIELD_KIND: Kind = Kind::Names(&u32::KIND);
+    const PRESENCE: Presence = Presence::Optional;
+
+    fn read_member(written: Option<&Written>, _: Option<&str>) -> Option<Self> {
+        let Some(written) = written else { return Some(Self::new()) };
+        let Written::ByName(counts) = written else { return None };
+        counts.iter().map(|(name, count)| Some((name.clone(), u32::read(count)?))).collect()
+    }
+
+    fn write_member(&self) -> Option<Written> {
+        let counts = self.iter().map(|(name, count)| (name.clone(), count.write()));
+        (!self.is_empty()).then(|| Written::ByName(counts.collect()))
     }
 }
 
@@ -195,6 +251,19 @@ impl Key for BTreeSet<String> {
 
     fn write(&self) -> Written {
         Written::Texts(self.clone())
+    }
+}
+
+impl Key for BTreeSet<RegionId> {
+    const KIND: Kind = Kind::List(&Kind::Name);
+
+    fn read(written: &Written) -> Option<Self> {
+        let Written::Texts(texts) = written else { return None };
+        texts.iter().map(|text| RegionId::new(text.as_str()).ok()).collect()
+    }
+
+    fn write(&self) -> Written {
+        Written::Texts(self.iter().map(ToString::to_string).collect())
     }
 }
 

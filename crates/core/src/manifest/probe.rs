@@ -280,10 +280,6 @@ impl ResourceKind {
     pub fn regions(&self) -> Vec<&RegionId> {
         match self {
             Self::Rds { instances, .. } => instances.keys().collect(),
-            Self::DynamodbGlobalTable { regions, .. } => regions.iter().collect(),
-            Self::Eks { clusters } => clusters.keys().collect(),
-            Self::Ecs { services } => services.keys().collect(),
-            Self::Msk { clusters } => clusters.keys().collect(),
             Self::Postgresql { instances } => instances.keys().collect(),
             Self::Declared(declared) => declared.names().into_keys().collect(),
         }

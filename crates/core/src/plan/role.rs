@@ -215,11 +215,6 @@ pub enum System {
     Route53,
     /// The server of a zone that is not in Route 53.
     Dns,
-    Eks,
-    Kubernetes,
-    Ecs,
-    Msk,
-    Dynamodb,
     ApiGateway,
     Cloudwatch,
     /// A command of the operator's own, by its name in the agent's configuration.
@@ -240,12 +235,7 @@ impl Action {
             | Self::Route53Check { .. }
             | Self::SteerCheck { .. }
             | Self::DnsCheck { .. }
-            | Self::MeshDnsCheck { .. }
-            | Self::EksCheckNodegroup { .. }
-            | Self::KubernetesCheck { .. }
-            | Self::EcsCheckService { .. }
-            | Self::MskCheckCluster { .. }
-            | Self::DynamodbCheckReplica { .. } => Role::Look,
+            | Self::MeshDnsCheck { .. } => Role::Look,
             Self::RdsSetSecurityGroups {
                 purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
                 ..
@@ -255,19 +245,13 @@ impl Action {
             | Self::HookFence { .. } => Role::Fence,
             Self::ApiGatewayClose { .. } => Role::StopRequests,
             Self::RdsAwaitCaughtUp { .. } | Self::PostgresAwaitCaughtUp { .. } => Role::CatchUp,
-            Self::RdsAwaitLag { .. } | Self::PostgresAwaitLag { .. } | Self::DynamodbAwaitLag { .. } => Role::AwaitLag,
+            Self::RdsAwaitLag { .. } | Self::PostgresAwaitLag { .. } => Role::AwaitLag,
             Self::Grant => Role::Grant,
             Self::RdsPromote { .. } | Self::PostgresPromote { .. } => Role::Promote,
             Self::RdsSetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. }
             | Self::PostgresUnfence { .. }
             | Self::HookUnfence { .. }
             | Self::ApiGatewayOpen { .. } => Role::Admit,
-            Self::EksScaleNodegroup { .. }
-            | Self::EksRestoreNodegroup { .. }
-            | Self::KubernetesScale { .. }
-            | Self::KubernetesRestore { .. }
-            | Self::EcsScaleService { .. }
-            | Self::EcsRestoreService { .. } => Role::Capacity,
             Self::RdsSetBackupRetention { .. }
             | Self::RdsSnapshot { .. }
             | Self::RdsSetAside { .. }
@@ -320,15 +304,6 @@ impl Action {
             | Self::MeshDnsCheck { .. }
             | Self::ResolversAnswer { .. }
             | Self::MeshDnsAnswer { .. } => System::Dns,
-            Self::EksCheckNodegroup { .. } | Self::EksScaleNodegroup { .. } | Self::EksRestoreNodegroup { .. } => {
-                System::Eks
-            }
-            Self::KubernetesCheck { .. } | Self::KubernetesScale { .. } | Self::KubernetesRestore { .. } => {
-                System::Kubernetes
-            }
-            Self::EcsCheckService { .. } | Self::EcsScaleService { .. } | Self::EcsRestoreService { .. } => System::Ecs,
-            Self::MskCheckCluster { .. } => System::Msk,
-            Self::DynamodbCheckReplica { .. } | Self::DynamodbAwaitLag { .. } => System::Dynamodb,
             Self::PostgresCheckReplica { .. }
             | Self::PostgresFence { .. }
             | Self::PostgresUnfence { .. }
@@ -365,6 +340,16 @@ impl Action {
     /// Is it carried out by a PostgreSQL server or on its host?
     pub const fn is_postgres(&self) -> bool {
         matches!(self.system(), System::Postgresql)
+    }
+
+    /// Is it about a copy of data that every region writes?
+    pub const fn is_of_multi_writer(&self) -> bool {
+        matches!(self, Self::Kind { act } if act.is_of_multi_writer())
+    }
+
+    /// Does it look at the target's copy of the data?
+    pub const fn looks_at_replica(&self) -> bool {
+        matches!((self.role(), self.is_of_multi_writer()), (Role::LookAtTarget, _) | (Role::Look, true))
     }
 
     /// Does it look whether a name can be moved?

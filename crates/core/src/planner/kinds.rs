@@ -4,18 +4,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::ids::StepId;
-use crate::kinds::{Act, PartOf};
-use crate::manifest::{Policy, WriterMode};
+use crate::ids::{RegionId, StepId};
+use crate::kinds::{Act, Declared, Facts, PartOf};
+use crate::manifest::{Policy, Resource, ResourceKind, WriterMode};
 use crate::plan::{Action, Role};
 
 impl Builder<'_> {
-    pub(super) fn look_at_declared(&mut self) -> Result<Vec<StepId>, PlanError> {
+    /// Each look is committed: it says whether the target can serve, and what an undo has to restore.
+    pub(super) fn look_at_resources(&mut self) -> Result<Vec<StepId>, PlanError> {
         self.add(PartOf::Moves, &[Role::LookAtTarget, Role::Look], &BTreeSet::new(), "")
     }
 
-    pub(super) fn scale_declared(&mut self, looks: &BTreeSet<StepId>) -> Result<Vec<StepId>, PlanError> {
-        self.add(PartOf::Moves, &[Role::Capacity], looks, "")
+    /// Capacity in the target, and data that has arrived there: what traffic waits for beside the promotions.
+    pub(super) fn make_room(&mut self, looks: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
+        let added = self.add(PartOf::Moves, &[Role::Capacity, Role::AwaitLag], looks, "")?;
+        Ok(looks.iter().cloned().chain(added).collect())
     }
 
     /// Before the old writer is closed. `nth` tells a second wait from the first.
@@ -62,7 +65,8 @@ impl Builder<'_> {
         self.add(PartOf::Protection, &[Role::AwaitLag], &BTreeSet::new(), "").map(|_| ())
     }
 
-    /// The steps with these roles of every resource that has something in the region where they are carried out.
+    /// The steps with these roles of every resource that has something in the region where they are carried out. The
+    /// changes of one resource run in the order of their declaration. Returns the steps that no other one of them waits for.
     fn add(
         &mut self,
         part_of: PartOf,
@@ -73,19 +77,44 @@ impl Builder<'_> {
         let manifest = self.manifest;
         let mut added = Vec::new();
         for (name, declared) in manifest.declared() {
-            let known = declared.names();
-            let acts = declared.acts(self.from, self.to);
             let fits = |act: &Act| act.facts().part_of == part_of && roles.contains(&act.facts().role);
-            for act in acts.into_iter().filter(|act| fits(act) && known.contains_key(act.region())) {
+            let mut changed: Option<StepId> = None;
+            for act in declared.acts(self.from, self.to).into_iter().filter(|act| fits(act) && act.has_object()) {
+                let act = self.with_terms(act, name, declared)?;
                 let (id, title) = (step_id(&format!("{nth}{}", act.facts().name), name)?, act.title());
                 let (region, timeout) = (act.region().clone(), timeout(&manifest.policy, &act));
                 let undo = act.undo().map(|act| Action::Kind { act });
                 let action = Action::Kind { act };
-                added.push(self.push(id, title, region, action, after.clone(), timeout, RETRY, undo));
+                let before = if action.mutates() { changed.replace(id.clone()) } else { None };
+                added.retain(|other| Some(other) != before.as_ref());
+                let after = before.map_or_else(|| after.clone(), |before| BTreeSet::from([before]));
+                added.push(self.push(id, title, region, action, after, timeout, RETRY, undo));
             }
         }
         Ok(added)
     }
+
+    /// Capacity is restored to what the look at the same object recorded. Data may be as far behind as the objective allows.
+    fn with_terms(&self, act: Act, name: &str, declared: &Declared) -> Result<Act, PlanError> {
+        let Facts { role, part_of, .. } = *act.facts();
+        let is_its_look = |look: &Act| role == Role::Capacity && look.object(self.to) == act.object(self.to);
+        let look = declared.looks(self.from, self.to).into_iter().find(is_its_look);
+        let as_of = look.map(|look| step_id(look.facts().name, name)).transpose()?;
+        let awaits_data = (role, part_of) == (Role::AwaitLag, PartOf::Moves);
+        Ok(act.with(as_of, if awaits_data { self.manifest.objectives.rpo } else { Duration::ZERO }))
+    }
+}
+
+/// What a person should know about a resource before the plan runs.
+pub(super) fn warning(Resource { name, kind }: &Resource, to: &RegionId) -> Option<String> {
+    let ResourceKind::Declared(declared) = kind else { return None };
+    if !declared.names().contains_key(to) {
+        return Some(format!(
+            "{name}: the manifest names no {} in {to}, so nothing is done for it there",
+            declared.noun()
+        ));
+    }
+    declared.warning(to).map(|warning| format!("{name}: {warning}"))
 }
 
 /// AWS makes a replica of many terabytes in another region within hours.
@@ -94,6 +123,7 @@ const REPLICA_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 fn timeout(policy: &Policy, act: &Act) -> Duration {
     match (act.facts().role, act.facts().part_of) {
         (_, PartOf::Protection) => REPLICA_TIMEOUT,
+        (Role::AwaitLag, PartOf::Moves) => policy.gate_timeout,
         (Role::LookAtTarget | Role::Fence | Role::StopRequests, _) => policy.fence_timeout,
         (Role::CatchUp | Role::AwaitLag, _) => policy.catch_up_timeout,
         (Role::Promote | Role::Admit | Role::Rebuild, _) => policy.promote_timeout,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Builder, PlanError, RETRY, RETRY_NOTICE, finish, resources, steer, step_id};
+use super::{Builder, PlanError, RETRY, RETRY_NOTICE, finish, kinds, steer, step_id};
 use crate::fleet::Service;
 use crate::ids::{RegionId, StepId};
 use crate::manifest::{Manifest, RecordData, RecordSet, Severity, StandbyServes, TrafficRecord, WriterMode};
@@ -201,7 +201,7 @@ fn warnings(service: &Service, shares: &Shares, gaining: &[&str], to: &RegionId)
         });
     }
     if to != active {
-        warnings.extend(manifest.resources.iter().filter_map(|resource| resources::warning(resource, to)));
+        warnings.extend(manifest.resources.iter().filter_map(|resource| kinds::warning(resource, to)));
     }
     let variants = gaining.iter().filter(|name| manifest.regions.keys().all(|region| region.as_str() != **name));
     warnings.extend(variants.map(|name| format!("nothing is scaled for {name}: make sure that it can take its share")));

@@ -5,7 +5,8 @@ use std::time::Duration;
 use crate::support::{example, examples, schema_problems, yaml_to_json};
 use mesh_core::clients::Moved;
 use mesh_core::drill::Kind;
-use mesh_core::manifest::{Policy, Probe, ProtectPolicy, RecordData, ResourceKind, Routing, WriterMode};
+use mesh_core::kinds::Declared;
+use mesh_core::manifest::{Policy, Probe, ProtectPolicy, RecordData, Routing, WriterMode};
 use mesh_manifest::{json_schema, parse};
 
 #[test]
@@ -59,11 +60,11 @@ fn the_runbook_service_is_read_as_it_is_written() {
     assert_eq!((name, days), ("database", 7));
     let replica = instances.iter().find(|(region, _)| region.as_str() == "us-west-2").expect("a replica").1;
     assert_eq!(replica.instance, "maip-prod-postgres-replica");
-    let kinds: Vec<&ResourceKind> = manifest.resources.iter().map(|resource| &resource.kind).collect();
-    assert!(matches!(kinds[1], ResourceKind::DynamodbGlobalTable { regions, .. } if regions.len() == 2));
-    assert!(matches!(kinds[2], ResourceKind::Eks { clusters }
-        if clusters.values().all(|c| c.nodes.as_ref().is_some_and(|n| (n.min, n.max, n.desired, c.replicas) == (4, 20, 8, 4)))));
-    assert!(matches!(kinds[3], ResourceKind::Msk { clusters } if clusters.len() == 2));
+    let kinds: Vec<&Declared> = manifest.declared().map(|(_, declared)| declared).collect();
+    assert!(matches!(kinds[0], Declared::DynamodbGlobalTable(table) if table.regions.len() == 2));
+    assert!(matches!(kinds[1], Declared::Eks(eks)
+        if eks.clusters.values().all(|c| c.group().is_some_and(|(_, n)| (n.min, n.max, n.desired, c.replicas) == (4, 20, 8, 4)))));
+    assert!(matches!(kinds[2], Declared::Msk(msk) if msk.clusters.len() == 2));
     for sets in manifest.traffic[0].active.values() {
         assert!(matches!(&sets[0].data, RecordData::Alias { evaluate_target_health: true, .. }));
         assert_eq!(sets[0].routing, Routing::Simple);

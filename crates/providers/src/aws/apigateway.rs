@@ -7,8 +7,11 @@ use mesh_core::execute::CallResult;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::error::ReadError;
+use super::error::{Codes, ReadError};
 use super::plain::Plain;
+
+/// Another change of the same API is under way.
+pub(super) const CODES: Codes = Codes { not_now: &["ConflictException"], ..Codes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct ApiGateway(Plain);

@@ -1,4 +1,6 @@
 //! What an SDK error means: may I try again, and did it happen?
+//!
+//! The codes here are those that AWS's services share. Each service's module declares its own as [`Codes`].
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -9,6 +11,7 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use mesh_core::execute::{CallResult, NOT_ALLOWED, Observation};
 
+use super::{apigateway, rds, route53, sns};
 use crate::kinds;
 use crate::permit::PermissionEnded;
 use crate::probe::chain;
@@ -26,50 +29,42 @@ const THROTTLED: &[&str] = &[
     "SlowDown",
 ];
 
-/// The provider turned the request away before it looked at it.
-const TURNED_AWAY: &[&str] = &[
-    "PriorRequestNotComplete",
+/// What a service means by its error codes.
+pub(crate) struct Codes {
+    pub not_found: &'static [&'static str],
+    pub denied: &'static [&'static str],
+    /// The call was not carried out, for a reason that passes.
+    pub not_now: &'static [&'static str],
+    /// Returns true for a refusal, by code and message, of a call that was made from a state which has changed since.
+    pub is_stale: fn(&str, &str) -> bool,
+}
+
+impl Codes {
+    pub(crate) const NONE: Self = Self { not_found: &[], denied: &[], not_now: &[], is_stale: |_, _| false };
+}
+
+const COMMON: Codes = Codes {
+    not_found: &["NotFound", "NotFoundException", "ResourceNotFoundException"],
+    denied: &[
+        "AccessDenied",
+        "AccessDeniedException",
+        "UnauthorizedOperation",
+        "InvalidClientTokenId",
+        "UnrecognizedClientException",
+        "SignatureDoesNotMatch",
+        "OptInRequired",
+    ],
     // The credentials are renewed, or the clock is set, before the next attempt.
-    "ExpiredToken",
-    "ExpiredTokenException",
-    "RequestExpired",
-    "RequestTimeTooSkewed",
-    // The instance is in a state that passes: it is looked at again before the call is repeated.
-    "InvalidDBInstanceState",
-    "InvalidDBInstanceStateFault",
-    // API Gateway: another change of the same API is under way.
-    "ConflictException",
-    // EKS: another change of the node group is under way.
-    "ResourceInUseException",
-];
+    not_now: &["ExpiredToken", "ExpiredTokenException", "RequestExpired", "RequestTimeTooSkewed"],
+    ..Codes::NONE
+};
 
-const DENIED: &[&str] = &[
-    "AccessDenied",
-    "AccessDeniedException",
-    "AuthorizationError",
-    "UnauthorizedOperation",
-    "InvalidClientTokenId",
-    "UnrecognizedClientException",
-    "SignatureDoesNotMatch",
-    "OptInRequired",
-    // MSK's words.
-    "ForbiddenException",
-    "UnauthorizedException",
-];
+/// The codes of services that have no module in [`kinds`].
+const OTHERS: &[Codes] = &[COMMON, apigateway::CODES, rds::CODES, route53::CODES, sns::CODES];
 
-const NOT_FOUND: &[&str] = &[
-    "ClusterNotFoundException",
-    "DBInstanceNotFound",
-    "DBInstanceNotFoundFault",
-    "DBSnapshotNotFound",
-    "DBSnapshotNotFoundFault",
-    "NoSuchHealthCheck",
-    "NoSuchHostedZone",
-    "NotFound",
-    "NotFoundException",
-    "ResourceNotFoundException",
-    "ServiceNotFoundException",
-];
+fn all_codes() -> impl Iterator<Item = &'static Codes> {
+    OTHERS.iter().chain(kinds::CODES)
+}
 
 /// A clock that has stepped: the same request, signed anew by another agent or a moment later, is taken.
 const SIGNATURES: &[&str] = &["SignatureDoesNotMatch", "InvalidSignatureException"];
@@ -111,20 +106,13 @@ fn service_failure(code: Option<&str>, message: Option<&str>, status: u16, reaso
     if status >= 500 {
         return CallResult::Unknown { reason };
     }
-    if code == "InvalidChangeBatch" && is_stale(message.unwrap_or_default()) {
+    if all_codes().any(|codes| (codes.is_stale)(code, message.unwrap_or_default())) {
         return CallResult::NotApplied { reason };
     }
     match (400..500).contains(&status) {
         true => CallResult::Rejected { reason },
         false => CallResult::Unknown { reason },
     }
-}
-
-/// Route 53's words for a batch that was made from records which are there no more, or are there by now.
-pub(super) fn is_stale(message: &str) -> bool {
-    ["but it was not found", "do not match the current values", "but it already exists"]
-        .iter()
-        .any(|words| message.contains(words))
 }
 
 /// Is it the service, or the way to it, that failed, rather than this one request?
@@ -205,7 +193,7 @@ pub(crate) enum ReadError {
 }
 
 fn is_turned_away(code: &str) -> bool {
-    THROTTLED.contains(&code) || TURNED_AWAY.contains(&code) || kinds::is_not_now(code)
+    THROTTLED.contains(&code) || all_codes().any(|codes| codes.not_now.contains(&code))
 }
 
 pub(crate) fn is_throttled<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
@@ -221,8 +209,8 @@ impl ReadError {
         let message = error.as_service_error().and_then(ProvideErrorMetadata::message);
         match error.as_service_error().and_then(ProvideErrorMetadata::code) {
             Some(code) if is_of_a_wrong_clock(code, message) => Self::Unreadable(reason),
-            Some(code) if NOT_FOUND.contains(&code) || kinds::is_not_found(code) => Self::NotFound(reason),
-            Some(code) if DENIED.contains(&code) => Self::Denied(reason),
+            Some(code) if all_codes().any(|codes| codes.not_found.contains(&code)) => Self::NotFound(reason),
+            Some(code) if all_codes().any(|codes| codes.denied.contains(&code)) => Self::Denied(reason),
             Some(_) | None => Self::Unreadable(reason),
         }
     }

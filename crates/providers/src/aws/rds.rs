@@ -11,12 +11,19 @@ use mesh_core::resource_id::ResourceId;
 use mesh_core::time::Timestamp;
 
 use super::date::{ResponseDate, date_time, timestamp};
-use super::error::{ReadError, call_failure};
+use super::error::{Codes, ReadError, call_failure};
 
 pub(crate) mod global;
 mod replicas;
 
 pub(crate) use replicas::Settings;
+
+pub(super) const CODES: Codes = Codes {
+    not_found: &["DBInstanceNotFound", "DBInstanceNotFoundFault", "DBSnapshotNotFound", "DBSnapshotNotFoundFault"],
+    // The instance is in a state that passes: it is looked at again before the call is repeated.
+    not_now: &["InvalidDBInstanceState", "InvalidDBInstanceStateFault"],
+    ..Codes::NONE
+};
 
 /// Pages of 100 events that are read at most: an instance with more in one run is not well.
 const EVENT_PAGES_MAX: usize = 10;

@@ -16,7 +16,7 @@ use mesh_core::manifest::{RecordData, RecordSet};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::error::{ReadError, call_failure, is_stale, is_throttled};
+use super::error::{Codes, ReadError, call_failure, is_throttled};
 use super::lists::Listed;
 use crate::route53::batch::Change;
 use crate::route53::check::{BY_SERVICE, Missing, ZoneSeen};
@@ -27,6 +27,13 @@ mod convert;
 pub(crate) mod health;
 mod lists;
 mod protections;
+
+pub(super) const CODES: Codes = Codes {
+    not_found: &["NoSuchHealthCheck", "NoSuchHostedZone"],
+    not_now: &["PriorRequestNotComplete"],
+    is_stale: |code, message| code == "InvalidChangeBatch" && is_stale(message),
+    ..Codes::NONE
+};
 
 /// Route 53's own bound on a page.
 const PAGE: i32 = 300;
@@ -259,6 +266,13 @@ fn pay(spent_until: Instant, now: Instant) -> (Instant, Duration) {
     let full = now.checked_sub(LOOK_EVERY * LOOKS_SAVED).unwrap_or(spent_until);
     let paid = spent_until.max(full) + LOOK_EVERY;
     (paid, paid.saturating_duration_since(now))
+}
+
+/// Route 53's words for a batch that was made from records which are there no more, or are there by now.
+fn is_stale(message: &str) -> bool {
+    ["but it was not found", "do not match the current values", "but it already exists"]
+        .iter()
+        .any(|words| message.contains(words))
 }
 
 /// Why Route 53 refused a batch as a whole. It says so in an `ErrorResponse` like its other errors, or in an

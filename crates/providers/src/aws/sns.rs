@@ -5,7 +5,9 @@ use aws_sdk_sns::Client;
 use aws_sdk_sns::types::MessageAttributeValue;
 use mesh_core::execute::CallResult;
 
-use super::error::{ReadError, call_failure};
+use super::error::{Codes, ReadError, call_failure};
+
+pub(super) const CODES: Codes = Codes { denied: &["AuthorizationError"], ..Codes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sns(Client);

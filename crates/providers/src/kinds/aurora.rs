@@ -32,13 +32,12 @@ const CONNECTED: &str = "connected";
 const KEPT: &str = "rds:unplanned-global-failover-";
 
 impl Provided for Aurora {
-    type Does = Does;
     const CODES: Codes = Codes {
         not_found: &["DBClusterNotFoundFault", "GlobalClusterNotFoundFault"],
-        not_now: &["InvalidDBClusterStateFault", "InvalidGlobalClusterStateFault"],
-    };
+        not_now: &["InvalidDBClusterStateFault", "InvalidGlobalClusterStateFault"], ..Codes::NONE };
 
-    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: bool) -> Result<Observation, ReadError> {
+    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+        let accepted = accepted.is_some();
         let rds = Rds::new(&aws.config(&aws.region));
         let global = rds.global_cluster(&deed.resource.global_cluster).await?;
         let clusters = Clusters::of(deed, &global);
@@ -74,7 +73,7 @@ impl Provided for Aurora {
         })
     }
 
-    async fn call(aws: &Aws, deed: &Deed<Self, Does>, before: &str) -> CallResult {
+    async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
         let Ok(Move { to, writer_region }) = serde_json::from_str(before) else {
             return CallResult::Rejected { reason: "the look left no record of the clusters".to_owned() };
         };
@@ -88,7 +87,7 @@ impl Provided for Aurora {
         }
     }
 
-    async fn lag(&self, aws: &Aws, now: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
+    async fn lag(&self, aws: &Aws, _: &RegionId, now: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
         lag_here(self, aws, now).await
     }
 

@@ -113,14 +113,13 @@ struct Needed {
 }
 
 impl Provided for AutoScaling {
-    type Does = Does;
     const CODES: Codes = Codes {
         not_found: &["TargetGroupNotFound"],
         // The second: "You already have a pending update to an Auto Scaling resource".
-        not_now: &["ScalingActivityInProgress", "ResourceContention"],
-    };
+        not_now: &["ScalingActivityInProgress", "ResourceContention"], ..Codes::NONE };
 
-    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: bool) -> Result<Observation, ReadError> {
+    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+        let accepted = accepted.is_some();
         let Some(name) = deed.resource.groups.get(&deed.to) else {
             return Ok(blocked(format!("the manifest names no group in {}; add it", deed.to)));
         };
@@ -162,7 +161,7 @@ impl Provided for AutoScaling {
         })
     }
 
-    async fn call(aws: &Aws, deed: &Deed<Self, Does>, before: &str) -> CallResult {
+    async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
         let (Some(name), Ok(to)) = (deed.resource.groups.get(&deed.to), serde_json::from_str::<Size>(before)) else {
             return CallResult::Rejected { reason: "the look left no size for the group".to_owned() };
         };

@@ -45,13 +45,12 @@ impl Member {
 }
 
 impl Provided for Elasticache {
-    type Does = Does;
     const CODES: Codes = Codes {
         not_found: &["GlobalReplicationGroupNotFoundFault"],
-        not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"],
-    };
+        not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"], ..Codes::NONE };
 
-    async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: bool) -> Result<Observation, ReadError> {
+    async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+        let accepted = accepted.is_some();
         let id = &deed.resource.global_datastore;
         let input = json!({ "GlobalReplicationGroupId": id, "ShowMemberInfo": true });
         let found: Listed<Datastore> = Listed::read(&elasticache(aws), DESCRIBE, input, FOUND, THINGS_MAX).await?;
@@ -61,7 +60,7 @@ impl Provided for Elasticache {
         Ok(seen(deed, &found, accepted))
     }
 
-    async fn call(aws: &Aws, deed: &Deed<Self, Does>, _: &str) -> CallResult {
+    async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: &str) -> CallResult {
         let region = match deed.does {
             Does::Open => &deed.to,
             Does::GiveBack => &deed.from,
@@ -156,7 +155,7 @@ mod tests {
         let region = |name: &str| RegionId::new(name).expect("a region");
         let groups = [(region("us-east-1"), "shop-east".to_owned()), (region("us-west-2"), west.to_owned())].into();
         let resource = Elasticache { global_datastore: "ldgnf-shop".to_owned(), groups };
-        Deed { resource, does, from: region("us-east-1"), to: region("us-west-2") }
+        Deed::new(resource, does, &region("us-east-1"), &region("us-west-2"))
     }
 
     #[test]

@@ -27,10 +27,10 @@ struct Mapping {
 }
 
 impl Provided for LambdaEventSource {
-    type Does = Does;
-    const CODES: Codes = Codes { not_found: &[], not_now: &["ResourceConflictException", "ResourceInUseException"] };
+    const CODES: Codes = Codes { not_now: &["ResourceConflictException", "ResourceInUseException"], ..Codes::NONE };
 
-    async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: bool) -> Result<Observation, ReadError> {
+    async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+        let accepted = accepted.is_some();
         let lambda = lambda(aws);
         let looks =
             uuids(aws, deed).map(|uuid| lambda.read_as::<Mapping>("GetEventSourceMapping", json!({ "UUID": uuid })));
@@ -42,7 +42,7 @@ impl Provided for LambdaEventSource {
     }
 
     /// Each call leaves alone what is as wanted, so what was sent twice does no harm.
-    async fn call(aws: &Aws, deed: &Deed<Self, Does>, _: &str) -> CallResult {
+    async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: &str) -> CallResult {
         let Some(wanted) = wanted(deed.does) else {
             return CallResult::Rejected { reason: "a look calls nothing".to_owned() };
         };

@@ -13,7 +13,7 @@ use crate::aws::ecs::Service;
 use crate::aws::eks::{Issue, NodeGroup};
 use crate::aws::error::ReadError;
 use crate::aws::rds::Instance;
-use crate::eks::is_lasting;
+use crate::kinds::eks::is_lasting;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AwsResource {

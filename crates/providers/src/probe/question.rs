@@ -108,20 +108,11 @@ fn named<'a>(manifest: &'a Manifest, name: &str) -> Option<&'a ResourceKind> {
 }
 
 fn status(kind: &ResourceKind, region: &RegionId) -> Option<AwsResource> {
-    Some(match kind {
-        ResourceKind::Rds { instances, .. } => AwsResource::Rds { instance: instances.get(region)?.instance.clone() },
-        ResourceKind::Eks { clusters } => {
-            let found = clusters.get(region)?;
-            let node_group = found.nodes.as_ref().map(|nodes| nodes.group.clone());
-            AwsResource::Eks { cluster: found.cluster.clone(), node_group }
+    match kind {
+        ResourceKind::Rds { instances, .. } => {
+            Some(AwsResource::Rds { instance: instances.get(region)?.instance.clone() })
         }
-        ResourceKind::Ecs { services } => {
-            let found = services.get(region)?;
-            AwsResource::Ecs { cluster: found.cluster.clone(), service: found.service.clone() }
-        }
-        ResourceKind::Msk { clusters } => AwsResource::Msk { cluster: clusters.get(region)?.clone() },
-        ResourceKind::DynamodbGlobalTable { .. } | ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => {
-            return None;
-        }
-    })
+        ResourceKind::Postgresql { .. } => None,
+        ResourceKind::Declared(declared) => crate::kinds::status(declared, region),
+    }
 }

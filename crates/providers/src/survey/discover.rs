@@ -10,14 +10,12 @@ use mesh_core::survey::{Cluster, Finding, Inventory, Level, Sight, Zone, ZoneNam
 use tokio::time::Instant;
 
 use super::{PART_MAX, Scene, bounded, failed};
-use crate::aws::bearer::Bearer;
 use crate::aws::config::for_route53;
-use crate::aws::eks::Eks;
 use crate::aws::error::ReadError;
 use crate::aws::lists::{self, Listed, cut};
 use crate::aws::route53::Route53;
 use crate::aws::sts::Sts;
-use crate::{kinds, kubernetes};
+use crate::kinds::{self, eks::pods::Api};
 
 pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> Inventory {
     let aws = &scene.config.aws;
@@ -61,7 +59,8 @@ pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> I
         declared: declared.collect(),
         gaps,
     };
-    fill_namespaces(scene, inventory.clusters.seen_mut()).await;
+    let clusters = inventory.clusters.seen_mut().iter_mut();
+    join_all(clusters.map(|cluster| with_namespaces(region, &kinds.kubernetes, cluster))).await;
     inventory
 }
 
@@ -78,17 +77,8 @@ fn sight<T>(region: &RegionId, what: &str, listed: Result<Result<Listed<T>, Read
     }
 }
 
-async fn fill_namespaces(scene: &Scene<'_>, clusters: &mut [Cluster]) {
-    let api = kubernetes::Api::new(
-        Eks::new(&scene.aws),
-        Bearer::new(&scene.aws, scene.region),
-        scene.config.aws.call_timeout,
-    );
-    join_all(clusters.iter_mut().map(|cluster| with_namespaces(scene.region, &api, cluster))).await;
-}
-
 /// A cluster that is not reachable is still a cluster.
-async fn with_namespaces(region: &RegionId, api: &kubernetes::Api, cluster: &mut Cluster) {
+async fn with_namespaces(region: &RegionId, api: &Api, cluster: &mut Cluster) {
     let subject = format!("{region} eks {}", cluster.name);
     cluster.namespaces = match bounded(&subject, api.all_deployments(&cluster.name)).await {
         Ok(Ok((namespaces, whole))) => {

@@ -78,12 +78,9 @@ async fn of_resource(scene: &Scene<'_>, examination: &Examination, resource: &Re
     let part = async {
         match &resource.kind {
             ResourceKind::Rds { instances, .. } => databases::look(scene, examination, instances).await,
-            ResourceKind::DynamodbGlobalTable { .. }
-            | ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Msk { .. }
-            | ResourceKind::Postgresql { .. }
-            | ResourceKind::Declared(_) => looks::look(scene, examination, &resource.kind).await,
+            ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => {
+                looks::look(scene, examination, &resource.kind).await
+            }
         }
     };
     bounded(&format!("{} {}", scene.region, resource.name), part).await.unwrap_or_else(|finding| vec![finding])

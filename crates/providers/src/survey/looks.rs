@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::execute::{Job, Observation, WARNINGS};
-use mesh_core::ids::{Generation, IntentSeq, RegionId, RunId, StepId, Token};
+use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
+use mesh_core::kinds::Object;
 use mesh_core::lease::ApiStage;
-use mesh_core::manifest::{EksCluster, Nodes, ResourceKind, TrafficRecord};
+use mesh_core::manifest::{ResourceKind, TrafficRecord};
 use mesh_core::plan::{Action, Retry};
 use mesh_core::run::Direction;
 use mesh_core::survey::{Examination, Finding, Level};
 use serde_json::Value;
 
 use super::Scene;
+use crate::kinds;
 
 const RETRY: Retry =
     Retry { attempts_max: 1, backoff_min: Duration::from_secs(1), backoff_max: Duration::from_secs(1) };
@@ -21,30 +23,6 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
     let region = scene.region;
     match kind {
         ResourceKind::Rds { .. } => Vec::new(),
-        ResourceKind::DynamodbGlobalTable { table, regions } => {
-            let Some(other) = other_end(regions.iter(), region, &examination.active) else { return Vec::new() };
-            let action = Action::DynamodbCheckReplica { table: table.clone(), from: other };
-            one(scene, examination, format!("{region} dynamodb {table}"), action).await.0
-        }
-        ResourceKind::Eks { clusters } => match clusters.get(region) {
-            Some(cluster) => cluster_here(scene, examination, cluster).await,
-            None => Vec::new(),
-        },
-        ResourceKind::Ecs { services } => match services.get(region) {
-            Some(found) => {
-                let subject = format!("{region} ecs {}/{}", found.cluster, found.service);
-                let action = Action::EcsCheckService { cluster: found.cluster.clone(), service: found.service.clone() };
-                one(scene, examination, subject, action).await.0
-            }
-            None => Vec::new(),
-        },
-        ResourceKind::Msk { clusters } => match clusters.get(region) {
-            Some(name) => {
-                let action = Action::MskCheckCluster { cluster: name.clone() };
-                one(scene, examination, format!("{region} msk {name}"), action).await.0
-            }
-            None => Vec::new(),
-        },
         ResourceKind::Postgresql { instances } => match instances.get(region) {
             // A manifest may name any host and any file of credentials.
             Some(instance) if !examination.probe => {
@@ -63,11 +41,15 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
             None => Vec::new(),
         },
         ResourceKind::Declared(declared) => {
-            let Some(name) = declared.names().remove(region) else { return Vec::new() };
-            let subject = format!("{region} {} {name}", declared.key());
-            let looks = declared.looks(&examination.active, region).into_iter().map(|act| {
-                let subject = subject.clone();
-                async move { one(scene, examination, subject, Action::Kind { act }).await.0 }
+            let looks = declared.looks(&examination.active, region).into_iter().map(|act| async move {
+                let Some(Object { system, name }) = act.object(region) else { return Vec::new() };
+                let subject = format!("{region} {system} {name}");
+                let (found, evidence) =
+                    one(scene, examination, subject.clone(), Action::Kind { act: act.clone() }).await;
+                found
+                    .into_iter()
+                    .chain(evidence.and_then(|evidence| kinds::advice(&act, &subject, &evidence)))
+                    .collect()
             });
             futures::future::join_all(looks).await.into_iter().flatten().collect()
         }
@@ -105,39 +87,6 @@ pub(super) async fn served(scene: &Scene<'_>, examination: &Examination, traffic
     one(scene, examination, subject, Action::MeshDnsCheck { zone, record, sets: Vec::new() }).await.0
 }
 
-/// Of a standby the active region; of the active one any other.
-fn other_end<'a>(
-    regions: impl Iterator<Item = &'a RegionId> + Clone,
-    here: &RegionId,
-    active: &RegionId,
-) -> Option<RegionId> {
-    regions.clone().find(|region| *region == here)?;
-    let mut others = regions.filter(|region| *region != here);
-    others.clone().find(|region| *region == active).or_else(|| others.next()).cloned()
-}
-
-async fn cluster_here(scene: &Scene<'_>, examination: &Examination, cluster: &EksCluster) -> Vec<Finding> {
-    let region = scene.region;
-    let pods = Action::KubernetesCheck {
-        cluster: cluster.cluster.clone(),
-        namespace: cluster.namespace.clone(),
-        replicas: cluster.replicas,
-        deployments: cluster.deployments.clone(),
-    };
-    let namespace = format!("{region} kubernetes {}/{}", cluster.cluster, cluster.namespace);
-    let nodes = async {
-        let Some(nodes) = &cluster.nodes else { return Vec::new() };
-        let subject = format!("{region} eks {}/{}", cluster.cluster, nodes.group);
-        let action = Action::EksCheckNodegroup { cluster: cluster.cluster.clone(), node_group: nodes.group.clone() };
-        let (group, evidence) = one(scene, examination, subject.clone(), action).await;
-        let capacity = evidence.and_then(|evidence| capacity(&subject, &evidence, &cluster.cluster, nodes));
-        group.into_iter().chain(capacity).collect::<Vec<_>>()
-    };
-    let (mut findings, (pods, _)) = tokio::join!(nodes, one(scene, examination, namespace, pods));
-    findings.extend(pods);
-    findings
-}
-
 /// What a look found beside how the thing stands.
 fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
@@ -147,21 +96,6 @@ fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
         Finding::warning(subject, text, mend)
     };
     texts.map(warning).collect()
-}
-
-/// The plan may raise a node group's maximum; whether AWS has that many instances is known only then.
-fn capacity(subject: &str, evidence: &str, cluster: &str, planned: &Nodes) -> Option<Finding> {
-    let found: Value = serde_json::from_str(evidence).ok()?;
-    let max = found.get("max")?.as_u64()?;
-    (max < u64::from(planned.desired)).then(|| {
-        let text = format!("holds at most {max} nodes now, and a failover wants {}", planned.desired);
-        let mend = format!(
-            "the failover raises it to {}; check the instance quota, or raise it now: aws eks update-nodegroup-config \
-             --cluster-name {} --nodegroup-name {} --scaling-config maxSize={}",
-            planned.max, cluster, planned.group, planned.max
-        );
-        Finding::warning(subject, text, mend)
-    })
 }
 
 /// What was found, and the evidence if it was as wanted.
@@ -247,29 +181,6 @@ pub(super) fn job(scene: &Scene<'_>, examination: &Examination, action: Action) 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn region(name: &str) -> RegionId {
-        RegionId::new(name).expect("a region")
-    }
-
-    #[test]
-    fn a_table_is_compared_with_the_region_that_serves() {
-        let regions = [region("a"), region("b"), region("c")];
-        let end = |here: &str, active: &str| other_end(regions.iter(), &region(here), &region(active));
-        assert_eq!(end("c", "b"), Some(region("b")));
-        assert_eq!(end("b", "b"), Some(region("a")));
-        assert_eq!(end("elsewhere", "b"), None);
-    }
-
-    #[test]
-    fn a_node_group_that_is_too_small_is_told_before_the_failover_finds_it() {
-        let planned = Nodes { group: "nodes".to_owned(), min: 4, max: 20, desired: 8 };
-        let small =
-            capacity("x", r#"{"min":1,"max":6,"desired":1,"status":"ACTIVE"}"#, "dr", &planned).expect("a finding");
-        assert_eq!(small.level, Level::Warning);
-        assert!(small.mend.contains("maxSize=20"), "{}", small.mend);
-        assert_eq!(capacity("x", r#"{"min":1,"max":8,"desired":1}"#, "dr", &planned), None);
-    }
 
     #[test]
     fn evidence_is_shown_in_words() {

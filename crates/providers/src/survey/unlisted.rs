@@ -34,14 +34,10 @@ fn judge(subject: &str, examination: &Examination, region: &str, databases: &[Da
                 Some(instances.values().map(|instance| instance.instance.to_ascii_lowercase()).collect())
             }
             // Its instances have names of their own.
-            ResourceKind::Declared(declared) => {
+            ResourceKind::Declared(declared) if declared.is_promoted() => {
                 Some(declared.names().into_values().map(|name| name.to_ascii_lowercase()).collect::<Vec<String>>())
             }
-            ResourceKind::DynamodbGlobalTable { .. }
-            | ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Msk { .. }
-            | ResourceKind::Postgresql { .. } => None,
+            ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => None,
         })
         .flatten()
         .collect();

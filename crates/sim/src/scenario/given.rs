@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::kinds::Declared;
 use mesh_core::lease::Fence;
 use mesh_core::manifest::{self, AutomaticMode, Check, Manifest, Predicate, Probe, RegionRole, ResourceKind, Vantage};
 
@@ -191,10 +192,6 @@ fn keep_one_database(manifest: &Manifest, not: &mut Vec<String>) -> (String, boo
         ResourceKind::Rds { .. } => Some(true),
         ResourceKind::Postgresql { .. } => Some(false),
         ResourceKind::Declared(declared) => declared.is_promoted().then_some(true),
-        ResourceKind::DynamodbGlobalTable { .. }
-        | ResourceKind::Eks { .. }
-        | ResourceKind::Ecs { .. }
-        | ResourceKind::Msk { .. } => None,
     };
     let databases = manifest.resources.iter().filter_map(|one| Some((one.name.clone(), of(&one.kind)?)));
     let mut databases: Vec<(String, bool)> = databases.collect();
@@ -220,10 +217,14 @@ fn leave_out(manifest: &mut Manifest, not: &mut Vec<String>) {
     });
     for resource in &manifest.resources {
         match &resource.kind {
-            ResourceKind::DynamodbGlobalTable { .. } => {
+            ResourceKind::Declared(declared) if declared.is_multi_writer() => {
                 not.push(format!("{}: the table's own replication counts as fresh", resource.name));
             }
-            ResourceKind::Msk { .. } => not.push(format!("{}: it counts as active", resource.name)),
+            ResourceKind::Declared(declared) if declared.is_only_looked_at() => {
+                not.push(format!("{}: it counts as active", resource.name));
+            }
+            // Their steps have durations of their own among the assumptions.
+            ResourceKind::Declared(Declared::Eks(_) | Declared::Ecs(_)) => {}
             ResourceKind::Declared(declared) => {
                 not.push(format!(
                     "{}: each step of {} takes as long as one that was measured",
@@ -231,10 +232,7 @@ fn leave_out(manifest: &mut Manifest, not: &mut Vec<String>) {
                     declared.key()
                 ));
             }
-            ResourceKind::Rds { .. }
-            | ResourceKind::Eks { .. }
-            | ResourceKind::Ecs { .. }
-            | ResourceKind::Postgresql { .. } => {}
+            ResourceKind::Rds { .. } | ResourceKind::Postgresql { .. } => {}
         }
     }
     if manifest.fence.fences.iter().any(|fence| matches!(fence, Fence::Watchdog { .. })) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::kinds::{Act, eks};
 use mesh_core::plan::{Action, Role, SecurityGroupPurpose};
 
 use crate::cloud::{PROMOTION_MAX, PROMOTION_MIN};
@@ -155,9 +156,11 @@ impl World {
             Action::RdsSetSecurityGroups { .. } => "rds-change",
             Action::RdsReboot { .. } => "rds-reboot",
             Action::RdsAwaitCaughtUp { .. } => "rds-caught-up",
-            Action::EksScaleNodegroup { .. } | Action::EksRestoreNodegroup { .. } => "eks-nodes",
-            Action::KubernetesScale { .. } | Action::KubernetesRestore { .. } => "kubernetes-pods",
-            Action::EcsScaleService { .. } | Action::EcsRestoreService { .. } => "ecs-tasks",
+            Action::Kind { act: Act::Eks(deed) } => match deed.does {
+                eks::Does::ScaleNodes | eks::Does::RestoreNodes => "eks-nodes",
+                eks::Does::ScalePods | eks::Does::RestorePods => "kubernetes-pods",
+                eks::Does::CheckNodes | eks::Does::CheckPods => "provider-call",
+            },
             Action::Route53Replace { .. } | Action::Route53CreateToken { .. } => "route53-insync",
             Action::SteerMove { .. } => "health-checks",
             Action::HttpVerify { .. } => "verification",

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::execute::{CallResult, Job, Observation, repeat};
 use mesh_core::ids::{StepId, Token};
+use mesh_core::kinds::eks::{Does, Nodes};
+use mesh_core::kinds::{Act, Deed};
 use mesh_core::plan::Action;
 use mesh_core::time::Timestamp;
 
@@ -103,8 +105,8 @@ impl Cloud {
             Action::RdsAwaitCaughtUp { .. } if self.catch_up > 0 && !self.has_caught_up(now) => {
                 Observation::Pending { note: "the replica is behind".to_owned() }
             }
-            Action::EksCheckNodegroup { .. } => satisfied(&value(thing, "nodes")),
-            Action::KubernetesCheck { .. } => satisfied(&value(thing, "replicas")),
+            Action::Kind { act: Act::Eks(Deed { does: Does::CheckNodes, .. }) } => satisfied(&value(thing, "nodes")),
+            Action::Kind { act: Act::Eks(Deed { does: Does::CheckPods, .. }) } => satisfied(&value(thing, "replicas")),
             Action::HttpVerify { .. } => {
                 let moved = self.things.values().filter_map(|thing| thing.token);
                 match moved.max().is_some_and(|token| token.generation == job.token.generation) {
@@ -221,10 +223,18 @@ pub fn wanted(job: &Job) -> Option<(&'static str, String)> {
         Action::RdsCreateReplica { former } => ("source", former.source_instance.clone()),
         Action::RdsSetParameterGroup { former } => ("parameters", format!("as those of {}", former.aside)),
         Action::Route53Replace { sets, .. } => ("sets", format!("{sets:?}")),
-        Action::EksScaleNodegroup { min, max, desired, .. } => ("nodes", format!("{min}/{max}/{desired}")),
-        Action::KubernetesScale { replicas, .. } => ("replicas", replicas.to_string()),
-        Action::EksRestoreNodegroup { as_of, .. } => ("nodes", recorded(as_of)),
-        Action::KubernetesRestore { as_of, .. } => ("replicas", recorded(as_of)),
+        Action::Kind { act: Act::Eks(deed) } => {
+            let own = deed.resource.clusters.get(&deed.to)?;
+            match deed.does {
+                Does::ScaleNodes => {
+                    own.group().map(|(_, Nodes { min, max, desired })| ("nodes", format!("{min}/{max}/{desired}")))?
+                }
+                Does::ScalePods => ("replicas", own.replicas.to_string()),
+                Does::RestoreNodes => ("nodes", recorded(deed.as_of.as_ref()?)),
+                Does::RestorePods => ("replicas", recorded(deed.as_of.as_ref()?)),
+                Does::CheckNodes | Does::CheckPods => return None,
+            }
+        }
         _ => return None,
     })
 }

@@ -74,11 +74,7 @@ impl Providers {
         match *self {}
     }
 
-    pub async fn dynamodb_lag(&self, _: &str, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
-        match *self {}
-    }
-
-    pub async fn declared_lag(&self, _: &Declared) -> Result<Option<(Duration, Timestamp)>, String> {
+    pub async fn declared_lag(&self, _: &Declared, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
         match *self {}
     }
 

@@ -6,13 +6,12 @@ use super::stand::{BROKE, NOW, Stand};
 use crate::decide::RuleState;
 use crate::detect::Sight;
 use crate::fixtures::{EAST, WEST, agent, at, region, service};
-use crate::manifest::{Resource, ResourceKind, RuleScope, SafetyRule};
+use crate::manifest::{Resource, RuleScope, SafetyRule};
 use crate::signal::{Reading, Signal};
 
 fn stand() -> Stand {
     let mut stand = Stand::outage();
-    let regions = [region(EAST), region(WEST)].into();
-    let kind = ResourceKind::DynamodbGlobalTable { table: "maip-sessions".to_owned(), regions };
+    let kind = crate::fixtures::global_table("maip-sessions", &[EAST, WEST]);
     stand.maip().manifest.resources.push(Resource { name: "sessions".to_owned(), kind });
     let rule = "items-equal(sessions)".parse().expect("a rule");
     stand.maip().manifest.safety = vec![SafetyRule { name: "same".to_owned(), scope: RuleScope::Service, rule }];

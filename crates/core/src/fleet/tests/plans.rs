@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::fixtures::{EAST, WEST, at, fleet, region, service, start};
+use crate::fixtures::{EAST, WEST, at, fleet, global_table, region, service, start, task_service};
 use crate::fleet::{Command, Fleet, RefusalCode, Reply};
 use crate::ids::StepId;
-use crate::manifest::{Check, EcsService, EksCluster, Manifest, Nodes, Probe, Resource, ResourceKind, Vantage};
+use crate::kinds::Declared;
+use crate::kinds::eks::{Eks, EksCluster, Nodes};
+use crate::kinds::msk::Msk;
+use crate::manifest::{Check, Manifest, Probe, Resource, ResourceKind, Vantage};
 use crate::plan::{Action, Plan, PredictedLoss, Step};
 use crate::planner::{Evidence, plan_failover};
 
@@ -56,13 +59,7 @@ fn what_observers_saw_stands_until_they_ask_something_else() {
     });
     assert_eq!(since(10, &manifest), at(10), "another question");
     manifest.policy.sustained = Duration::from_secs(60);
-    manifest.resources.push(Resource {
-        name: "sessions".to_owned(),
-        kind: ResourceKind::DynamodbGlobalTable {
-            table: "sessions".to_owned(),
-            regions: [EAST, WEST].map(region).into(),
-        },
-    });
+    manifest.resources.push(Resource { name: "sessions".to_owned(), kind: global_table("sessions", &[EAST, WEST]) });
     assert_eq!(since(20, &manifest), at(10), "nobody asks about it");
     let Some(ResourceKind::Rds { instances, .. }) = manifest.resources.first_mut().map(|one| &mut one.kind) else {
         panic!("the fixture has a database")
@@ -237,28 +234,21 @@ fn an_untouched_manifest_has_no_problem_and_each_rule_finds_its_breach() {
 fn with_resources(fleet: &mut Fleet) {
     let eks = |desired| EksCluster {
         cluster: "dr".to_owned(),
-        nodes: Some(Nodes { group: "nodes".to_owned(), min: 4, max: 20, desired }),
+        node_group: Some("nodes".to_owned()),
+        nodes: Some(Nodes { min: 4, max: 20, desired }),
         namespace: "maip-services".to_owned(),
         replicas: 4,
         deployments: BTreeMap::new(),
     };
-    let ecs = EcsService { cluster: "dr".to_owned(), service: "reports".to_owned(), tasks: 2 };
+    let clusters = BTreeMap::from([(region(EAST), eks(8)), (region(WEST), eks(8))]);
+    let kafka = Msk { clusters: BTreeMap::from([(region(WEST), "dr-kafka".to_owned())]) };
     let resource = |name: &str, kind| Resource { name: name.to_owned(), kind };
     let manifest = &mut fleet.services.get_mut(&service("maip")).expect("the service").manifest;
     manifest.resources.extend([
-        resource(
-            "analytics",
-            ResourceKind::DynamodbGlobalTable {
-                table: "analytics".to_owned(),
-                regions: BTreeSet::from([region(EAST), region(WEST)]),
-            },
-        ),
-        resource(
-            "cluster",
-            ResourceKind::Eks { clusters: BTreeMap::from([(region(EAST), eks(8)), (region(WEST), eks(8))]) },
-        ),
-        resource("reports", ResourceKind::Ecs { services: BTreeMap::from([(region(WEST), ecs)]) }),
-        resource("kafka", ResourceKind::Msk { clusters: BTreeMap::from([(region(WEST), "dr-kafka".to_owned())]) }),
+        resource("analytics", global_table("analytics", &[EAST, WEST])),
+        resource("cluster", ResourceKind::Declared(Declared::Eks(Eks { clusters }))),
+        resource("reports", task_service("reports", &[(WEST, "dr")])),
+        resource("kafka", ResourceKind::Declared(Declared::Msk(kafka))),
     ]);
 }
 
@@ -328,11 +318,9 @@ fn what_was_scaled_is_undone_to_what_a_look_has_recorded() {
     let mut fleet = fleet();
     with_resources(&mut fleet);
     let plan = failover(&fleet);
-    let as_of = |step: &Step| match step.undo.as_ref()? {
-        Action::EksRestoreNodegroup { as_of, .. }
-        | Action::KubernetesRestore { as_of, .. }
-        | Action::EcsRestoreService { as_of, .. } => Some((step.id.clone(), as_of.clone())),
-        _ => None,
+    let as_of = |step: &Step| {
+        let Some(Action::Kind { act }) = &step.undo else { return None };
+        Some((step.id.clone(), act.as_of()?.clone()))
     };
     let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(as_of).collect();
     assert_eq!(restores.len(), 3);

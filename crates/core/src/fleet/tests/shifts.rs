@@ -5,7 +5,7 @@ use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service, start, view};
 use crate::fleet::{Command, Fleet, Reply, Service};
 use crate::ids::RunId;
-use crate::manifest::{EcsService, RecordSet, Resource, ResourceKind, Routing, StandbyServes, WriterMode};
+use crate::manifest::{RecordSet, Resource, Routing, StandbyServes, WriterMode};
 use crate::plan::{Action, Plan};
 use crate::planner::{self, plan_shift};
 use crate::run::{Cause, OutcomeResult, RunState};
@@ -23,9 +23,8 @@ fn everywhere() -> Fleet {
     let mut fleet = fleet();
     let maip = maip(&mut fleet);
     (maip.manifest.writer, maip.authority) = (WriterMode::Multi, Default::default());
-    let ecs = |name: &str| EcsService { cluster: name.to_owned(), service: "api".to_owned(), tasks: 4 };
-    let services = [(region(EAST), ecs("east")), (region(WEST), ecs("west"))].into();
-    maip.manifest.resources = vec![Resource { name: "tasks".to_owned(), kind: ResourceKind::Ecs { services } }];
+    let kind = crate::fixtures::task_service("api", &[(EAST, "east"), (WEST, "west")]);
+    maip.manifest.resources = vec![Resource { name: "tasks".to_owned(), kind }];
     fleet
 }
 

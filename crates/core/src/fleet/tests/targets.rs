@@ -14,7 +14,7 @@ use crate::fixtures::{EAST, HASH, WEST, at, region, service, start, view};
 use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet, RefusalCode};
 use crate::ids::{Generation, RunId, StepId};
-use crate::manifest::{EcsService, LossPolicy, Resource, ResourceKind, Standby};
+use crate::manifest::{LossPolicy, Resource, Standby};
 use crate::plan::Action;
 use crate::protection::{Cause, Fitness, Looks, Obstacle};
 use crate::run::{Direction, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
@@ -141,9 +141,8 @@ fn a_restart_of_the_target_s_agents_is_no_reason_for_another_target() {
 /// As [`begun`], with capacity that is made in the target.
 fn begun_with_tasks() -> Stand {
     let mut stand = Stand::outage().and_europe(Duration::from_secs(5));
-    let ecs = |name: &str| EcsService { cluster: name.to_owned(), service: "api".to_owned(), tasks: 4 };
-    let services = [EAST, WEST, EU].map(|name| (region(name), ecs(name))).into();
-    stand.maip().manifest.resources.push(Resource { name: "api".to_owned(), kind: ResourceKind::Ecs { services } });
+    let kind = crate::fixtures::task_service("api", &[EAST, WEST, EU].map(|name| (name, name)));
+    stand.maip().manifest.resources.push(Resource { name: "api".to_owned(), kind });
     begin(stand)
 }
 

@@ -81,11 +81,11 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, found: &mu
         ),
         Predicate::ItemsEqual { resource, table } => {
             let kind = manifest.resources.iter().find(|known| known.name == *resource).map(|known| &known.kind);
-            let countable = matches!(
-                (kind, table),
-                (Some(ResourceKind::DynamodbGlobalTable { .. }), None)
-                    | (Some(ResourceKind::Postgresql { .. }), Some(_))
-            );
+            let countable = match kind {
+                Some(ResourceKind::Declared(declared)) => table.is_none() && declared.counting().is_some(),
+                Some(ResourceKind::Postgresql { .. }) => table.is_some(),
+                Some(ResourceKind::Rds { .. }) | None => false,
+            };
             found.unless(
                 countable,
                 path,

@@ -57,13 +57,9 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
         }
         Probe::AwsStatus { resource } => {
             let is_one = |kind: &ResourceKind| match kind {
-                ResourceKind::Rds { .. }
-                | ResourceKind::Eks { .. }
-                | ResourceKind::Ecs { .. }
-                | ResourceKind::Msk { .. } => true,
-                ResourceKind::DynamodbGlobalTable { .. }
-                | ResourceKind::Postgresql { .. }
-                | ResourceKind::Declared(_) => false,
+                ResourceKind::Rds { .. } => true,
+                ResourceKind::Postgresql { .. } => false,
+                ResourceKind::Declared(declared) => declared.has_status(),
             };
             let kinds = "`rds`, `eks`, `ecs` or `msk`";
             check_named(manifest, resource, is_one, kinds, &format!("{at}.resource"), found);

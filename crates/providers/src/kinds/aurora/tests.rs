@@ -32,7 +32,7 @@ fn deed(does: Does) -> Deed<Aurora, Does> {
     let clusters =
         [(region("us-east-1"), "Shop-East".to_owned()), (region("us-west-2"), "shop-west".to_owned())].into();
     let resource = Aurora { global_cluster: "shop".to_owned(), clusters };
-    Deed { resource, does, from: region("us-east-1"), to: region("us-west-2") }
+    Deed::new(resource, does, &region("us-east-1"), &region("us-west-2"))
 }
 
 fn db(status: &str, instances: usize) -> DbCluster {

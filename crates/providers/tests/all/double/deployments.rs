@@ -3,33 +3,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::plan::Action;
+use mesh_core::kinds::eks::{Does, EksCluster, Nodes};
 use mesh_double::WorldFile;
 use mesh_providers::Provider;
 use mesh_providers::permit::while_permitted;
 use serde_json::{Value, json};
 
-use super::rig::{CLUSTER, NAMESPACE, Rig, job, providers, step, undo};
+use super::rig::{CLUSTER, Rig, cluster, job, of_cluster, providers, undo};
 
 /// Room for all pods, from the start.
 fn roomy(file: &mut WorldFile) {
     file.settings.pods_per_node = 100;
 }
 
+const LOOK: &str = "kubernetes-check-platform";
+
 fn look() -> Job {
-    let action = Action::KubernetesCheck {
-        cluster: CLUSTER.to_owned(),
-        namespace: NAMESPACE.to_owned(),
-        replicas: 4,
-        deployments: BTreeMap::new(),
-    };
-    job("kubernetes-check-platform", "7.2", action)
+    job(LOOK, "7.2", of_cluster(cluster(), Does::CheckPods, None))
 }
 
 fn scale_with(token: &str, replicas: u32, named: &[(&str, u32)]) -> Job {
     let deployments: BTreeMap<_, _> = named.iter().map(|(name, replicas)| ((*name).to_owned(), *replicas)).collect();
-    let (cluster, namespace) = (CLUSTER.to_owned(), NAMESPACE.to_owned());
-    job("kubernetes-scale-platform", token, Action::KubernetesScale { cluster, namespace, replicas, deployments })
+    let action = of_cluster(EksCluster { replicas, deployments, ..cluster() }, Does::ScalePods, Some(LOOK));
+    job("kubernetes-scale-platform", token, action)
 }
 
 fn scale(replicas: u32) -> Job {
@@ -37,12 +33,7 @@ fn scale(replicas: u32) -> Job {
 }
 
 fn restore(looked: &Value) -> Job {
-    let action = Action::KubernetesRestore {
-        cluster: CLUSTER.to_owned(),
-        namespace: NAMESPACE.to_owned(),
-        as_of: step("kubernetes-check-platform"),
-    };
-    undo(&scale(4), action, &[("kubernetes-check-platform", looked)])
+    undo(&scale(4), of_cluster(cluster(), Does::RestorePods, Some(LOOK)), &[(LOOK, looked)])
 }
 
 #[tokio::test]
@@ -89,13 +80,8 @@ async fn pods_without_room_are_pending_with_the_schedulers_words_until_there_are
             if note.contains("not scheduled") && note.contains("capacity") && note.contains("nodes are available"))
     };
     rig.until(&scale(4), told).await;
-    let nodes = Action::EksScaleNodegroup {
-        cluster: CLUSTER.to_owned(),
-        node_group: super::rig::NODE_GROUP.to_owned(),
-        min: 4,
-        max: 20,
-        desired: 4,
-    };
+    let nodes = Some(Nodes { min: 4, max: 20, desired: 4 });
+    let nodes = of_cluster(EksCluster { nodes, ..cluster() }, Does::ScaleNodes, None);
     rig.carry_out(&job("eks-scale-nodegroup-platform", "7.5", nodes)).await;
     let (_, sent) = rig.carry_out(&scale(4)).await;
     assert!(sent.is_empty(), "the pods were asked for already");
@@ -183,12 +169,7 @@ async fn what_is_not_there_blocks() {
     let seen = rig.observe(&scale_with("7.6", 4, &[("gone", 1)])).await;
     assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("no deployment gone")), "{seen:?}");
     let mut elsewhere = look();
-    elsewhere.action = Action::KubernetesCheck {
-        cluster: CLUSTER.to_owned(),
-        namespace: "empty".to_owned(),
-        replicas: 4,
-        deployments: BTreeMap::new(),
-    };
+    elsewhere.action = of_cluster(EksCluster { namespace: "empty".to_owned(), ..cluster() }, Does::CheckPods, None);
     let seen = rig.observe(&elsewhere).await;
     assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("no deployments")), "{seen:?}");
 }

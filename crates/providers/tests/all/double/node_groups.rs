@@ -1,27 +1,24 @@
 use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::plan::Action;
+use mesh_core::kinds::eks::{Does, EksCluster, Nodes};
 use mesh_providers::Provider;
 use serde_json::{Value, json};
 
-use super::rig::{CLUSTER, NODE_GROUP, Rig, job, step, undo};
+use super::rig::{CLUSTER, NODE_GROUP, Rig, cluster, job, of_cluster, undo};
+
+const LOOK: &str = "eks-check-nodegroup-platform";
 
 fn look() -> Job {
-    let action = Action::EksCheckNodegroup { cluster: CLUSTER.to_owned(), node_group: NODE_GROUP.to_owned() };
-    job("eks-check-nodegroup-platform", "7.1", action)
+    job(LOOK, "7.1", of_cluster(cluster(), Does::CheckNodes, None))
 }
 
 fn scale(min: u32, max: u32, desired: u32) -> Job {
-    let (cluster, node_group) = (CLUSTER.to_owned(), NODE_GROUP.to_owned());
-    job("eks-scale-nodegroup-platform", "7.5", Action::EksScaleNodegroup { cluster, node_group, min, max, desired })
+    let cluster = EksCluster { nodes: Some(Nodes { min, max, desired }), ..cluster() };
+    job("eks-scale-nodegroup-platform", "7.5", of_cluster(cluster, Does::ScaleNodes, Some(LOOK)))
 }
 
 fn restore(looked: &Value, left: Option<&Value>) -> Job {
-    let action = Action::EksRestoreNodegroup {
-        cluster: CLUSTER.to_owned(),
-        node_group: NODE_GROUP.to_owned(),
-        as_of: step("eks-check-nodegroup-platform"),
-    };
-    let mut evidence = vec![("eks-check-nodegroup-platform", looked)];
+    let action = of_cluster(cluster(), Does::RestoreNodes, Some(LOOK));
+    let mut evidence = vec![(LOOK, looked)];
     evidence.extend(left.map(|left| ("eks-scale-nodegroup-platform", left)));
     undo(&scale(4, 20, 8), action, &evidence)
 }
@@ -91,7 +88,8 @@ async fn a_region_without_machines_is_told_of_and_not_done() {
 async fn what_is_not_there_blocks() {
     let rig = Rig::start(|_| {}).await;
     let mut missing = look();
-    missing.action = Action::EksCheckNodegroup { cluster: CLUSTER.to_owned(), node_group: "gone".to_owned() };
+    missing.action =
+        of_cluster(EksCluster { node_group: Some("gone".to_owned()), ..cluster() }, Does::CheckNodes, None);
     let Observation::Blocked { reason } = rig.observe(&missing).await else { panic!("there is none") };
     assert!(reason.contains("ResourceNotFoundException") && reason.contains("manifest"), "{reason}");
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
+use mesh_core::kinds::{Act, Deed};
 use mesh_core::plan::{Action, Retry};
 use mesh_core::run::Direction;
 use mesh_double::{Running, WorldFile};
@@ -138,6 +140,26 @@ pub fn region(name: &str) -> RegionId {
 
 pub fn step(name: &str) -> StepId {
     StepId::new(name).expect("a name")
+}
+
+/// Of a move to the rig's region. `as_of`: the look that recorded what was there.
+pub fn deed<R, D>(resource: R, does: D, as_of: Option<&str>) -> Deed<R, D> {
+    Deed { as_of: as_of.map(step), ..Deed::new(resource, does, &region("us-east-1"), &region("us-west-2")) }
+}
+
+pub fn cluster() -> EksCluster {
+    EksCluster {
+        cluster: CLUSTER.to_owned(),
+        node_group: Some(NODE_GROUP.to_owned()),
+        nodes: Some(Nodes { min: 4, max: 20, desired: 8 }),
+        namespace: NAMESPACE.to_owned(),
+        replicas: 4,
+        deployments: BTreeMap::new(),
+    }
+}
+
+pub fn of_cluster(cluster: EksCluster, does: eks::Does, as_of: Option<&str>) -> Action {
+    Action::Kind { act: Act::Eks(deed(Eks { clusters: [(region("us-west-2"), cluster)].into() }, does, as_of)) }
 }
 
 pub fn job(step_name: &str, token: &str, action: Action) -> Job {

@@ -1,28 +1,31 @@
 use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::kinds::Act;
+use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::kinds::msk::{self, Msk};
 use mesh_core::plan::Action;
 use serde_json::{Value, json};
 
-use super::rig::{Rig, job, step, undo};
+use super::rig::{Rig, deed, job, region, undo};
 
 const CLUSTER: &str = "maip-prod-dr-ecs";
 const SERVICE: &str = "maip-reports";
 
+fn action(does: Does, cluster: &str, service: &str, tasks: u32) -> Action {
+    let service = EcsService { cluster: cluster.to_owned(), service: service.to_owned(), tasks };
+    let resource = Ecs { services: [(region("us-west-2"), service)].into() };
+    Action::Kind { act: Act::Ecs(deed(resource, does, Some("ecs-check-reports"))) }
+}
+
 fn look() -> Job {
-    job(
-        "ecs-check-reports",
-        "7.3",
-        Action::EcsCheckService { cluster: CLUSTER.to_owned(), service: SERVICE.to_owned() },
-    )
+    job("ecs-check-reports", "7.3", action(Does::Check, CLUSTER, SERVICE, 4))
 }
 
 fn scale(tasks: u32) -> Job {
-    let (cluster, service) = (CLUSTER.to_owned(), SERVICE.to_owned());
-    job("ecs-scale-reports", "7.8", Action::EcsScaleService { cluster, service, tasks })
+    job("ecs-scale-reports", "7.8", action(Does::Scale, CLUSTER, SERVICE, tasks))
 }
 
 fn restore(looked: &Value, left: &Value) -> Job {
-    let (cluster, service) = (CLUSTER.to_owned(), SERVICE.to_owned());
-    let action = Action::EcsRestoreService { cluster, service, as_of: step("ecs-check-reports") };
+    let action = action(Does::Restore, CLUSTER, SERVICE, 4);
     undo(&scale(4), action, &[("ecs-check-reports", looked), ("ecs-scale-reports", left)])
 }
 
@@ -63,7 +66,7 @@ async fn what_is_not_there_blocks() {
     let rig = Rig::start(|_| {}).await;
     for (cluster, service, words) in [(CLUSTER, "gone", "MISSING"), ("gone", SERVICE, "ClusterNotFoundException")] {
         let mut missing = look();
-        missing.action = Action::EcsCheckService { cluster: cluster.to_owned(), service: service.to_owned() };
+        missing.action = action(Does::Check, cluster, service, 4);
         let seen = rig.observe(&missing).await;
         assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains(words)), "{seen:?}");
     }
@@ -82,7 +85,10 @@ async fn a_count_that_someone_set_since_is_not_undone() {
 #[tokio::test]
 async fn a_broker_cluster_is_found_by_its_whole_name() {
     let rig = Rig::start(|_| {}).await;
-    let check = |cluster: &str| job("msk-check-events", "7.4", Action::MskCheckCluster { cluster: cluster.to_owned() });
+    let check = |cluster: &str| {
+        let resource = Msk { clusters: [(region("us-west-2"), cluster.to_owned())].into() };
+        job("msk-check-events", "7.4", Action::Kind { act: Act::Msk(deed(resource, msk::Does::Check, None)) })
+    };
     let (seen, _) = rig.carry_out(&check("maip-prod-dr-kafka")).await;
     assert_eq!(seen["state"], "ACTIVE");
     assert!(seen["arn"].as_str().expect("an ARN").contains(":cluster/maip-prod-dr-kafka/"), "{seen}");

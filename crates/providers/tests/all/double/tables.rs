@@ -1,22 +1,28 @@
 use std::time::Duration;
 
 use mesh_core::execute::{Job, Observation};
+use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
+use mesh_core::kinds::{Act, Declared};
 use mesh_core::plan::Action;
 use mesh_double::world::RegionState;
 use serde_json::json;
 
-use super::rig::{Rig, job, region};
+use super::rig::{Rig, deed, job, region};
 
 const TABLE: &str = "maip-prod-merchant-analytics";
 
+fn global(table: &str) -> DynamodbGlobalTable {
+    DynamodbGlobalTable { table: table.to_owned(), regions: ["us-east-1", "us-west-2"].map(region).into() }
+}
+
 fn look(table: &str) -> Job {
-    let action = Action::DynamodbCheckReplica { table: table.to_owned(), from: region("us-east-1") };
-    job("dynamodb-check-analytics", "7.9", action)
+    let act = Act::DynamodbGlobalTable(deed(global(table), Does::Check, None));
+    job("dynamodb-check-analytics", "7.9", Action::Kind { act })
 }
 
 fn gate(lag_max: Duration) -> Job {
-    let action = Action::DynamodbAwaitLag { table: TABLE.to_owned(), from: region("us-east-1"), lag_max };
-    job("dynamodb-await-lag-analytics", "7.10", action)
+    let act = Act::DynamodbGlobalTable(deed(global(TABLE), Does::AwaitLag, None)).with(None, lag_max);
+    job("dynamodb-await-lag-analytics", "7.10", Action::Kind { act })
 }
 
 #[tokio::test]
@@ -78,7 +84,7 @@ async fn a_throttled_or_forbidden_look_does_not_open_the_gate() {
 #[tokio::test]
 async fn a_strongly_consistent_table_is_never_behind_and_is_not_taken_for_an_idle_one() {
     let rig = Rig::start(|file| file.dynamodb[0].strong = true).await;
-    let lag = rig.providers.dynamodb_lag(TABLE, &region("us-east-1")).await;
+    let lag = rig.providers.declared_lag(&Declared::DynamodbGlobalTable(global(TABLE)), &region("us-east-1")).await;
     assert!(matches!(lag, Ok(Some((Duration::ZERO, _)))), "{lag:?}");
     rig.double.double.world(|world| world.set_region("us-east-1", RegionState::Down));
     let (seen, _) = rig.carry_out(&gate(Duration::ZERO)).await;

@@ -2,6 +2,8 @@
 
 use mesh_core::execute::Observation;
 use mesh_core::ids::RegionId;
+use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
+use mesh_core::kinds::{Act, Deed};
 use mesh_core::plan::Action;
 use mesh_providers::Provider;
 
@@ -24,7 +26,10 @@ async fn the_replicas_of_a_global_table_of_the_first_version_are_asked_for_and_n
     let providers = stub.providers().await;
     for (from, is_replica) in [("us-east-1", true), ("eu-central-1", false)] {
         let from = RegionId::new(from).expect("a region");
-        let look = job("dynamodb-check-orders", Action::DynamodbCheckReplica { table: "orders".to_owned(), from });
+        let here = RegionId::new("us-west-2").expect("a region");
+        let table = DynamodbGlobalTable { table: "orders".to_owned(), regions: [from.clone(), here.clone()].into() };
+        let act = Act::DynamodbGlobalTable(Deed::new(table, Does::Check, &from, &here));
+        let look = job("dynamodb-check-orders", Action::Kind { act });
         let seen = providers.observe(&look, None).await;
         assert_eq!(matches!(seen, Observation::Satisfied { .. }), is_replica, "{seen:?}");
     }

@@ -1,10 +1,13 @@
 //! Rules of the ECS actions, as tables over plain values.
 
+use std::time::Duration;
+
 use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::StepId;
+use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::kinds::Act;
 use mesh_core::plan::Action;
 
-use super::decide;
 use crate::aws::ecs::{Deployment, Service};
 use crate::aws::error::ReadError;
 use crate::test_jobs;
@@ -31,21 +34,29 @@ fn deployment(status: &str, rollout: &str) -> Deployment {
     }
 }
 
+fn job(step: &str, does: Does, tasks: u32) -> Job {
+    let service = EcsService { cluster: "dr".to_owned(), service: "web".to_owned(), tasks };
+    let deed = test_jobs::deed(Ecs { services: [(test_jobs::here(), service)].into() }, does);
+    let act = Act::Ecs(deed).with(StepId::new("ecs-check-web").ok(), Duration::ZERO);
+    test_jobs::job(step, Action::Kind { act })
+}
+
+fn decide(job: &Job, found: &Service, accepted: bool) -> Observation {
+    let Action::Kind { act: Act::Ecs(deed) } = &job.action else { panic!("no step of ECS") };
+    super::decide(job, deed, deed.resource.services[&deed.to].tasks, found, accepted)
+}
+
 fn scale(tasks: u32) -> Job {
-    let action = Action::EcsScaleService { cluster: "dr".to_owned(), service: "web".to_owned(), tasks };
-    test_jobs::job("ecs-scale-web", action)
+    job("ecs-scale-web", Does::Scale, tasks)
 }
 
 fn check() -> Job {
-    let action = Action::EcsCheckService { cluster: "dr".to_owned(), service: "web".to_owned() };
-    test_jobs::job("ecs-check-web", action)
+    job("ecs-check-web", Does::Check, 6)
 }
 
 fn restore(before: u32, left: Option<u32>) -> Job {
     let as_of = StepId::new("ecs-check-web").expect("a name");
-    let action =
-        Action::EcsRestoreService { cluster: "dr".to_owned(), service: "web".to_owned(), as_of: as_of.clone() };
-    let mut job = test_jobs::job("ecs-scale-web", action);
+    let mut job = job("ecs-scale-web", Does::Restore, 6);
     let read_back = |desired: u32| format!(r#"{{"desired":{desired},"running":0,"status":"ACTIVE"}}"#);
     job.evidence.insert(as_of, read_back(before));
     if let Some(left) = left {

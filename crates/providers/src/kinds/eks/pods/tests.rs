@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::{RegionId, StepId};
-use mesh_core::plan::Action;
+use mesh_core::ids::RegionId;
+use mesh_core::kinds::eks::Does;
 
 use super::objects::{Autoscaler, Deployment, WaitingPod};
 use super::quota::{self, Amounts, Quota};
@@ -284,9 +284,7 @@ fn pods_that_are_not_scheduled_are_named_with_what_the_scheduler_says() {
 }
 
 fn undo() -> Job {
-    let as_of = StepId::new("kubernetes-check-platform").expect("a name");
-    let action = Action::KubernetesRestore { cluster: "maip".to_owned(), namespace: "maip-services".to_owned(), as_of };
-    let mut job = test_jobs::job("kubernetes-scale-platform", action);
+    let mut job = test_jobs::job("kubernetes-scale-platform", test_jobs::of_cluster(Does::RestorePods));
     job.token = "8.2".parse().expect("a token");
     job
 }

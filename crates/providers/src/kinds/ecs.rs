@@ -3,22 +3,23 @@
 use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
-use mesh_core::ids::StepId;
-use mesh_core::plan::Action;
-use serde::{Deserialize, Serialize};
+use mesh_core::ids::RegionId;
+use mesh_core::kinds::Deed;
+use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use serde::Deserialize;
 use serde_json::json;
 
-use crate::aws::ecs::{Deployment, Ecs, Service};
+use super::{Aws, Codes, Provided, as_of, ready, recorded, unnamed};
+use crate::aws::ecs::{Deployment, Ecs as Client, Service};
 use crate::aws::error::ReadError;
 use crate::images;
+use crate::probe::AwsResource;
 
 #[cfg(test)]
 mod tests;
 
 /// A failover waits no longer for what is only a warning.
 const WARNING_WITHIN: Duration = Duration::from_secs(2);
-
-pub(crate) struct Services(pub Ecs);
 
 /// What a step's read-back says to the undo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -27,53 +28,42 @@ struct Counted {
 }
 
 /// Written by an observation, carried by the journal, read by the call.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Before {
-    desired: u32,
     to: u32,
 }
 
-impl Services {
-    pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
-        let looked = match target(&job.action) {
-            Some((cluster, service)) => self.0.service(cluster, service).await,
-            None => Err(ReadError::NotFound(format!("{} is no ECS action", job.action.name()))),
-        };
-        match looked {
-            Ok(found) => match (&job.action, decide(job, &found, accepted.is_some())) {
-                (Action::EcsCheckService { .. }, Observation::Satisfied { .. }) => {
-                    let asked = tokio::time::timeout(WARNING_WITHIN, self.0.images(&found.task_definition));
-                    let silent = |_| Err(ReadError::Unreadable("ecs:DescribeTaskDefinition: no answer".to_owned()));
-                    let images = asked.await.unwrap_or_else(silent);
-                    Observation::Satisfied { read_back: checked(job, &found, images).to_string() }
-                }
-                (_, decided) => decided,
-            },
-            Err(error) => error.into(),
+impl Provided for Ecs {
+    const CODES: Codes = Codes { not_found: &["ClusterNotFoundException", "ServiceNotFoundException"], ..Codes::NONE };
+
+    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+        let own = deed.resource.services.get(&deed.to).ok_or_else(|| unnamed("service", &deed.to))?;
+        let ecs = Client::new(&aws.config);
+        let found = ecs.service(&own.cluster, &own.service).await?;
+        let decided = decide(job, deed, own.tasks, &found, accepted.is_some());
+        if deed.does != Does::Check || !matches!(decided, Observation::Satisfied { .. }) {
+            return Ok(decided);
         }
+        let asked = tokio::time::timeout(WARNING_WITHIN, ecs.images(&found.task_definition));
+        let silent = |_| Err(ReadError::Unreadable("ecs:DescribeTaskDefinition: no answer".to_owned()));
+        let images = asked.await.unwrap_or_else(silent);
+        Ok(Observation::Satisfied { read_back: checked(job, &found, images).to_string() })
     }
 
-    pub(crate) async fn call(&self, job: &Job, before: &str) -> CallResult {
-        let Some((cluster, service)) = target(&job.action) else {
-            return CallResult::Rejected { reason: format!("{} sends no ECS call", job.action.name()) };
+    async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
+        let (Some(own), Ok(Before { to })) = (deed.resource.services.get(&deed.to), serde_json::from_str(before)) else {
+            return CallResult::Rejected { reason: "the look left no count for the service".to_owned() };
         };
-        match serde_json::from_str::<Before>(before) {
-            Ok(Before { to, .. }) => self.0.set_desired(cluster, service, to).await,
-            Err(error) => CallResult::Rejected { reason: format!("what was there before: {error}") },
-        }
+        Client::new(&aws.config).set_desired(&own.cluster, &own.service, to).await
+    }
+
+    fn status(&self, region: &RegionId) -> Option<AwsResource> {
+        let EcsService { cluster, service, .. } = self.services.get(region)?.clone();
+        Some(AwsResource::Ecs { cluster, service })
     }
 }
 
-fn target(action: &Action) -> Option<(&str, &str)> {
-    match action {
-        Action::EcsCheckService { cluster, service }
-        | Action::EcsScaleService { cluster, service, .. }
-        | Action::EcsRestoreService { cluster, service, .. } => Some((cluster, service)),
-        _ => None,
-    }
-}
-
-fn decide(job: &Job, found: &Service, accepted: bool) -> Observation {
+fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accepted: bool) -> Observation {
     if found.status != "ACTIVE" {
         return Observation::Blocked {
             reason: format!("the service is {}, which it does not leave by itself: create it anew", found.status),
@@ -85,17 +75,17 @@ fn decide(job: &Job, found: &Service, accepted: bool) -> Observation {
                 .to_owned(),
         };
     }
-    match &job.action {
-        Action::EcsScaleService { tasks, .. } => scale(found, *tasks, accepted),
-        Action::EcsRestoreService { as_of, .. } => restore(job, found, as_of, accepted),
-        _ => Observation::Satisfied { read_back: read_back(found).to_string() },
+    match deed.does {
+        Does::Scale => scale(found, tasks, accepted),
+        Does::Restore => restore(job, deed, found, accepted),
+        Does::Check => Observation::Satisfied { read_back: read_back(found).to_string() },
     }
 }
 
 /// At least so many tasks, and the service steady with them.
 fn scale(found: &Service, tasks: u32, accepted: bool) -> Observation {
     if found.desired < tasks {
-        return ready(found, tasks, accepted);
+        return change(found, tasks, accepted);
     }
     let primary = found.deployments.iter().find(|deployment| deployment.status == "PRIMARY");
     if let Some(failed) = primary.filter(|primary| primary.rollout.as_deref() == Some("FAILED")) {
@@ -132,22 +122,22 @@ fn why(found: &Service, primary: Option<&Deployment>) -> String {
 
 /// A service carries no token, so what is there is compared with what this run left. Where the scaling was not seen to
 /// its end that is not known, and a person decides.
-fn restore(job: &Job, found: &Service, as_of: &StepId, accepted: bool) -> Observation {
-    let Some(before) = counted(job, as_of) else {
+fn restore(job: &Job, deed: &Deed<Ecs, Does>, found: &Service, accepted: bool) -> Observation {
+    let Some(before) = recorded::<Counted>(job, deed.as_of.as_ref()) else {
         return Observation::Blocked {
-            reason: format!("there is no read-back of {as_of}, so the count before is not known"),
+            reason: format!("there is no read-back of {}, so the count before is not known", as_of(deed)),
         };
     };
     if found.desired == before.desired {
         return Observation::Satisfied { read_back: read_back(found).to_string() };
     }
-    let left = counted(job, &job.step);
+    let left = recorded::<Counted>(job, Some(&job.step));
     let is_ours = match left {
         Some(left) => found.desired == left.desired,
         None => false,
     };
     if is_ours {
-        return ready(found, before.desired, accepted);
+        return change(found, before.desired, accepted);
     }
     if job.retried_by_person {
         let mut read_back = read_back(found);
@@ -168,18 +158,8 @@ fn restore(job: &Job, found: &Service, as_of: &StepId, accepted: bool) -> Observ
     }
 }
 
-fn counted(job: &Job, step: &StepId) -> Option<Counted> {
-    serde_json::from_str(job.evidence.get(step)?).ok()
-}
-
-fn ready(found: &Service, to: u32, accepted: bool) -> Observation {
-    if accepted {
-        return Observation::Pending { note: "accepted, and not to be seen yet".to_owned() };
-    }
-    match serde_json::to_string(&Before { desired: found.desired, to }) {
-        Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::Blocked { reason: format!("the count cannot be written down: {error}") },
-    }
+fn change(found: &Service, to: u32, accepted: bool) -> Observation {
+    ready(&json!({ "desired": found.desired, "to": to }), accepted)
 }
 
 /// What a look before a failover finds, and what stops none.

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::StepId;
+use mesh_core::kinds::eks::Does;
 use mesh_core::plan::Action;
+use mesh_core::survey::Level;
 
 use super::{check, request_token, restore, scale};
 use crate::aws::eks::{Issue, NodeGroup, Sizes};
@@ -22,14 +24,7 @@ fn group(status: &str, sizes: Sizes, issues: &[&str]) -> NodeGroup {
 }
 
 fn job() -> Job {
-    let action = Action::EksScaleNodegroup {
-        cluster: "maip".to_owned(),
-        node_group: "nodes".to_owned(),
-        min: PLAN.min,
-        max: PLAN.max,
-        desired: PLAN.desired,
-    };
-    test_jobs::job("eks-scale-nodegroup-platform", action)
+    test_jobs::job("eks-scale-nodegroup-platform", test_jobs::of_cluster(Does::ScaleNodes))
 }
 
 #[test]
@@ -85,7 +80,7 @@ fn the_looks_read_back_is_what_an_undo_reads() {
     let mut job = job();
     let look = StepId::new("eks-check-nodegroup-platform").expect("a name");
     job.evidence.insert(look.clone(), read_back);
-    assert_eq!(super::sizes(&job, &look), Some(sizes(1, 4, 2)));
+    assert_eq!(crate::kinds::recorded(&job, Some(&look)), Some(sizes(1, 4, 2)));
 }
 
 #[test]
@@ -132,4 +127,14 @@ fn one_effect_has_one_request_token_and_another_has_another() {
     assert_ne!(request_token(&job(), sizes(4, 40, 8)), token);
     again.retried_by_person = true;
     assert_ne!(request_token(&again, PLAN), token);
+}
+
+#[test]
+fn a_node_group_that_is_too_small_is_told_before_the_failover_finds_it() {
+    let Action::Kind { act: look } = test_jobs::of_cluster(Does::CheckNodes) else { panic!("no step of EKS") };
+    let advice = |read_back| crate::kinds::advice(&look, "x", read_back);
+    let small = advice(r#"{"min":1,"max":6,"desired":1,"status":"ACTIVE"}"#).expect("a finding");
+    assert_eq!(small.level, Level::Warning);
+    assert!(small.mend.contains("maxSize=20"), "{}", small.mend);
+    assert_eq!(advice(r#"{"min":1,"max":8,"desired":1}"#), None);
 }

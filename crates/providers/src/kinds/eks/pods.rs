@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
 use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{ServiceId, StepId};
-use mesh_core::plan::Action;
+use mesh_core::ids::ServiceId;
+use mesh_core::kinds::eks::EksCluster;
 use serde::{Deserialize, Serialize};
 
 use crate::aws::error::ReadError;
@@ -30,7 +30,11 @@ const DEPLOYMENTS_MAX: usize = 128;
 /// Patches under way at once, so that a namespace of many is done within one call's deadline.
 const PATCHES_AT_ONCE: usize = 8;
 
-pub(crate) struct Workloads(pub Api);
+/// The deployments of one namespace.
+pub(super) struct Workloads<'a> {
+    pub api: &'a Api,
+    pub own: &'a EksCluster,
+}
 
 /// What a look finds, and what another step reads of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,75 +63,58 @@ struct Change {
     resource_version: String,
 }
 
-impl Workloads {
-    pub(crate) async fn observe(&self, job: &Job) -> Observation {
-        self.look(job).await.unwrap_or_else(Observation::from)
+impl Workloads<'_> {
+    pub(super) async fn check(&self, job: &Job) -> Result<Observation, ReadError> {
+        let EksCluster { cluster, namespace, .. } = self.own;
+        let (found, autoscalers, quotas, idle_sets, rollouts) = tokio::join!(
+            self.api.deployments(cluster, namespace),
+            self.api.autoscalers(cluster, namespace),
+            self.api.quotas(cluster, namespace),
+            self.api.idle_sets(cluster, namespace),
+            self.api.rollouts(cluster, namespace)
+        );
+        let limits = check::Limits {
+            autoscalers: allowed(autoscalers)?,
+            quotas: allowed(quotas)?,
+            // They refuse no pods: whatever the reason, that is no more than a warning.
+            idle_sets: idle_sets.ok(),
+            rollouts: rollouts.ok(),
+        };
+        let found = found?;
+        Ok(bounded(&found).unwrap_or_else(|| check::observe(&self.floor(), &found, &limits, &job.region)))
     }
 
-    async fn look(&self, job: &Job) -> Result<Observation, ReadError> {
-        match &job.action {
-            Action::KubernetesCheck { cluster, namespace, replicas, deployments } => {
-                let (found, autoscalers, quotas, idle_sets, rollouts) = tokio::join!(
-                    self.0.deployments(cluster, namespace),
-                    self.0.autoscalers(cluster, namespace),
-                    self.0.quotas(cluster, namespace),
-                    self.0.idle_sets(cluster, namespace),
-                    self.0.rollouts(cluster, namespace)
-                );
-                let limits = check::Limits {
-                    autoscalers: allowed(autoscalers)?,
-                    quotas: allowed(quotas)?,
-                    // They refuse no pods: whatever the reason, that is no more than a warning.
-                    idle_sets: idle_sets.ok(),
-                    rollouts: rollouts.ok(),
-                };
-                let floor = scale::Floor { namespace, replicas: *replicas, named: deployments };
-                let found = found?;
-                Ok(bounded(&found).unwrap_or_else(|| check::observe(&floor, &found, &limits, &job.region)))
+    pub(super) async fn scale(&self, job: &Job, looked: &Recorded) -> Result<Observation, ReadError> {
+        let EksCluster { cluster, namespace, deployments, .. } = self.own;
+        let (found, autoscalers) = self.deployments().await?;
+        let meant = |name: &str| deployments.is_empty() || deployments.contains_key(name);
+        if let Some(blocked) = bounded(&found).or_else(|| moved_by_another(&found, &job.service, meant)) {
+            return Ok(blocked);
+        }
+        match scale::observe(job.token, &self.floor(), &found, &autoscalers, &looked.not_ready) {
+            scale::Seen::Clear(observation) => Ok(observation),
+            scale::Seen::Unready(unready) => {
+                let pods = self.api.waiting_pods(cluster, namespace).await;
+                Ok(Observation::Pending { note: scale::why(&unready, &pods) })
             }
-            Action::KubernetesScale { cluster, namespace, replicas, deployments } => {
-                let (found, autoscalers) = self.deployments(cluster, namespace).await?;
-                if let Some(blocked) = bounded(&found) {
-                    return Ok(blocked);
-                }
-                let meant = |name: &str| deployments.is_empty() || deployments.contains_key(name);
-                if let Some(blocked) = moved_by_another(&found, &job.service, meant) {
-                    return Ok(blocked);
-                }
-                let floor = scale::Floor { namespace, replicas: *replicas, named: deployments };
-                let look = format!("kubernetes-check{}", job.step.as_str().trim_start_matches(job.action.name()));
-                let looked = StepId::new(look).ok().and_then(|look| recorded(job, &look)).unwrap_or_default();
-                match scale::observe(job.token, &floor, &found, &autoscalers, &looked.not_ready) {
-                    scale::Seen::Clear(observation) => Ok(observation),
-                    scale::Seen::Unready(unready) => {
-                        let pods = self.0.waiting_pods(cluster, namespace).await;
-                        Ok(Observation::Pending { note: scale::why(&unready, &pods) })
-                    }
-                }
-            }
-            Action::KubernetesRestore { cluster, namespace, as_of } => {
-                let Some(recorded) = recorded(job, as_of) else {
-                    return Ok(Observation::Blocked {
-                        reason: format!("there is no read-back of {as_of}, so the replicas before are not known"),
-                    });
-                };
-                let (found, autoscalers) = self.deployments(cluster, namespace).await?;
-                let meant = |name: &str| recorded.deployments.contains_key(name);
-                Ok(moved_by_another(&found, &job.service, meant)
-                    .unwrap_or_else(|| restore::observe(job, &recorded, &found, &autoscalers)))
-            }
-            other => Ok(Observation::Blocked { reason: format!("{} is no Kubernetes action", other.name()) }),
         }
     }
 
+    pub(super) async fn restore(&self, job: &Job, looked: &Recorded) -> Result<Observation, ReadError> {
+        let (found, autoscalers) = self.deployments().await?;
+        let meant = |name: &str| looked.deployments.contains_key(name);
+        Ok(moved_by_another(&found, &job.service, meant).unwrap_or_else(|| restore::observe(job, looked, &found, &autoscalers)))
+    }
+
+    fn floor(&self) -> scale::Floor<'_> {
+        scale::Floor { namespace: &self.own.namespace, replicas: self.own.replicas, named: &self.own.deployments }
+    }
+
     /// A role that may not list autoscalers sees none; that they could not be read now is no such answer.
-    async fn deployments(
-        &self,
-        cluster: &str,
-        namespace: &str,
-    ) -> Result<(Vec<Deployment>, Vec<Autoscaler>), ReadError> {
+    async fn deployments(&self) -> Result<(Vec<Deployment>, Vec<Autoscaler>), ReadError> {
+        let EksCluster { cluster, namespace, .. } = self.own;
         let (found, autoscalers) =
-            tokio::join!(self.0.deployments(cluster, namespace), self.0.autoscalers(cluster, namespace));
+            tokio::join!(self.api.deployments(cluster, namespace), self.api.autoscalers(cluster, namespace));
         let autoscalers = match autoscalers {
             Err(ReadError::Denied(_) | ReadError::NotFound(_)) => Vec::new(),
             read => read?,
@@ -135,12 +122,8 @@ impl Workloads {
         Ok((found?, autoscalers))
     }
 
-    pub(crate) async fn call(&self, job: &Job, before: &str) -> CallResult {
-        let (Action::KubernetesScale { cluster, namespace, .. } | Action::KubernetesRestore { cluster, namespace, .. }) =
-            &job.action
-        else {
-            return CallResult::Rejected { reason: format!("{} sends no Kubernetes call", job.action.name()) };
-        };
+    pub(super) async fn call(&self, job: &Job, before: &str) -> CallResult {
+        let EksCluster { cluster, namespace, .. } = self.own;
         let before: Before = match serde_json::from_str(before) {
             Ok(before) => before,
             Err(error) => return CallResult::Rejected { reason: format!("what was there before: {error}") },
@@ -153,7 +136,7 @@ impl Workloads {
                 token: job.token.to_string(),
                 run: job.run.as_str(),
             };
-            self.0.set_replicas(cluster, namespace, &wanted).await
+            self.api.set_replicas(cluster, namespace, &wanted).await
         };
         let patches: Vec<_> = before.deployments.iter().map(|(name, change)| patch(name, change)).collect();
         let results = futures::stream::iter(patches).buffered(PATCHES_AT_ONCE).collect::<Vec<_>>().await;
@@ -168,10 +151,6 @@ fn allowed<T>(read: Result<Vec<T>, ReadError>) -> Result<Option<Vec<T>>, ReadErr
         Err(ReadError::Denied(_) | ReadError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-fn recorded(job: &Job, as_of: &StepId) -> Option<Recorded> {
-    serde_json::from_str(job.evidence.get(as_of)?).ok()
 }
 
 fn bounded(found: &[Deployment]) -> Option<Observation> {

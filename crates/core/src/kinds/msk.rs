@@ -1,0 +1,70 @@
+//! MSK clusters: a move checks that the target's is active, and changes nothing.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Declares, Facts, PartOf, Permissions};
+use crate::ids::RegionId;
+use crate::manifest::Manifest;
+use crate::manifest::check::{Problems, check_regions, check_text};
+use crate::plan::Role;
+
+keys! {
+    /// One cluster in each region.
+    pub struct Msk {
+        "clusters" => clusters: BTreeMap<RegionId, String>, "Cluster name in each region.";
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Does {
+    Check,
+}
+
+impl Does {
+    pub const ALL: &[Self] = &[Self::Check];
+
+    pub const fn undo(self) -> Option<Self> {
+        None
+    }
+
+    pub const fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "msk-check",
+                role: Role::Look,
+                part_of: PartOf::Moves,
+                title: "look whether {target} is active",
+                details: "see that {target} is active; changes nothing",
+                precondition: "none",
+                read_back: "the cluster is active",
+            },
+        }
+    }
+}
+
+impl Declares for Msk {
+    type Does = Does;
+    const KEY: &'static str = "msk";
+    const DOC: &'static str = "MSK clusters.";
+    const NOUN: &'static str = "cluster";
+    const HAS_STATUS: bool = true;
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.clusters.iter().map(|(region, cluster)| (region, cluster.clone())).collect()
+    }
+
+    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+        let at = format!("{path}.clusters");
+        check_regions(manifest, self.clusters.keys(), &at, found);
+        for (region, name) in &self.clusters {
+            check_text(name, &format!("{at}.{region}"), found);
+        }
+    }
+
+    fn permissions(&self, _: &RegionId) -> Permissions {
+        Permissions { looks_elsewhere: &["kafka:ListClustersV2"], ..Permissions::default() }
+    }
+}

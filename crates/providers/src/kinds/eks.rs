@@ -1,0 +1,188 @@
+//! EKS clusters: what is observed of a node group, for each step on it. The decisions are functions of plain values. The steps
+//! on deployments are in [`pods`].
+
+use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::facts::states::{State, of_eks_issue, of_eks_nodegroup};
+use mesh_core::ids::RegionId;
+use mesh_core::kinds::Deed;
+use mesh_core::kinds::eks::{Does, Eks, EksCluster, Nodes};
+use mesh_core::survey::Finding;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::{Aws, Codes, Provided, as_of, blocked, pending, recorded, unnamed};
+use crate::aws::eks::{Eks as Client, Issue, NodeGroup, Sizes, Update};
+use crate::aws::error::ReadError;
+use crate::probe::AwsResource;
+
+pub(crate) mod pods;
+mod restore;
+mod scale;
+#[cfg(test)]
+mod tests;
+
+impl Provided for Eks {
+    /// Another change of the node group is under way.
+    const CODES: Codes = Codes { not_now: &["ResourceInUseException"], ..Codes::NONE };
+
+    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+        let own = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
+        let (look, pods) = (deed.as_of.as_ref(), pods::Workloads { api: &aws.kubernetes, own });
+        match deed.does {
+            Does::CheckNodes => nodes(aws, own, accepted, |found, _| check(found)).await,
+            Does::ScaleNodes => nodes(aws, own, accepted, scale::observe).await,
+            Does::RestoreNodes => {
+                let (before, left) = (recorded(job, look), recorded(job, Some(&job.step)));
+                nodes(aws, own, accepted, |found, _| restore::observe(found, before, left, job.retried_by_person)).await
+            }
+            Does::CheckPods => pods.check(job).await,
+            Does::ScalePods => pods.scale(job, &recorded(job, look).unwrap_or_default()).await,
+            Does::RestorePods => match recorded(job, look) {
+                Some(before) => pods.restore(job, &before).await,
+                None => Ok(blocked(format!("there is no read-back of {}, so the replicas before are not known", as_of(deed)))),
+            },
+        }
+    }
+
+    async fn call(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
+        let rejected = |reason: &str| CallResult::Rejected { reason: reason.to_owned() };
+        let Some(own) = deed.resource.clusters.get(&deed.to) else { return rejected("the manifest names no cluster here") };
+        match deed.does {
+            Does::ScaleNodes | Does::RestoreNodes => {
+                let (Some((group, _)), Ok(Before { to, .. })) = (own.group(), serde_json::from_str(before)) else {
+                    return rejected("the look left no sizes for the node group");
+                };
+                Client::new(&aws.config).scale(&own.cluster, group, to, &request_token(job, to)).await
+            }
+            Does::ScalePods | Does::RestorePods => pods::Workloads { api: &aws.kubernetes, own }.call(job, before).await,
+            Does::CheckNodes | Does::CheckPods => rejected("a look calls nothing"),
+        }
+    }
+
+    fn status(&self, region: &RegionId) -> Option<AwsResource> {
+        let own = self.clusters.get(region)?;
+        Some(AwsResource::Eks { cluster: own.cluster.clone(), node_group: own.node_group.clone() })
+    }
+
+    /// The plan may raise a node group's maximum; whether AWS has that many instances is known only then.
+    fn advice(deed: &Deed<Self, Does>, subject: &str, read_back: &str) -> Option<Finding> {
+        let own = deed.resource.clusters.get(&deed.to).filter(|_| deed.does == Does::CheckNodes)?;
+        let (group, Nodes { max, desired, .. }) = own.group()?;
+        let found: Sizes = serde_json::from_str(read_back).ok()?;
+        (found.max < *desired).then(|| {
+            let text = format!("holds at most {} nodes now, and a failover wants {desired}", found.max);
+            let mend = format!(
+                "the failover raises it to {max}; check the instance quota, or raise it now: aws eks update-nodegroup-config \
+                 --cluster-name {} --nodegroup-name {group} --scaling-config maxSize={max}",
+                own.cluster
+            );
+            Finding::warning(subject, text, mend)
+        })
+    }
+}
+
+/// `decide` gets the node group as it is, and the sizes that the manifest names.
+async fn nodes(
+    aws: &Aws,
+    own: &EksCluster,
+    accepted: Option<&str>,
+    decide: impl FnOnce(&NodeGroup, Sizes) -> Observation,
+) -> Result<Observation, ReadError> {
+    let (group, &Nodes { min, max, desired }) = own.group().ok_or_else(|| unnamed("node group", &aws.region))?;
+    let eks = Client::new(&aws.config);
+    let observed = decide(&eks.node_group(&own.cluster, group).await?, Sizes { min, max, desired });
+    // The change was taken and is not in force: is it coming, or did it fail?
+    let (Observation::Ready { .. }, Some(update)) = (&observed, accepted) else { return Ok(observed) };
+    Ok(match eks.update(&own.cluster, group, update).await {
+        Ok(Update::Failed(reason)) => blocked(format!("EKS gave update {update} up: {reason}")),
+        Ok(Update::Passing(status)) => pending(format!("update {update} is {status}")),
+        Ok(Update::Successful) => pending(format!("update {update} succeeded, and is not to be seen yet")),
+        Err(error) => pending(format!("accepted as update {update}, and not to be seen yet ({})", error.reason())),
+    })
+}
+
+/// Written by an observation, carried by the journal, read by the call.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Before {
+    #[serde(flatten)]
+    sizes: Sizes,
+    to: Sizes,
+}
+
+/// In the form of a UUID, which is what the SDKs send here. The sizes are part of it, since the same token with other
+/// sizes is refused; and EKS answers a repeated token with the first update, even a failed one, so a person's retry has
+/// one of its own.
+fn request_token(job: &Job, to: Sizes) -> String {
+    let mut hash = Sha256::new();
+    hash.update(job.key.as_bytes());
+    hash.update(format!("/{}/{}/{}", to.min, to.max, to.desired).as_bytes());
+    if job.retried_by_person {
+        hash.update(format!("/{}", job.token).as_bytes());
+    }
+    let digits: String = hash.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
+    [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
+}
+
+enum Readiness {
+    Active,
+    Passing,
+    /// It will not become active without a person.
+    Stuck,
+}
+
+fn readiness(found: &NodeGroup) -> Readiness {
+    match of_eks_nodegroup(&found.status) {
+        Some(State::Serving) if found.issues.iter().any(is_lasting) => Readiness::Stuck,
+        Some(State::Serving) => Readiness::Active,
+        Some(State::Passing) | None => Readiness::Passing,
+        Some(State::Stuck) => Readiness::Stuck,
+    }
+}
+
+/// Does it stay until someone mends it? An issue that AWS added since is waited for.
+pub(crate) fn is_lasting(issue: &Issue) -> bool {
+    of_eks_issue(&issue.code) == Some(State::Stuck)
+}
+
+fn issues(found: &NodeGroup) -> String {
+    let each: Vec<_> = found.issues.iter().map(|issue| format!("{}: {}", issue.code, issue.message)).collect();
+    each.join(", ")
+}
+
+fn passing(found: &NodeGroup) -> Observation {
+    let issues = match found.issues.is_empty() {
+        true => String::new(),
+        false => format!(", {}", issues(found)),
+    };
+    Observation::Pending { note: format!("the node group is {}{issues}", found.status) }
+}
+
+fn stuck(found: &NodeGroup) -> Observation {
+    let issues = match found.issues.is_empty() {
+        true => String::new(),
+        false => format!(" ({})", issues(found)),
+    };
+    Observation::Blocked { reason: format!("the node group is {}{issues}, which does not mend itself", found.status) }
+}
+
+fn ready(found: &NodeGroup, to: Sizes) -> Observation {
+    match serde_json::to_string(&Before { sizes: found.sizes, to }) {
+        Ok(before) => Observation::Ready { before },
+        Err(error) => Observation::Blocked { reason: format!("the sizes cannot be written down: {error}") },
+    }
+}
+
+/// Can it be scaled?
+fn check(found: &NodeGroup) -> Observation {
+    match readiness(found) {
+        Readiness::Active => Observation::Satisfied { read_back: read_back(found).to_string() },
+        Readiness::Passing => passing(found),
+        Readiness::Stuck => stuck(found),
+    }
+}
+
+fn read_back(found: &NodeGroup) -> serde_json::Value {
+    let Sizes { min, max, desired } = found.sizes;
+    json!({ "min": min, "max": max, "desired": desired, "status": found.status })
+}
