@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::kinds::{Declared, FIELDS, keys_of};
 use mesh_core::manifest::keys::{Kind, Written};
-use mesh_core::survey::alike::{self, Claim, claim};
+use mesh_core::survey::alike::{self, Claim, Kinship, claim, kinship};
 use mesh_core::survey::{Sight, Thing};
 
 use super::{Pair, text};
@@ -48,8 +48,9 @@ impl<'a> Found<'a> {
                     names.map(|name| claim(pair.service, pair.named, &name, &BTreeMap::new())).collect();
                 let is_own = claims.iter().any(|claim| matches!(claim, Claim::Own(_)));
                 let is_possible = claims.contains(&Claim::Possible);
-                // A failover takes nothing from another service for its name.
-                if is_own || is_possible && !resource.is_taken() {
+                // A failover takes nothing from another service for its name, and scales nothing that only mentions this one.
+                let is_named_after = kinship(pair.service, &thing.name) >= Kinship::Longer;
+                if is_own || is_named_after && !resource.is_taken() {
                     own.push((thing, resource));
                     continue;
                 }
@@ -69,7 +70,7 @@ impl<'a> Found<'a> {
     }
 
     fn pair_up(&mut self, pair: &Pair<'a>, kind: &str, own: Vec<(&'a Thing, Declared)>, there: &'a [Thing]) {
-        let names: BTreeSet<String> = own.iter().map(|(thing, _)| thing.name.clone()).collect();
+        let names: BTreeSet<String> = own.iter().map(|(thing, _)| &thing.name).chain(pair.named).cloned().collect();
         let here: Vec<&str> = own.iter().map(|(thing, _)| thing.name.as_str()).collect();
         let partners: Vec<&str> = there.iter().map(|thing| thing.name.as_str()).collect();
         let matches = alike::matches(pair.service, &names, &here, &partners);
@@ -79,15 +80,24 @@ impl<'a> Found<'a> {
         };
         for (thing, resource) in own {
             // What all regions share is seen whole from each of them.
-            let other = if resource.shared().is_some() { Some(thing) } else { partner(&thing.name) };
-            let keys = other.map(|other| both(pair, &thing.keys, &other.keys)).unwrap_or_default();
+            let other = if resource.shared().is_some() || resource.is_multi_writer() {
+                Some(thing)
+            } else {
+                partner(&thing.name)
+            };
+            let keys = other.map(|other| both(pair, kind, &thing.keys, &other.keys)).unwrap_or_default();
             match Declared::read(kind, &keys) {
                 Some(resource) if resource.names().len() == 2 => {
                     self.entries.push(Entry { name: &thing.name, resource, keys });
                 }
                 Some(_) | None => {
-                    let note =
-                        format!("{kind} {}: not one partner in {} is clear by its name", thing.name, pair.standby);
+                    let name = &thing.name;
+                    let note = match matches.unsure.iter().find(|(one, several)| one == name && !several.is_empty()) {
+                        Some((_, several)) => {
+                            format!("{kind} {name}: which of these belongs to it? {}", several.join(", "))
+                        }
+                        None => format!("{kind} {name}: not one partner in {} is clear by its name", pair.standby),
+                    };
                     self.notes.push_str(&text::comment(2, &note));
                     if resource.is_promoted() {
                         self.doubts.push(format!(
@@ -109,36 +119,70 @@ impl<'a> Found<'a> {
     }
 }
 
-/// The keys of two regions' things in one, for these two regions.
-fn both(pair: &Pair<'_>, here: &Keys, there: &Keys) -> Keys {
+/// The keys of two regions' things in one, for these two regions. The standby gets the sizes that the primary has now.
+fn both(pair: &Pair<'_>, kind: &str, here: &Keys, there: &Keys) -> Keys {
+    let is_of_pair = |region: &str| [pair.primary, pair.standby].contains(&region);
+    let lists_regions = |key: &str| {
+        keys_of(kind)
+            .and_then(|record| record.field(key))
+            .is_some_and(|field| matches!(field.kind, Kind::List(Kind::Name)))
+    };
     let mut keys = here.clone();
     for (key, value) in &mut keys {
-        if let Written::ByRegion(regions) = value {
-            if let Some(Written::ByRegion(others)) = there.get(key) {
-                regions.extend(others.clone());
+        match value {
+            Written::ByRegion(regions) => {
+                let primary =
+                    regions.iter().find(|(region, _)| region.as_str() == pair.primary).map(|(_, own)| own.clone());
+                if let Some(Written::ByRegion(others)) = there.get(key) {
+                    regions.extend(others.iter().map(|(region, own)| (region.clone(), sized(own, primary.as_ref()))));
+                }
+                regions.retain(|region, _| is_of_pair(region.as_str()));
             }
-            regions.retain(|region, _| [pair.primary, pair.standby].contains(&region.as_str()));
+            Written::Texts(regions) if lists_regions(key) => regions.retain(|region| is_of_pair(region)),
+            Written::Text(_) | Written::Number(_) | Written::Texts(_) | Written::ByName(_) => {}
         }
     }
     keys
 }
 
+/// A record with the numbers of another one.
+fn sized(own: &Written, like: Option<&Written>) -> Written {
+    let (Written::ByName(keys), Some(Written::ByName(like))) = (own, like) else { return own.clone() };
+    let numbers = like.iter().filter(|(_, value)| matches!(value, Written::Number(_)));
+    Written::ByName(keys.iter().chain(numbers).map(|(key, value)| (key.clone(), value.clone())).collect())
+}
+
 /// The entry of a manifest.
-pub fn yaml(name: &str, entry: &Entry<'_>) -> String {
+pub fn yaml(pair: &Pair<'_>, name: &str, entry: &Entry<'_>) -> String {
     let kind = entry.resource.key();
     let mut out = format!("  - name: {name}\n    {kind}:\n");
-    let fields = keys_of(kind).map_or(&[][..], |record| record.fields);
-    for field in fields {
-        match entry.keys.get(field.key) {
-            Some(Written::ByRegion(regions)) => {
+    for field in keys_of(kind).map_or(&[][..], |record| record.fields) {
+        match (entry.keys.get(field.key), field.kind) {
+            (Some(Written::ByRegion(regions)), Kind::Regions(of)) => {
                 out.push_str(&format!("      {}:\n", field.key));
-                let lines =
-                    regions.iter().map(|(region, value)| format!("        {region}: {}\n", scalar(&field.kind, value)));
-                out.extend(lines);
+                out.extend(
+                    regions.iter().map(|(region, value)| format!("        {region}:{}", of_region(pair, of, value))),
+                );
             }
-            Some(value) => out.push_str(&format!("      {}: {}\n", field.key, scalar(&field.kind, value))),
-            None => {}
+            (Some(value), of) => out.push_str(&format!("      {}: {}\n", field.key, scalar(&of, value))),
+            (None, _) => {}
         }
+    }
+    out
+}
+
+/// What follows the name of a region.
+fn of_region(pair: &Pair<'_>, kind: &Kind, value: &Written) -> String {
+    let (Kind::Record(record), Written::ByName(keys)) = (kind, value) else {
+        return format!(" {}\n", scalar(kind, value));
+    };
+    let mut out = "\n".to_owned();
+    for (field, value) in record.fields.iter().filter_map(|field| Some((field, keys.get(field.key)?))) {
+        if matches!(value, Written::Number(_)) {
+            let note = format!("While this region is active; the number is that of {} now.", pair.primary);
+            out.push_str(&text::comment(10, &note));
+        }
+        out.push_str(&format!("          {}: {}\n", field.key, scalar(&field.kind, value)));
     }
     out
 }
@@ -151,7 +195,7 @@ fn scalar(kind: &Kind, value: &Written) -> String {
         Written::Texts(texts) => {
             format!("[{}]", texts.iter().map(|text| text::scalar(text)).collect::<Vec<_>>().join(", "))
         }
-        // No kind has a map in a map.
-        Written::ByRegion(_) => text::blank("a value for each region"),
+        // No kind that is drafted here has maps this deep.
+        Written::ByRegion(_) | Written::ByName(_) => text::blank("its keys"),
     }
 }

@@ -91,9 +91,6 @@ fn by_names(service: &ServiceId, inventories: &BTreeMap<RegionId, Inventory>) ->
 
 fn holds_something(found: &Inventory) -> bool {
     !(found.databases.seen().is_empty()
-        && found.tables.seen().is_empty()
         && found.clusters.seen().is_empty()
-        && found.task_services.seen().is_empty()
-        && found.kafka.seen().is_empty()
         && found.declared.values().all(|things| things.seen().is_empty()))
 }

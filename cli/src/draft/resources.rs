@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::kinds::KEYS;
+use mesh_core::kinds::eks::Eks;
+use mesh_core::kinds::{Declares, KEYS, ONES};
 use mesh_core::survey::alike::{self, Kinship, Matches, kinship};
 use mesh_core::survey::{Cluster, Finding, Inventory, NodeGroup, Sight};
 
@@ -23,9 +24,6 @@ pub struct Resources {
 /// What is here and is not the service's, by kind.
 type Others<'a> = Vec<(&'static str, Vec<&'a str>)>;
 
-/// Entries of one kind, and comments about what could not be paired.
-type Part = for<'a> fn(&Pair<'a>, &mut Names, &mut Others<'a>) -> (Vec<String>, String);
-
 pub fn resources(pair: &Pair<'_>) -> Resources {
     let mut names = Names::default();
     let declared = Found::of(pair);
@@ -33,17 +31,19 @@ pub fn resources(pair: &Pair<'_>) -> Resources {
     let mut others: Others<'_> = vec![("rds", databases.others.clone())];
     others.extend(declared.others.iter().cloned());
     let mut entries: Vec<String> = databases.entries.iter().map(|entry| database(pair, &mut names, entry)).collect();
-    entries.extend(tables(pair, &mut names, &mut others));
     let mut notes = String::new();
-    let parts: [Part; 3] = [clusters, task_services, kafka];
-    for part in parts {
-        let (found, unsure) = part(pair, &mut names, &mut others);
-        entries.extend(found);
-        notes.push_str(&unsure);
-    }
-    for entry in &declared.entries {
-        let name = names.take(without(pair.service, entry.name), entry.resource.key());
-        entries.push(declared::yaml(&name, entry));
+    for kind in KEYS {
+        // Its draft chooses among node groups and namespaces, and leaves blanks where a person must choose.
+        if *kind == Eks::KEY {
+            let (found, unsure) = clusters(pair, &mut names, &mut others);
+            entries.extend(found);
+            notes.push_str(&unsure);
+        }
+        for entry in declared.entries.iter().filter(|entry| entry.resource.key() == *kind) {
+            let own = without(pair.service, entry.name.rsplit('/').next().unwrap_or(entry.name));
+            let name = names.take(entry.resource.drafted_as().unwrap_or(own), kind);
+            entries.push(declared::yaml(pair, &name, entry));
+        }
     }
     notes.push_str(&declared.notes);
     let unread = unread(pair);
@@ -92,21 +92,17 @@ struct Unread {
 /// question of the writer.
 fn unread(pair: &Pair<'_>) -> Vec<Unread> {
     let (here, there) = (pair.here, pair.there);
-    let declared = |of: &Inventory, kind: &str| of.declared.get(kind).and_then(Sight::gap).cloned();
-    let older = [
-        ("a DynamoDB table", [here.tables.gap(), None]),
-        ("an EKS cluster", [here.clusters.gap(), there.clusters.gap()]),
-        ("an ECS service", [here.task_services.gap(), there.task_services.gap()]),
-        ("an MSK cluster", [here.kafka.gap(), there.kafka.gap()]),
-    ];
-    let older = older.map(|(what, gaps)| (what, gaps.map(Option::<&Finding>::cloned)));
-    let kinds = KEYS.iter().map(|kind| (*kind, [declared(here, kind), declared(there, kind)]));
+    let gap = |of: &Inventory, kind: &str| match kind {
+        Eks::KEY => of.clusters.gap().cloned(),
+        _ => of.declared.get(kind).and_then(Sight::gap).cloned(),
+    };
+    let kinds = KEYS.iter().zip(ONES).map(|(kind, one)| (*one, [gap(here, kind), gap(there, kind)]));
     let of = |(what, gaps): (&'static str, [Option<Finding>; 2])| {
         let gaps: Vec<String> =
             gaps.iter().flatten().map(|gap| format!("{}: {} ({})", gap.subject, gap.text, gap.mend)).collect();
         (!gaps.is_empty()).then(|| Unread { what, why: gaps.join("; ") })
     };
-    older.into_iter().chain(kinds).filter_map(of).collect()
+    kinds.filter_map(of).collect()
 }
 
 fn writer(databases: &Databases<'_>, declared: &Found<'_>) -> String {
@@ -220,24 +216,6 @@ fn checks(pair: &Pair<'_>, databases: &[Entry<'_>]) -> String {
         out.push_str(&both);
     }
     out
-}
-
-fn tables<'a>(pair: &Pair<'a>, names: &mut Names, others: &mut Others<'a>) -> Vec<String> {
-    let both = |replicas: &std::collections::BTreeMap<String, String>| replicas.contains_key(pair.standby);
-    let global = pair.here.tables.seen().iter().filter(|table| both(&table.replicas)).map(|table| table.name.as_str());
-    let (chosen, rest): (Vec<&str>, Vec<&str>) =
-        global.partition(|name| pair.named.contains(*name) || is_named_after(pair.service, name));
-    others.push(("dynamodb", rest));
-    let entry = |table: &str| {
-        format!(
-            "  - name: {}\n    dynamodb-global-table:\n      table: {}\n      regions: [{}, {}]\n",
-            names.take(without(pair.service, table), "table"),
-            text::scalar(table),
-            pair.primary,
-            pair.standby
-        )
-    };
-    chosen.into_iter().map(entry).collect()
 }
 
 /// Nothing but databases is closed or promoted for its name, so a longer one will do.
@@ -393,57 +371,6 @@ fn largest(groups: &[NodeGroup]) -> Option<&NodeGroup> {
 
 fn nearest<'a>(group: &NodeGroup, others: &'a [NodeGroup]) -> Option<&'a NodeGroup> {
     others.iter().max_by_key(|other| alike::score(&group.name, &other.name))
-}
-
-fn task_services<'a>(pair: &Pair<'a>, names: &mut Names, others: &mut Others<'a>) -> (Vec<String>, String) {
-    let key = |service: &mesh_core::survey::TaskService| format!("{}/{}", service.cluster, service.service);
-    let (ours, theirs) = (pair.here.task_services.seen(), pair.there.task_services.seen());
-    let (here, there): (Vec<String>, Vec<String>) = (ours.iter().map(key).collect(), theirs.iter().map(key).collect());
-    let texts: Vec<&str> = here.iter().map(String::as_str).collect();
-    let partners: Vec<&str> = there.iter().map(String::as_str).collect();
-    let found = alike::matches(pair.service, pair.named, &texts, &partners);
-    let rest = ours.iter().filter(|service| found.others.contains(&key(service).as_str()));
-    others.push(("ecs", rest.map(|service| service.service.as_str()).collect()));
-    let mut entries = Vec::new();
-    for (one, other) in &found.pairs {
-        let one = ours.iter().find(|service| key(service) == *one);
-        let other = theirs.iter().find(|service| key(service) == *other);
-        let (Some(one), Some(other)) = (one, other) else { continue };
-        let mut out = format!(
-            "  - name: {}\n    ecs:\n      services:\n",
-            names.take(without(pair.service, &one.service), "tasks")
-        );
-        for (region, service) in [(pair.primary, one), (pair.standby, other)] {
-            out.push_str(&format!(
-                "        {region}:\n          cluster: {}\n          service: {}\n{}          tasks: {}\n",
-                text::scalar(&service.cluster),
-                text::scalar(&service.service),
-                text::comment(10, &format!("While this region is active; the number is that of {} now.", pair.primary)),
-                one.desired
-            ));
-        }
-        entries.push(out);
-    }
-    (entries, unsure("ecs service", &found))
-}
-
-fn kafka<'a>(pair: &Pair<'a>, names: &mut Names, others: &mut Others<'a>) -> (Vec<String>, String) {
-    let here: Vec<&str> = pair.here.kafka.seen().iter().map(|cluster| cluster.name.as_str()).collect();
-    let there: Vec<&str> = pair.there.kafka.seen().iter().map(|cluster| cluster.name.as_str()).collect();
-    let found = alike::matches(pair.service, pair.named, &here, &there);
-    others.push(("msk", found.others.clone()));
-    let entry = |(one, other): &(&str, &str)| {
-        format!(
-            "  - name: {}\n    msk:\n      clusters:\n        {}: {}\n        {}: {}\n",
-            names.take("kafka", "kafka"),
-            pair.primary,
-            text::scalar(one),
-            pair.standby,
-            text::scalar(other)
-        )
-    };
-    let entries = found.pairs.iter().map(entry).collect();
-    (entries, unsure("msk cluster", &found))
 }
 
 /// The topic that both regions have under one name.

@@ -1,7 +1,10 @@
 use mesh_core::kinds::Declared;
+use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
+use mesh_core::kinds::ecs::{Ecs, EcsService};
 use mesh_core::kinds::eks::EksCluster;
+use mesh_core::kinds::msk::Msk;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::survey::{Cluster, Database, Finding, Kafka, NodeGroup, Sight, Table, TaskService, Zone, ZoneName};
+use mesh_core::survey::{Cluster, Database, Finding, NodeGroup, Sight, Thing, Zone, ZoneName};
 
 use super::*;
 
@@ -56,30 +59,27 @@ fn cluster(name: &str, group: &str, desired: u32, replicas: u32) -> Cluster {
     }
 }
 
+/// A table, and a service and a Kafka cluster whose names begin with `prefix`.
+fn things(at: &str, prefix: &str, tasks: u32) -> BTreeMap<String, Sight<Vec<Thing>>> {
+    let table = "maip-prod-merchant-analytics".to_owned();
+    let regions = [EAST, WEST, "eu-west-1"].map(region).into();
+    let service = EcsService { cluster: prefix.to_owned(), service: "maip-reports".to_owned(), tasks };
+    let kafka = format!("{prefix}-kafka");
+    let found = [
+        (table.clone(), Declared::DynamodbGlobalTable(DynamodbGlobalTable { table, regions })),
+        (format!("{prefix}/maip-reports"), Declared::Ecs(Ecs { services: [(region(at), service)].into() })),
+        (kafka.clone(), Declared::Msk(Msk { clusters: [(region(at), kafka)].into() })),
+    ];
+    found.map(|(name, of)| (of.key().to_owned(), Sight::whole(vec![Thing { name, keys: of.write() }]))).into()
+}
+
 /// The world of the runbook.
 fn maip() -> BTreeMap<RegionId, Inventory> {
-    let replicas = |of: [&str; 2]| of.map(|region| (region.to_owned(), "ACTIVE".to_owned())).into();
-    let table = || Table {
-        name: "maip-prod-merchant-analytics".to_owned(),
-        status: "ACTIVE".to_owned(),
-        replicas: replicas([EAST, WEST]),
-    };
-    let kafka = |name: &str| Sight::whole(vec![Kafka { name: name.to_owned(), state: "ACTIVE".to_owned() }]);
-    let tasks = |cluster: &str, desired| TaskService {
-        cluster: cluster.to_owned(),
-        service: "maip-reports".to_owned(),
-        status: "ACTIVE".to_owned(),
-        desired,
-        running: desired,
-    };
     let topics = |region: &str| Sight::whole(vec![format!("arn:aws:sns:{region}:123456789012:maip-prod-alerts.fifo")]);
     let east = Inventory {
         account: "123456789012".to_owned(),
         databases: Sight::whole(vec![database("maip-prod-postgres", EAST, None)]),
-        tables: Sight::whole(vec![table()]),
         clusters: Sight::whole(vec![cluster("maip-prod-eks-cluster", "maip-prod-nodegroup", 8, 4)]),
-        task_services: Sight::whole(vec![tasks("maip-prod", 3)]),
-        kafka: kafka("maip-prod-kafka"),
         topics: topics(EAST),
         zones: Sight::whole(vec![Zone {
             id: "ZMAIP0000000000".to_owned(),
@@ -90,20 +90,17 @@ fn maip() -> BTreeMap<RegionId, Inventory> {
                 vec![alias("Z35SXDOTRQ7X7K", "maip-prod-alb.us-east-1.elb.amazonaws.com.")],
             )]),
         }]),
-        declared: BTreeMap::new(),
+        declared: things(EAST, "maip-prod", 3),
         gaps: Vec::new(),
     };
     let source = "arn:aws:rds:us-east-1:123456789012:db:maip-prod-postgres";
     let west = Inventory {
         account: "123456789012".to_owned(),
         databases: Sight::whole(vec![database("maip-prod-postgres-replica", WEST, Some(source))]),
-        tables: Sight::whole(vec![table()]),
         clusters: Sight::whole(vec![cluster("maip-prod-dr-eks-cluster", "maip-prod-dr-nodegroup", 1, 1)]),
-        task_services: Sight::whole(vec![tasks("maip-prod-dr", 1)]),
-        kafka: kafka("maip-prod-dr-kafka"),
         topics: topics(WEST),
         zones: Sight::partial(Vec::new(), Finding::ok("route53", "one agent reads it")),
-        declared: BTreeMap::new(),
+        declared: things(WEST, "maip-prod-dr", 1),
         gaps: Vec::new(),
     };
     BTreeMap::from([(region(EAST), east), (region(WEST), west), (region("eu-central-1"), nothing())])
@@ -114,10 +111,7 @@ fn nothing() -> Inventory {
     Inventory {
         account: "123456789012".to_owned(),
         databases: Sight::whole(Vec::new()),
-        tables: Sight::whole(Vec::new()),
         clusters: Sight::whole(Vec::new()),
-        task_services: Sight::whole(Vec::new()),
-        kafka: Sight::whole(Vec::new()),
         topics: Sight::whole(Vec::new()),
         zones: Sight::partial(Vec::new(), Finding::ok("route53", "one agent reads it")),
         declared: BTreeMap::new(),
@@ -338,7 +332,9 @@ fn a_service_gets_no_resource_of_another_s_name() {
     assert!(draft.yaml.contains("writer: \"<single or multi>\""), "{}", draft.yaml);
     assert!(draft.yaml.contains("traffic: \"<"), "{}", draft.yaml);
     let text = words(&draft.yaml);
-    for other in ["rds maip-prod-postgres", "dynamodb maip-prod-merchant-analytics", "eks maip-prod-eks-cluster"] {
+    for other in
+        ["rds maip-prod-postgres", "dynamodb-global-table maip-prod-merchant-analytics", "eks maip-prod-eks-cluster"]
+    {
         assert!(text.contains(other), "{other} is listed: {}", draft.yaml);
     }
     assert!(text.contains("--resource NAME"));
@@ -397,10 +393,12 @@ fn the_owner_s_tag_keeps_a_database_out_of_the_draft_whatever_other_tags_say() {
 fn what_could_not_be_read_is_a_blank_and_never_left_out() {
     type Deny = fn(&mut Inventory, Finding);
     let kinds: [(&str, Deny); 4] = [
-        ("a DynamoDB table", |seen, gap| seen.tables = Sight::partial(Vec::new(), gap)),
+        ("a DynamoDB table", |seen, gap| {
+            drop(seen.declared.insert("dynamodb-global-table".to_owned(), Sight::partial(Vec::new(), gap)))
+        }),
         ("an EKS cluster", |seen, gap| seen.clusters = Sight::partial(Vec::new(), gap)),
-        ("an ECS service", |seen, gap| seen.task_services = Sight::partial(Vec::new(), gap)),
-        ("an MSK cluster", |seen, gap| seen.kafka = Sight::partial(Vec::new(), gap)),
+        ("an ECS service", |seen, gap| drop(seen.declared.insert("ecs".to_owned(), Sight::partial(Vec::new(), gap)))),
+        ("an MSK cluster", |seen, gap| drop(seen.declared.insert("msk".to_owned(), Sight::partial(Vec::new(), gap)))),
     ];
     for (what, deny) in kinds {
         let mut world = maip();
@@ -556,7 +554,6 @@ fn an_aurora_global_database_is_one_entry_and_its_instances_leave_no_doubt() {
     use mesh_core::kinds::aurora::Aurora;
     use mesh_core::kinds::auto_scaling::AutoScaling;
     use mesh_core::manifest::keys::Percent;
-    use mesh_core::survey::Thing;
 
     let mut world = maip();
     let clusters = [(region(EAST), "maip-east".to_owned()), (region(WEST), "maip-west".to_owned())].into();
@@ -580,5 +577,24 @@ fn an_aurora_global_database_is_one_entry_and_its_instances_leave_no_doubt() {
     assert!(yaml.contains("writer: single"), "{yaml}");
     let manifest = mesh_manifest::parse(&yaml, "draft.yaml").unwrap_or_else(|found| panic!("{found:?}\n{yaml}"));
     let declared: Vec<&str> = manifest.declared().map(|(_, declared)| declared.key()).collect();
-    assert_eq!(declared, ["aurora", "auto-scaling"], "{yaml}");
+    assert_eq!(declared, ["eks", "aurora", "auto-scaling"], "{yaml}");
+}
+
+#[test]
+fn the_standby_gets_the_tasks_of_the_primary_and_a_table_names_the_two_regions() {
+    let yaml = filled(&drafted(&maip(), "maip").yaml);
+    let manifest = mesh_manifest::parse(&yaml, "draft.yaml").unwrap_or_else(|found| panic!("{found:?}\n{yaml}"));
+    let found: Vec<(&str, &Declared)> = manifest.declared().collect();
+    let [
+        ("prod-merchant-analytics", Declared::DynamodbGlobalTable(table)),
+        ("cluster", _),
+        ("reports", Declared::Ecs(ecs)),
+        ("kafka", _),
+    ] = found.as_slice()
+    else {
+        panic!("{yaml}")
+    };
+    assert_eq!(table.regions, [EAST, WEST].map(region).into());
+    let standby = &ecs.services[&region(WEST)];
+    assert_eq!((standby.cluster.as_str(), standby.tasks), ("maip-prod-dr", 3));
 }

@@ -109,6 +109,10 @@ pub trait Declares {
     const LAG: Option<&'static str> = None;
     /// What messages call its part in one region.
     const NOUN: &'static str = Self::KEY;
+    /// What a draft of `meshctl import` calls one that could not be read.
+    const ONE: &'static str = Self::KEY;
+    /// The name of its entry in such a draft. None: it follows from the name in AWS.
+    const DRAFTED_AS: Option<&'static str> = None;
     /// Every region's copy accepts writes and sends them to the others. So its steps need a copy in both regions, and the region
     /// that sends measures the lag.
     const MULTI_WRITER: bool = false;
@@ -226,6 +230,8 @@ macro_rules! kinds {
 
         /// Their keys in a resource of the manifest.
         pub const KEYS: &[&str] = &[$( $module::$Kind::KEY, )+];
+        /// [`Declares::ONE`] of each, in the same order.
+        pub const ONES: &[&str] = &[$( $module::$Kind::ONE, )+];
         pub const FIELDS: &[Field] = &[
             $( optional($module::$Kind::KEY, Kind::Record(&$module::$Kind::KEYS), $module::$Kind::DOC), )+
         ];
@@ -254,6 +260,10 @@ macro_rules! kinds {
 
             pub const fn noun(&self) -> &'static str {
                 match self { $( Self::$Kind(_) => $module::$Kind::NOUN, )+ }
+            }
+
+            pub const fn drafted_as(&self) -> Option<&'static str> {
+                match self { $( Self::$Kind(_) => $module::$Kind::DRAFTED_AS, )+ }
             }
 
             pub const fn is_multi_writer(&self) -> bool {

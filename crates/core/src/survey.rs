@@ -17,13 +17,11 @@ pub use sight::{Known, Sight};
 
 /// Bounds of one answer. What is beyond them is left out, and a finding says so.
 pub const DATABASES_MAX: usize = 256;
-pub const TABLES_MAX: usize = 256;
 pub const CLUSTERS_MAX: usize = 64;
 pub const NODE_GROUPS_MAX: usize = 16;
 pub const NAMESPACES_MAX: usize = 32;
 pub const DEPLOYMENTS_MAX: usize = 64;
 pub const TAGS_MAX: usize = 50;
-pub const TASK_SERVICES_MAX: usize = 256;
 pub const TOPICS_MAX: usize = 256;
 /// Of one kind that declares its own keys.
 pub const THINGS_MAX: usize = 256;
@@ -145,10 +143,7 @@ impl Finding {
 pub struct Inventory {
     pub account: String,
     pub databases: Sight<Vec<Database>>,
-    pub tables: Sight<Vec<Table>>,
     pub clusters: Sight<Vec<Cluster>>,
-    pub task_services: Sight<Vec<TaskService>>,
-    pub kafka: Sight<Vec<Kafka>>,
     /// ARNs of SNS topics.
     pub topics: Sight<Vec<String>>,
     pub zones: Sight<Vec<Zone>>,
@@ -161,9 +156,8 @@ pub struct Inventory {
 impl Inventory {
     /// Everything that could not be looked at, or was more than fits.
     pub fn all_gaps(&self) -> Vec<&Finding> {
-        let Self { account: _, databases, tables, clusters, task_services, kafka, topics, zones, declared, gaps } =
-            self;
-        let lists = [databases.gap(), tables.gap(), clusters.gap(), task_services.gap(), kafka.gap(), topics.gap()];
+        let Self { account: _, databases, clusters, topics, zones, declared, gaps } = self;
+        let lists = [databases.gap(), clusters.gap(), topics.gap()];
         let of_clusters =
             clusters.seen().iter().flat_map(|cluster| [cluster.node_groups.gap(), cluster.namespaces.gap()]);
         let of_zones = zones.seen().iter().map(|zone| zone.names.gap());
@@ -191,14 +185,6 @@ pub struct Database {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Table {
-    pub name: String,
-    pub status: String,
-    /// Status of each replica of a global table, this region's own among them.
-    pub replicas: BTreeMap<String, String>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     pub name: String,
     pub status: String,
@@ -214,21 +200,6 @@ pub struct NodeGroup {
     pub min: u32,
     pub max: u32,
     pub desired: u32,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TaskService {
-    pub cluster: String,
-    pub service: String,
-    pub status: String,
-    pub desired: u32,
-    pub running: u32,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kafka {
-    pub name: String,
-    pub state: String,
 }
 
 /// A resource of one of [`crate::kinds`].

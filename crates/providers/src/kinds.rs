@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use aws_config::SdkConfig;
+use futures::future::{BoxFuture, FutureExt};
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{RegionId, StepId};
 use mesh_core::kinds::{Act, Declared, Declares, Deed};
@@ -36,7 +37,8 @@ trait Provided: Declares + Sized {
         CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", job.action.name()) }
     }
 
-    /// What is in this region, for `meshctl import`. A kind that has a list of its own in the inventory returns nothing.
+    /// What is in this region, for `meshctl import`. A kind whose draft needs more than its keys has a list of its own in
+    /// the inventory, and returns nothing.
     async fn discover(_: &Aws) -> Result<Listed<Thing>, ReadError> {
         Ok(Listed { items: Vec::new(), more: false })
     }
@@ -121,11 +123,12 @@ macro_rules! kinds {
                 match resource { $( Declared::$Kind(resource) => Provided::count(resource, self, from).await, )+ }
             }
 
-            /// What is here of each kind, by its key. A service that is slow to answer keeps no other waiting.
-            pub(crate) async fn discover(&self) -> Vec<(&'static str, Result<Listed<Thing>, ReadError>)> {
-                let ($( $module, )+) =
-                    tokio::join!($( <mesh_core::kinds::$module::$Kind as Provided>::discover(self), )+);
-                vec![$( (mesh_core::kinds::$module::$Kind::KEY, $module), )+]
+            /// For each kind its key, and the call that lists what is here.
+            pub(crate) fn discover(&self) -> Vec<(&'static str, BoxFuture<'_, Result<Listed<Thing>, ReadError>>)> {
+                vec![$( (
+                    mesh_core::kinds::$module::$Kind::KEY,
+                    <mesh_core::kinds::$module::$Kind as Provided>::discover(self).boxed(),
+                ), )+]
             }
         }
     };

@@ -3,9 +3,8 @@ use std::collections::BTreeMap;
 use mesh_core::shift::measured::Measure;
 use mesh_core::survey::{
     Answer, CLUSTERS_MAX, Cluster, DATABASES_MAX, DEPLOYMENTS_MAX, Database, Depth, Examination, FINDING_TEXT_MAX,
-    FINDINGS_MAX, Finding, Inventory, Kafka, Level, NAMES_MAX, NAMESPACES_MAX, NODE_GROUPS_MAX, NodeGroup, Question,
-    SETS_MAX, Sight, TABLES_MAX, TAGS_MAX, TASK_SERVICES_MAX, THINGS_MAX, TOPICS_MAX, Table, TaskService, Thing,
-    ZONES_MAX, Zone, ZoneName,
+    FINDINGS_MAX, Finding, Inventory, Level, NAMES_MAX, NAMESPACES_MAX, NODE_GROUPS_MAX, NodeGroup, Question, SETS_MAX,
+    Sight, TAGS_MAX, THINGS_MAX, TOPICS_MAX, Thing, ZONES_MAX, Zone, ZoneName,
 };
 
 use crate::DecodeError;
@@ -134,8 +133,7 @@ impl TryFrom<v1::Finding> for Finding {
 
 impl From<&Inventory> for v1::Inventory {
     fn from(inventory: &Inventory) -> Self {
-        let Inventory { account, databases, tables, clusters, task_services, kafka, topics, zones, declared, gaps } =
-            inventory;
+        let Inventory { account, databases, clusters, topics, zones, declared, gaps } = inventory;
         let things = |(kind, things): (&String, &Sight<Vec<Thing>>)| {
             let found = v1::FoundThings { things: all(things.seen()), gap: things.gap().map(Into::into) };
             (kind.clone(), found)
@@ -143,18 +141,12 @@ impl From<&Inventory> for v1::Inventory {
         Self {
             account: account.clone(),
             databases: all(databases.seen()),
-            tables: all(tables.seen()),
             clusters: all(clusters.seen()),
-            task_services: all(task_services.seen()),
-            kafka: all(kafka.seen()),
             zones: all(zones.seen()),
             topics: topics.seen().clone(),
             gaps: all(gaps),
             databases_gap: databases.gap().map(Into::into),
-            tables_gap: tables.gap().map(Into::into),
             clusters_gap: clusters.gap().map(Into::into),
-            task_services_gap: task_services.gap().map(Into::into),
-            kafka_gap: kafka.gap().map(Into::into),
             zones_gap: zones.gap().map(Into::into),
             topics_gap: topics.gap().map(Into::into),
             declared: declared.iter().map(things).collect(),
@@ -177,13 +169,7 @@ impl TryFrom<v1::Inventory> for Inventory {
             declared: i.declared.into_iter().map(things).collect::<Decoded<_>>()?,
             account: found(F, "account", i.account)?,
             databases: sight(F.list_max("databases", i.databases, DATABASES_MAX)?, i.databases_gap)?,
-            tables: sight(F.list_max("tables", i.tables, TABLES_MAX)?, i.tables_gap)?,
             clusters: sight(F.list_max("clusters", i.clusters, CLUSTERS_MAX)?, i.clusters_gap)?,
-            task_services: sight(
-                F.list_max("task_services", i.task_services, TASK_SERVICES_MAX)?,
-                i.task_services_gap,
-            )?,
-            kafka: sight(F.list_max("kafka", i.kafka, CLUSTERS_MAX)?, i.kafka_gap)?,
             topics: sight(founds(F, "topics", i.topics, TOPICS_MAX)?, i.topics_gap)?,
             zones: sight(F.list_max("zones", i.zones, ZONES_MAX)?, i.zones_gap)?,
             gaps: F.list_max("gaps", i.gaps, FINDINGS_MAX)?,
@@ -254,29 +240,6 @@ impl TryFrom<v1::FoundDatabase> for Database {
     }
 }
 
-impl From<&Table> for v1::FoundTable {
-    fn from(table: &Table) -> Self {
-        let Table { name, status, replicas } = table;
-        Self { name: name.clone(), status: status.clone(), replicas: replicas.clone() }
-    }
-}
-
-impl TryFrom<v1::FoundTable> for Table {
-    type Error = DecodeError;
-
-    fn try_from(wire: v1::FoundTable) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("FoundTable");
-        let v1::FoundTable { name, status, replicas } = wire;
-        F.len("replicas", replicas.len(), CLUSTERS_MAX)?;
-        let replica = |(region, status)| Ok((found(F, "replicas", region)?, found(F, "replicas", status)?));
-        Ok(Self {
-            name: found(F, "name", name)?,
-            status: found(F, "status", status)?,
-            replicas: replicas.into_iter().map(replica).collect::<Decoded<_>>()?,
-        })
-    }
-}
-
 impl From<&Cluster> for v1::FoundCluster {
     fn from(cluster: &Cluster) -> Self {
         let Cluster { name, status, node_groups, namespaces } = cluster;
@@ -330,52 +293,6 @@ impl TryFrom<v1::FoundNodeGroup> for NodeGroup {
         const F: Fields = Fields("FoundNodeGroup");
         let v1::FoundNodeGroup { name, status, min, max, desired } = wire;
         Ok(Self { name: found(F, "name", name)?, status: found(F, "status", status)?, min, max, desired })
-    }
-}
-
-impl From<&TaskService> for v1::FoundTaskService {
-    fn from(service: &TaskService) -> Self {
-        let TaskService { cluster, service, status, desired, running } = service;
-        Self {
-            cluster: cluster.clone(),
-            service: service.clone(),
-            status: status.clone(),
-            desired: *desired,
-            running: *running,
-        }
-    }
-}
-
-impl TryFrom<v1::FoundTaskService> for TaskService {
-    type Error = DecodeError;
-
-    fn try_from(wire: v1::FoundTaskService) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("FoundTaskService");
-        let v1::FoundTaskService { cluster, service, status, desired, running } = wire;
-        Ok(Self {
-            cluster: found(F, "cluster", cluster)?,
-            service: found(F, "service", service)?,
-            status: found(F, "status", status)?,
-            desired,
-            running,
-        })
-    }
-}
-
-impl From<&Kafka> for v1::FoundKafka {
-    fn from(kafka: &Kafka) -> Self {
-        let Kafka { name, state } = kafka;
-        Self { name: name.clone(), state: state.clone() }
-    }
-}
-
-impl TryFrom<v1::FoundKafka> for Kafka {
-    type Error = DecodeError;
-
-    fn try_from(wire: v1::FoundKafka) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("FoundKafka");
-        let v1::FoundKafka { name, state } = wire;
-        Ok(Self { name: found(F, "name", name)?, state: found(F, "state", state)? })
     }
 }
 

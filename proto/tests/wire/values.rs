@@ -49,8 +49,7 @@ use mesh_core::shift::Shares;
 use mesh_core::shift::measured::Measure;
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::survey::{
-    self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Kafka, Level, NodeGroup, Sight, Table,
-    TaskService, Zone, ZoneName,
+    self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Level, NodeGroup, Sight, Zone, ZoneName,
 };
 use mesh_core::time::Timestamp;
 
@@ -1609,11 +1608,6 @@ pub fn inventory() -> Inventory {
             ],
             findings()[0].clone(),
         ),
-        tables: Sight::whole(vec![Table {
-            name: text("analytics"),
-            status: text("ACTIVE"),
-            replicas: [(text("us-east-1"), text("ACTIVE")), (text("us-west-2"), text("CREATING"))].into(),
-        }]),
         clusters: Sight::whole(vec![Cluster {
             name: text("east"),
             status: text("ACTIVE"),
@@ -1626,14 +1620,6 @@ pub fn inventory() -> Inventory {
             }]),
             namespaces: Sight::partial([(text("maip"), [(text("api"), 4)].into())].into(), findings()[1].clone()),
         }]),
-        task_services: Sight::whole(vec![TaskService {
-            cluster: text("tasks"),
-            service: text("reports"),
-            status: text("ACTIVE"),
-            desired: 3,
-            running: 2,
-        }]),
-        kafka: Sight::whole(vec![Kafka { name: text("kafka"), state: text("ACTIVE") }]),
         topics: Sight::whole(vec![text("arn:aws:sns:us-east-1:1:oncall")]),
         zones: Sight::whole(vec![Zone {
             id: text("Z1"),

@@ -66,6 +66,7 @@ impl Declares for DynamodbGlobalTable {
     const DOC: &'static str = "A DynamoDB global table.";
     const LAG: Option<&'static str> = Some("CloudWatch's ReplicationLatency");
     const NOUN: &'static str = "replica";
+    const ONE: &'static str = "a DynamoDB table";
     const MULTI_WRITER: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {

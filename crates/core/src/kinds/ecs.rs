@@ -81,6 +81,7 @@ impl Declares for Ecs {
     const KEY: &'static str = "ecs";
     const DOC: &'static str = "ECS services.";
     const NOUN: &'static str = "service";
+    const ONE: &'static str = "an ECS service";
     const HAS_STATUS: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {

@@ -130,6 +130,7 @@ impl Declares for Eks {
     const KEY: &'static str = "eks";
     const DOC: &'static str = "EKS clusters, their node groups and deployments.";
     const NOUN: &'static str = "cluster";
+    const ONE: &'static str = "an EKS cluster";
     const HAS_STATUS: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {

@@ -50,6 +50,8 @@ impl Declares for Msk {
     const KEY: &'static str = "msk";
     const DOC: &'static str = "MSK clusters.";
     const NOUN: &'static str = "cluster";
+    const ONE: &'static str = "an MSK cluster";
+    const DRAFTED_AS: Option<&'static str> = Some("kafka");
     const HAS_STATUS: bool = true;
 
     fn names(&self) -> BTreeMap<&RegionId, String> {

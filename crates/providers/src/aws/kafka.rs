@@ -1,10 +1,12 @@
 //! MSK clusters of this region.
 
 use aws_config::SdkConfig;
+use mesh_core::survey::CLUSTERS_MAX;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::error::ReadError;
+use super::lists::Listed;
 use super::plain::Plain;
 
 /// Pages of clusters whose names begin alike: more in one region is no MSK account that there is.
@@ -30,15 +32,21 @@ struct Page {
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Shown {
+struct Shown {
     cluster_arn: String,
-    pub cluster_name: String,
-    pub state: String,
+    cluster_name: String,
+    state: String,
 }
 
 impl Kafka {
     pub(crate) fn new(config: &SdkConfig) -> Self {
         Self(Plain::new(config, "kafka"))
+    }
+
+    pub(crate) async fn names(&self) -> Result<Listed<String>, ReadError> {
+        let found: Listed<Shown> =
+            Listed::read(&self.0, "ListClustersV2", json!({}), "ClusterInfoList", CLUSTERS_MAX).await?;
+        Ok(Listed { items: found.items.into_iter().map(|found| found.cluster_name).collect(), more: found.more })
     }
 
     pub(crate) async fn cluster(&self, name: &str) -> Result<Cluster, ReadError> {

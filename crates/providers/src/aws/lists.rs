@@ -3,7 +3,6 @@
 pub(crate) mod dynamodb;
 pub(crate) mod ecs;
 pub(crate) mod eks;
-pub(crate) mod kafka;
 pub(crate) mod rds;
 pub(crate) mod sns;
 

@@ -7,11 +7,13 @@ use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
 use mesh_core::time::Timestamp;
+use mesh_core::survey::Thing;
 
 use super::{Aws, Provided};
 use crate::aws::cloudwatch::Latency;
 use crate::aws::dynamodb::Dynamodb;
 use crate::aws::error::ReadError;
+use crate::aws::lists::{self, Listed};
 use crate::providers::unix_now;
 
 mod lag;
@@ -28,6 +30,16 @@ impl Provided for DynamodbGlobalTable {
             Does::AwaitLag if found.is_strong => lag::strongly_consistent(),
             Does::AwaitLag => lag::observe(&latency(aws, table, &deed.from).await?, &deed.from, deed.lag_max),
         })
+    }
+
+    async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
+        let Listed { items, more } = lists::dynamodb::tables(&aws.config).await?;
+        let things = items.into_iter().filter(|(_, found)| !found.replicas.is_empty()).map(|(name, found)| {
+            let regions = found.replicas.into_keys().filter_map(|region| RegionId::new(region).ok());
+            let keys = Self { table: name.clone(), regions: regions.chain([aws.region.clone()]).collect() }.write();
+            Thing { name, keys }
+        });
+        Ok(Listed { items: things.collect(), more })
     }
 
     /// `None`: nothing was published in the last ten minutes, since nothing was written. A strongly consistent table is never

@@ -8,10 +8,12 @@ use mesh_core::kinds::Deed;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
 use serde::Deserialize;
 use serde_json::json;
+use mesh_core::survey::Thing;
 
 use super::{Aws, Codes, Provided, as_of, ready, recorded, unnamed};
 use crate::aws::ecs::{Deployment, Ecs as Client, Service};
 use crate::aws::error::ReadError;
+use crate::aws::lists::{self, Listed};
 use crate::images;
 use crate::probe::AwsResource;
 
@@ -55,6 +57,15 @@ impl Provided for Ecs {
             return CallResult::Rejected { reason: "the look left no count for the service".to_owned() };
         };
         Client::new(&aws.config).set_desired(&own.cluster, &own.service, to).await
+    }
+
+    async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
+        let Listed { items, more } = lists::ecs::services(&aws.config).await?;
+        let thing = |own: EcsService| Thing {
+            name: format!("{}/{}", own.cluster, own.service),
+            keys: Self { services: [(aws.region.clone(), own)].into() }.write(),
+        };
+        Ok(Listed { items: items.into_iter().map(thing).collect(), more })
     }
 
     fn status(&self, region: &RegionId) -> Option<AwsResource> {

@@ -6,9 +6,11 @@ use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::msk::{Does, Msk};
 use serde_json::json;
+use mesh_core::survey::Thing;
 
 use super::{Aws, Codes, Provided, blocked, pending, satisfied, unnamed};
 use crate::aws::error::ReadError;
+use crate::aws::lists::Listed;
 use crate::aws::kafka::{Cluster, Kafka};
 use crate::probe::AwsResource;
 
@@ -18,6 +20,12 @@ impl Provided for Msk {
     async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: Option<&str>) -> Result<Observation, ReadError> {
         let name = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
         Ok(decide(name, &Kafka::new(&aws.config).cluster(name).await?))
+    }
+
+    async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
+        let Listed { items, more } = Kafka::new(&aws.config).names().await?;
+        let thing = |name: String| Thing { keys: Self { clusters: [(aws.region.clone(), name.clone())].into() }.write(), name };
+        Ok(Listed { items: items.into_iter().map(thing).collect(), more })
     }
 
     fn status(&self, region: &RegionId) -> Option<AwsResource> {

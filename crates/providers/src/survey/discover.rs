@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use mesh_core::ids::RegionId;
-use mesh_core::kinds::KEYS;
 use mesh_core::survey::alike::kinship;
 use mesh_core::survey::{Cluster, Finding, Inventory, Level, Sight, Zone, ZoneName};
 use tokio::time::Instant;
@@ -20,17 +19,19 @@ use crate::kinds::{self, eks::pods::Api};
 pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> Inventory {
     let aws = &scene.config.aws;
     let kinds = kinds::Aws::new(&scene.aws, scene.region, aws.call_timeout, aws.cloudwatch_period_s);
+    // A service that is slow to answer keeps no other from being seen.
+    let mut lists = Vec::new();
+    for (kind, list) in kinds.discover() {
+        lists.push(async move { (kind, bounded(kind, list).await) });
+    }
     let sts = Sts::new(&scene.aws);
-    let (caller, databases, tables, clusters, task_services, kafka, topics, zones, declared) = tokio::join!(
+    let (caller, databases, clusters, topics, zones, declared) = tokio::join!(
         sts.caller(),
         bounded("rds", lists::rds::databases(&scene.aws)),
-        bounded("dynamodb", lists::dynamodb::tables(&scene.aws)),
         bounded("eks", lists::eks::clusters(&scene.aws)),
-        bounded("ecs", lists::ecs::services(&scene.aws)),
-        bounded("msk", lists::kafka::clusters(&scene.aws)),
         bounded("sns", lists::sns::topics(&scene.aws)),
         zones(scene, names, service),
-        bounded("other kinds", kinds.discover()),
+        join_all(lists),
     );
     let mut gaps = Vec::new();
     let account = match caller {
@@ -41,19 +42,11 @@ pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> I
         }
     };
     let region = scene.region;
-    let declared: Vec<_> = match declared {
-        Ok(found) => found.into_iter().map(|(kind, listed)| (kind, Ok(listed))).collect(),
-        // None of these lists was seen to be empty.
-        Err(late) => KEYS.iter().map(|kind| (*kind, Err(late.clone()))).collect(),
-    };
     let declared = declared.into_iter().map(|(kind, listed)| (kind.to_owned(), sight(region, kind, listed)));
     let mut inventory = Inventory {
         account,
         databases: sight(region, "rds", databases),
-        tables: sight(region, "dynamodb", tables),
         clusters: sight(region, "eks", clusters),
-        task_services: sight(region, "ecs", task_services),
-        kafka: sight(region, "msk", kafka),
         topics: sight(region, "sns", topics),
         zones,
         declared: declared.collect(),
