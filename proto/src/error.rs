@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub(crate) type Decoded<T> = Result<T, DecodeError>;
+
 /// A message that no core value could have produced. Shown as `Plan.steps[2].action: is missing`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodeError {

@@ -8,8 +8,7 @@ use mesh_core::time::Timestamp;
 
 use crate::bounds::{DURATION_MAX, LIST_LEN_MAX, TEXT_BYTES_MAX};
 use crate::error::DecodeError;
-
-pub(crate) type Decoded<T> = Result<T, DecodeError>;
+pub(crate) use crate::error::Decoded;
 
 /// The message that is being decoded.
 #[derive(Clone, Copy)]

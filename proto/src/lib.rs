@@ -3,12 +3,17 @@
 //! Encoding a core value cannot fail. Decoding refuses whatever a core value could not have produced: unknown enum
 //! values, absent oneofs, bad names, doubled set members, and lists and texts above [`bounds`].
 
+#[macro_use]
+mod declare;
+
 pub mod audit;
 pub mod bounds;
+mod codec;
 mod convert;
 mod error;
 mod fields;
 mod hash;
+mod path;
 
 pub use audit::{ChainBreak, ChainHead, audit_hash, verify_chain};
 pub use convert::{call_ended, lease_ack, lease_standing, log_command};

@@ -1,24 +1,23 @@
 //! Who uses a service.
 
 use mesh_core::clients::{Clients, Moved};
-use mesh_core::time::duration_millis;
 
-use crate::fields::{Decoded, Fields};
-use crate::v1;
+use super::prelude::*;
 
 /// A manifest that says nothing of them has the same bytes as before it could.
-pub(super) fn encode(clients: &Clients) -> Option<v1::Clients> {
-    let Clients { kinds, moved } = clients;
-    (!kinds.is_empty() || moved.is_some()).then(|| v1::Clients {
-        kinds: kinds.clone(),
-        moved_percent: moved.map(|moved| moved.percent),
-        moved_within_ms: moved.map(|moved| duration_millis(moved.within)).unwrap_or_default(),
-    })
-}
+pub(super) const IF_ANY: Custom<Clients, Option<v1::Clients>> = Custom {
+    encode: |clients| (*clients != Clients::default()).then(|| clients.into()),
+    decode: |wire, at| wire.map_or_else(|| Ok(Clients::default()), |wire| PLAIN.decode(wire, at)),
+};
 
-pub(super) fn read(wire: Option<v1::Clients>) -> Decoded<Clients> {
-    const F: Fields = Fields("Clients");
-    let Some(v1::Clients { kinds, moved_percent, moved_within_ms }) = wire else { return Ok(Clients::default()) };
-    let within = F.duration("moved_within_ms", moved_within_ms)?;
-    Ok(Clients { kinds: F.texts("kinds", kinds)?, moved: moved_percent.map(|percent| Moved { percent, within }) })
+const MOVED: Custom<Option<Moved>, (Option<u32>, u64)> = Custom {
+    encode: |moved| moved.map_or((None, 0), |Moved { percent, within }| (Some(percent), within.to_wire())),
+    decode: |(percent, within), at| {
+        let within = PLAIN.decode(within, at.beside("moved_within_ms"))?;
+        Ok(percent.map(|percent| Moved { percent, within }))
+    },
+};
+
+messages! {
+    Clients => Clients { kinds, moved as moved_percent & moved_within_ms: MOVED };
 }
