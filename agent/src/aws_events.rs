@@ -312,7 +312,12 @@ impl Events {
         for _ in 0..job.retry.attempts_max {
             let result = match self.provider.observe(job, None).await {
                 Observation::Ready { before } => self.provider.call(job, &before).await,
-                other => CallResult::NotApplied { reason: format!("{other:?}") },
+                other @ (Observation::Satisfied { .. }
+                | Observation::Pending { .. }
+                | Observation::Blocked { .. }
+                | Observation::Superseded { .. }
+                | Observation::Ambiguous { .. }
+                | Observation::Unreadable { .. }) => CallResult::NotApplied { reason: format!("{other:?}") },
             };
             tracing::info!(service = %job.service, step = %job.step, ?result, "notice sent without the mesh");
             match result {

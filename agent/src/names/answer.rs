@@ -132,6 +132,7 @@ impl Table {
         }
         let record = |ttl, data| Record::from_rdata(name.clone(), ttl, data);
         if asked == *origin {
+            #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
             match kind {
                 RecordType::SOA | RecordType::ANY => return Reply::found(vec![zone.soa.clone()]),
                 RecordType::NS => {
@@ -159,6 +160,7 @@ impl Table {
         }
         // A wildcard answers neither for marks nor for name servers: without them no move of a name ends.
         if let Some(answers) = asked.strip_prefix("_mesh.").and_then(|of| self.names.get(of)) {
+            #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
             return match kind {
                 _ if is_unknown(answers) => Reply::unknown(),
                 RecordType::TXT | RecordType::ANY => {
@@ -207,6 +209,7 @@ impl Answers {
 
     fn choose(&self, kind: RecordType, draw: u32) -> Option<&Choice> {
         let of = |kind| self.choices.iter().filter(move |choice| choice.kind == kind);
+        #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
         let kind = match kind {
             // An alias is the answer to any question.
             _ if of(RecordType::CNAME).next().is_some() => RecordType::CNAME,

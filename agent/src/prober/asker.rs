@@ -177,7 +177,7 @@ impl Asker {
                 let reason = format!("this agent was held up for {} ms; {reason}", took.as_millis());
                 Answer::Unknown { reason }
             }
-            other => other,
+            other @ (Answer::Passed { .. } | Answer::Failed { .. } | Answer::Unknown { .. }) => other,
         }
     }
 

@@ -202,9 +202,12 @@ impl Watched<'_> {
         let run = Run::try_from(run).map_err(Failure::answer)?;
         self.tell_once(&answer.joined, &answer.silent, Duration::from_millis(answer.leases_left_ms));
         // What helps a run of the coordinators does not help here.
-        let plain = |run: &Run| match run.state {
-            RunState::Held { .. } => Run { state: RunState::Running, ..run.clone() },
-            _ => run.clone(),
+        let plain = |run: &Run| {
+            if let RunState::Held { .. } = run.state {
+                Run { state: RunState::Running, ..run.clone() }
+            } else {
+                run.clone()
+            }
         };
         for line in progress::changes(self.seen.as_ref().map(plain).as_ref(), &plain(&run), output.paint) {
             output.note(&line);
@@ -214,7 +217,11 @@ impl Watched<'_> {
         if let Some(ended) = answer.ended {
             return match state {
                 RunState::Done => Ok(Some(Exit::Ok)),
-                _ => Err(Failure::new(Exit::Held, format!("the agent stopped: {ended}"))
+                RunState::Running
+                | RunState::Unwinding
+                | RunState::Held { .. }
+                | RunState::Compensated
+                | RunState::Refused { .. } => Err(Failure::new(Exit::Held, format!("the agent stopped: {ended}"))
                     .hint("`meshctl status` shows what the coordinators know, once they answer")),
             };
         }
@@ -262,7 +269,9 @@ fn said(status: &Status, at: &AgentAt) -> Failure {
                     "use the port of `[lease] promise_listen` in its configuration, or try another agent of the region",
                 )
         }
-        _ => failure,
+        Exit::Ok | Exit::Failed | Exit::Usage | Exit::Refused | Exit::NotAllowed | Exit::Held | Exit::Interrupted => {
+            failure
+        }
     }
 }
 

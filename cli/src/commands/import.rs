@@ -87,6 +87,7 @@ fn given(
 
 /// A file that a person has worked on is not written over.
 pub(super) fn save(path: &Path, yaml: &str) -> Result<(), Failure> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
     let refuse = |error: std::io::Error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => Failure::usage(format!("{} exists already", path.display()))
             .hint("name another file with -o, or delete this one first, in case somebody has edited it"),

@@ -225,9 +225,12 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
     if run.is_endless(Direction::Forward) && run.state == RunState::Running {
         return what_is_gone(run, id);
     }
-    let reason = match &run.state {
-        RunState::Held { reason, need: Need::Decision { step } } if step == id => Some(reason),
-        _ => stalled(run, id).map(|stall| &stall.reason),
+    let reason = if let RunState::Held { reason, need: Need::Decision { step } } = &run.state
+        && step == id
+    {
+        Some(reason)
+    } else {
+        stalled(run, id).map(|stall| &stall.reason)
     };
     let (Some(step), Some(reason)) = (run.plan.step(id), reason) else {
         return Err(Failure::refused(format!("{} is {}: it does not wait for {id}", run.id, run.state.name()))
@@ -299,7 +302,12 @@ fn what_is_approved(run: &Run) -> Result<String, Failure> {
             Some((_, stall)) => format!("now            {region} does not answer ({})", stall.reason),
             None => format!("now            {region} is being closed; your signature is used only if that fails"),
         },
-        state => {
+        state @ (RunState::Running
+        | RunState::Unwinding
+        | RunState::Held { .. }
+        | RunState::Done
+        | RunState::Compensated
+        | RunState::Refused { .. }) => {
             return Err(Failure::refused(format!("{} is {}: it does not wait for consent", run.id, state.name()))
                 .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
         }
@@ -354,9 +362,10 @@ fn awaiting(run: &Run) -> Option<&Step> {
 
 fn what_is_released(run: &Run) -> Result<String, Failure> {
     let step = awaiting(run).ok_or_else(|| Failure::refused(format!("{} does not wait for an approval", run.id)))?;
-    let people = match &run.state {
-        RunState::Held { need: Need::Approval { people, .. }, .. } => format!("{people} wanted"),
-        _ => "one is enough, unless more may be lost than the objective allows: then two".to_owned(),
+    let people = if let RunState::Held { need: Need::Approval { people, .. }, .. } = &run.state {
+        format!("{people} wanted")
+    } else {
+        "one is enough, unless more may be lost than the objective allows: then two".to_owned()
     };
     Ok(format!(
         "You are about to let {} do its first step that cannot be undone.\n  run            {}\n  service        {}: \

@@ -105,9 +105,12 @@ fn read(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let text = std::fs::read_to_string(path).map_err(refuse)?;
     let wrong = |what: &str| Failure::usage(format!("{} is no list of `name = \"value\"`: {what}", path.display()));
     let table: toml::Table = toml::from_str(&text).map_err(|error| wrong(error.message()))?;
-    let values = table.into_iter().map(|(name, value)| match value {
-        toml::Value::String(value) => Ok((name, value)),
-        _ => Err(wrong(&format!("{name} has no text in quotes"))),
+    let values = table.into_iter().map(|(name, value)| {
+        if let toml::Value::String(value) = value {
+            Ok((name, value))
+        } else {
+            Err(wrong(&format!("{name} has no text in quotes")))
+        }
     });
     values.collect()
 }

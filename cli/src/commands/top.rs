@@ -91,6 +91,7 @@ fn pressed(place: Place, key: KeyEvent, services: usize) -> Option<Place> {
     let interrupts = key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');
     let last = services.saturating_sub(1);
     let (chosen, scrolled) = (place.chosen, place.scrolled);
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other keys do nothing")]
     match key.code {
         _ if interrupts => None,
         KeyCode::Char('q') => None,

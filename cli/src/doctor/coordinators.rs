@@ -6,6 +6,7 @@ use mesh_core::survey::Finding;
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 
+use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::render::text;
 
@@ -37,11 +38,8 @@ fn one(seen: &Seen) -> Vec<Finding> {
             let text = text.trim_start_matches(seen.address.as_str()).trim_start_matches(": ").to_owned();
             let mend =
                 "start it (systemctl start mesh-coordinator) and check its log, or allow connections to its port";
-            let mend = failure
-                .hint
-                .clone()
-                .filter(|_| failure.exit == crate::exit::Exit::NotAllowed)
-                .unwrap_or_else(|| mend.to_owned());
+            let mend =
+                failure.hint.clone().filter(|_| failure.exit == Exit::NotAllowed).unwrap_or_else(|| mend.to_owned());
             vec![Finding::problem(subject, text, mend)]
         }
         Ok(status) => {
@@ -133,13 +131,21 @@ pub fn together(seen: &[Seen], together: &Result<v1::GetStatusResponse, Failure>
             let up = seen.iter().filter(|seen| seen.answer.is_ok()).count();
             let text = format!("{}; {up} of {} coordinators answer", failure.message, seen.len());
             let mend = match failure.exit {
-                crate::exit::Exit::NotAllowed => failure.hint.clone().unwrap_or_default(),
+                Exit::NotAllowed => failure.hint.clone().unwrap_or_default(),
                 _ if up * 2 > seen.len() => {
                     "wait for the election of a leader, then ask again; if it does not end, look at their logs"
                         .to_owned()
                 }
-                _ => "start coordinators until a majority runs; until then nothing changes and traffic stays as it is"
-                    .to_owned(),
+                Exit::Ok
+                | Exit::Failed
+                | Exit::Usage
+                | Exit::Refused
+                | Exit::Unreachable
+                | Exit::Held
+                | Exit::Interrupted => {
+                    "start coordinators until a majority runs; until then nothing changes and traffic stays as it is"
+                        .to_owned()
+                }
             };
             return vec![Finding::problem(subject, text, mend)];
         }
@@ -316,7 +322,7 @@ mod tests {
 
     #[test]
     fn without_a_quorum_it_says_how_many_are_up_and_what_that_means() {
-        let gone = || Err(Failure::new(crate::exit::Exit::Unreachable, "the mesh could not answer"));
+        let gone = || Err(Failure::new(Exit::Unreachable, "the mesh could not answer"));
         let minority = together(&[seen(Ok(status(1))), seen(gone()), seen(gone())], &gone());
         assert!(minority[0].text.contains("1 of 3"), "{}", minority[0].text);
         assert!(minority[0].mend.contains("majority"), "{}", minority[0].mend);

@@ -105,6 +105,7 @@ async fn attend(node: Arc<Node>, speaker: Speaker, mut inbound: Streaming<v1::Fr
         Err(status) => {
             let (agent, region, reason) = (&caller.name, &caller.region, status.message());
             // Without a quorum every agent tries again every few seconds, for as long as that lasts.
+            #[expect(clippy::wildcard_enum_match_arm, reason = "all other gRPC codes are treated alike")]
             let line = match status.code() {
                 Code::Unavailable => reason.to_owned(),
                 _ => format!("{agent}: {reason}"),

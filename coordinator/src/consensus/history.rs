@@ -90,6 +90,7 @@ enum Missed {
 
 fn missed(status: &Status) -> Missed {
     let said = status.message().to_owned();
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other gRPC codes are treated alike")]
     match status.code() {
         Code::DataLoss | Code::FailedPrecondition => Missed::Segment(said),
         _ => Missed::Peer(said),

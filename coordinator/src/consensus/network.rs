@@ -169,6 +169,7 @@ impl Peer {
     }
 
     fn failed(&self, action: RPCTypes, option: &RPCOption, status: Status) -> RPCError<Types> {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "all other gRPC codes are treated alike")]
         match status.code() {
             Code::DeadlineExceeded => RPCError::Timeout(Timeout {
                 action,
@@ -206,9 +207,8 @@ impl RaftNetworkV2<Types> for Peer {
         let message = self.peers.append(rpc);
         let answer = self.send(message, &option, |mut client, request| async move { client.append(request).await });
         let answer = answer.await.map_err(|status| self.failed(RPCTypes::AppendEntries, &option, status))?;
-        let picked = convert::picked(answer, |message| match message {
-            Message::AppendResponse(response) => Some(response),
-            _ => None,
+        let picked = convert::picked(answer, |message| {
+            if let Message::AppendResponse(response) = message { Some(response) } else { None }
         });
         match (picked.and_then(convert::appended_from).map_err(garbled)?, cut) {
             (AppendEntriesResponse::Success, Some(upto)) => Ok(AppendEntriesResponse::PartialSuccess(Some(upto))),
@@ -270,10 +270,11 @@ impl RaftNetworkV2<Types> for Peer {
             answer = sending => answer.map_err(|status| self.failed(RPCTypes::InstallSnapshot, &option, status))?,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
-        let vote = convert::picked(answer, |message| match message {
-            Message::SnapshotResponse(vote) => Some(vote),
-            _ => None,
-        });
+        let vote =
+            convert::picked(
+                answer,
+                |message| if let Message::SnapshotResponse(vote) = message { Some(vote) } else { None },
+            );
         let vote = vote.and_then(|vote| convert::vote_from(Some(vote))).map_err(garbled)?;
         Ok(SnapshotResponse::new(vote))
     }
@@ -311,10 +312,11 @@ fn cut_to_size(rpc: &mut AppendEntriesRequest<Types>) -> Option<super::types::Lo
 }
 
 fn voted(answer: v1::RaftMessage) -> Result<VoteResponse<Types>, WireError> {
-    let response = convert::picked(answer, |message| match message {
-        Message::VoteResponse(response) => Some(response),
-        _ => None,
-    });
+    let response =
+        convert::picked(
+            answer,
+            |message| if let Message::VoteResponse(response) = message { Some(response) } else { None },
+        );
     convert::vote_response_from(response?)
 }
 

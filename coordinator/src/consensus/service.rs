@@ -126,20 +126,19 @@ fn answer(message: Message) -> Result<Response<v1::RaftMessage>, Status> {
 }
 
 fn vote_request(message: v1::RaftMessage) -> Result<VoteRequest<Types>, Status> {
-    let request = convert::picked(message, |message| match message {
-        Message::Vote(request) => Some(request),
-        _ => None,
-    });
+    let request =
+        convert::picked(message, |message| if let Message::Vote(request) = message { Some(request) } else { None });
     request.and_then(convert::vote_request_from).map_err(garbled)
 }
 
 impl Leader {
     /// What is to be appended, after noting that a leader was heard, and what time it has.
     fn append_request(&self, message: v1::RaftMessage) -> Result<AppendEntriesRequest<Types>, WireError> {
-        let request = convert::picked(message, |message| match message {
-            Message::Append(request) => Some(request),
-            _ => None,
-        })?;
+        let request =
+            convert::picked(
+                message,
+                |message| if let Message::Append(request) = message { Some(request) } else { None },
+            )?;
         let now = Timestamp::from_millis(request.now);
         let request = convert::append_from(request)?;
         self.heard.note();
@@ -215,9 +214,8 @@ impl v1::raft_server::Raft for RaftHandler {
     }
 
     async fn transfer_leader(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
-        let request = convert::picked(self.accept(request)?, |message| match message {
-            Message::TransferLeader(request) => Some(request),
-            _ => None,
+        let request = convert::picked(self.accept(request)?, |message| {
+            if let Message::TransferLeader(request) = message { Some(request) } else { None }
         });
         let request = request.and_then(convert::transfer_from).map_err(garbled)?;
         let handled = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;

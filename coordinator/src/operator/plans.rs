@@ -216,7 +216,9 @@ pub async fn start_run(
     let command = Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals };
     match refusal::commit(node, command).await? {
         Reply::RunStarted { run, existing } => Ok(v1::StartRunResponse { run: run.to_string(), existing }),
-        other => Err(unexpected(&other)),
+        other @ (Reply::Ok | Reply::ManifestApplied { .. } | Reply::IntentOpened { .. } | Reply::Refused(_)) => {
+            Err(unexpected(&other))
+        }
     }
 }
 

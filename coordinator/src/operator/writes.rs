@@ -44,7 +44,9 @@ pub async fn apply_manifest(
     };
     match refusal::commit(node, command).await? {
         Reply::ManifestApplied { version } => Ok(v1::ApplyManifestResponse { version }),
-        other => Err(unexpected(&other)),
+        other @ (Reply::Ok | Reply::RunStarted { .. } | Reply::IntentOpened { .. } | Reply::Refused(_)) => {
+            Err(unexpected(&other))
+        }
     }
 }
 

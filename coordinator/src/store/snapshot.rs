@@ -231,6 +231,10 @@ pub fn load(
     while reader.has_more()? {
         let message: v1::SnapshotRecord = reader.message()?;
         counted += 1;
+        #[expect(
+            clippy::wildcard_enum_match_arm,
+            reason = "every other record is an entity, which `insert_record` matches by name"
+        )]
         match message.record.ok_or_else(|| corrupt("a record is of a kind unknown here".to_owned()))? {
             Record::Audit(record) => {
                 head = head.follow(&record).map_err(|error| corrupt(error.to_string()))?;

@@ -44,6 +44,7 @@ impl IntoResponse for Refused {
 }
 
 pub fn http_status(status: &Status) -> StatusCode {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other gRPC codes are treated alike")]
     match status.code() {
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,

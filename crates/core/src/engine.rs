@@ -148,9 +148,10 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
         action,
         time_left: step.timeout.saturating_sub(spent),
         retry: step.retry,
-        maybe_sent_since: match step.action.system() {
-            System::Program => work.in_doubt_since(),
-            _ => work.maybe_sent_since(),
+        maybe_sent_since: if step.action.system() == System::Program {
+            work.in_doubt_since()
+        } else {
+            work.maybe_sent_since()
         },
         mesh_time: Some(now),
         retried_by_person: work.retried_by_person(),

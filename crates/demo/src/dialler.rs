@@ -72,11 +72,10 @@ fn inode(from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
     let mut answer = Vec::with_capacity(ANSWER_BYTES);
     socket.recv(&mut answer, 0)?;
     let answer = NetlinkMessage::<SockDiagMessage>::deserialize(&answer).map_err(io::Error::other)?;
-    Ok(match answer.payload {
-        NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) => {
-            Some(found.header.inode).filter(|inode| *inode != 0)
-        }
-        _ => None,
+    Ok(if let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) = answer.payload {
+        Some(found.header.inode).filter(|inode| *inode != 0)
+    } else {
+        None
     })
 }
 

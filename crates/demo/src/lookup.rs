@@ -50,18 +50,22 @@ async fn health_once(server: &str, name: &str, port: u16) -> Result<Health, Stri
 
 /// The address that `server` gives for `name`.
 pub async fn resolve(server: &str, name: &str) -> Result<IpAddr, String> {
-    let address = ask(server, name).await?.answers.iter().find_map(|record| match &record.data {
-        RData::A(address) => Some(IpAddr::V4(address.0)),
-        _ => None,
-    });
+    let address = ask(server, name)
+        .await?
+        .answers
+        .iter()
+        .find_map(|record| if let RData::A(address) = &record.data { Some(IpAddr::V4(address.0)) } else { None });
     address.ok_or_else(|| format!("{name} asked of {server}: no address"))
 }
 
 /// The host that `name` is a CNAME of, without the final dot.
 pub async fn host(server: &str, name: &str) -> Result<String, String> {
-    let host = ask(server, name).await?.answers.iter().find_map(|record| match &record.data {
-        RData::CNAME(host) => Some(host.0.to_ascii().trim_end_matches('.').to_owned()),
-        _ => None,
+    let host = ask(server, name).await?.answers.iter().find_map(|record| {
+        if let RData::CNAME(host) = &record.data {
+            Some(host.0.to_ascii().trim_end_matches('.').to_owned())
+        } else {
+            None
+        }
     });
     host.ok_or_else(|| format!("{name} asked of {server}: no CNAME"))
 }

@@ -77,6 +77,7 @@ pub(crate) fn load(yaml: &str, found: &mut Diagnostics) -> Option<Node> {
             }
         };
         let place = Place::of(span);
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the other events of the YAML parser are allowed")]
         let refusal = match &event {
             Event::Scalar(_, _, anchor, tag) => refused_extras(*anchor, tag.is_some()),
             Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
@@ -90,6 +91,7 @@ pub(crate) fn load(yaml: &str, found: &mut Diagnostics) -> Option<Node> {
             found.add(place, "", what, hint);
             return None;
         }
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the other events of the YAML parser hold no data")]
         let done = match event {
             Event::Scalar(text, style, _, _) => {
                 let data = Data::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain };

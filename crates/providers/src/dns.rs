@@ -169,6 +169,7 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -
     query.metadata.recursion_desired = recurse;
     query.add_query(Query::query(name.clone(), kind));
     let response = exchange::exchange(server, &query).await?;
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
     match response.metadata.response_code {
         ResponseCode::NoError | ResponseCode::NXDomain => Ok(response),
         code => Err(Trouble::Target(format!("{server} answered {code} for {} {kind}", shown(name)))),

@@ -264,9 +264,8 @@ async fn listing(link: &mut Link, record: &str) -> Result<Listing, Fault> {
 
 async fn token(link: &mut Link, record: &str) -> Result<Vec<TxtSet>, Fault> {
     let found = link.ask(&token_name(record), RecordType::TXT).await?;
-    let texts = found.iter().filter_map(|of| match &of.data {
-        RData::TXT(txt) => Some(format!("\"{}\"", answer::joined(&txt.txt_data))),
-        _ => None,
+    let texts = found.iter().filter_map(|of| {
+        if let RData::TXT(txt) = &of.data { Some(format!("\"{}\"", answer::joined(&txt.txt_data))) } else { None }
     });
     let values: Vec<String> = texts.collect();
     let ttl_seconds = found.first().map_or(0, |of| of.ttl);
@@ -274,6 +273,7 @@ async fn token(link: &mut Link, record: &str) -> Result<Vec<TxtSet>, Fault> {
 }
 
 fn value(of: &Record) -> Option<(RecordKind, String)> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
     match &of.data {
         RData::A(a) => Some((RecordKind::A, a.0.to_string())),
         RData::AAAA(aaaa) => Some((RecordKind::Aaaa, aaaa.0.to_string())),

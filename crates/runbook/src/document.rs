@@ -84,6 +84,7 @@ pub fn read(text: &str) -> Document<'_> {
     let mut title: Option<Section> = None;
     let mut code: Option<(bool, Block)> = None;
     for (event, range) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "other Markdown is ignored")]
         match event {
             Event::Start(Tag::Heading { level, .. }) => {
                 title = Some(Section { level: level as usize, ..Section::default() });

@@ -76,6 +76,7 @@ impl ConnectError {
 
     pub(crate) fn from_tls(address: &str, err: &rustls::Error) -> Self {
         let address = address.to_owned();
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
         match err {
             rustls::Error::InvalidCertificate(certificate) => Self::from_certificate(address, certificate),
             rustls::Error::AlertReceived(alert) => match refusal_of(*alert) {
@@ -87,6 +88,7 @@ impl ConnectError {
     }
 
     fn from_certificate(address: String, err: &CertificateError) -> Self {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
         match err {
             CertificateError::ExpiredContext { time, not_after } => {
                 let since = Duration::from_secs(time.as_secs().saturating_sub(not_after.as_secs()));
@@ -111,6 +113,7 @@ impl ConnectError {
 }
 
 fn refusal_of(alert: AlertDescription) -> Option<&'static str> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     Some(match alert {
         AlertDescription::CertificateExpired => "it has expired",
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {

@@ -80,6 +80,7 @@ pub fn subject_of(der: &[u8]) -> Result<Subject, IdentityError> {
     for extension in certificate.extensions() {
         let ParsedExtension::SubjectAlternativeName(san) = extension.parsed_extension() else { continue };
         for name in &san.general_names {
+            #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds of names in a certificate are not used")]
             match name {
                 GeneralName::URI(uri) => uris.push(*uri),
                 GeneralName::DNSName(dns) => names.push((*dns).to_owned()),

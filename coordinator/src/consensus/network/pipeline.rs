@@ -143,9 +143,8 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
     fn answered(&mut self, answer: Result<Option<v1::RaftMessage>, Status>) -> Answer {
         let ended = || Status::unavailable("the stream ended");
         let answer = answer.and_then(|answer| answer.ok_or_else(ended)).map_err(|status| unreachable(&status))?;
-        let picked = convert::picked(answer, |message| match message {
-            Message::AppendResponse(response) => Some(response),
-            _ => None,
+        let picked = convert::picked(answer, |message| {
+            if let Message::AppendResponse(response) = message { Some(response) } else { None }
         });
         let response = picked.and_then(convert::appended_from).map_err(garbled)?;
         let (prev, last) = self.unanswered.pop_front().unwrap_or_default();

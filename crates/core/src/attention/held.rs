@@ -109,7 +109,14 @@ pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
                     quoted(reason),
                     run.plan.from
                 ),
-                _ => format!(
+                PlanKind::Failover
+                | PlanKind::Switchover
+                | PlanKind::TrafficSetup
+                | PlanKind::TrafficRepair
+                | PlanKind::Shift
+                | PlanKind::Rejoin
+                | PlanKind::Protect
+                | PlanKind::Fence => format!(
                     "{id} is held: step {step} failed ({}). Nothing more is done for {service} until a person decides.",
                     quoted(reason),
                 ),

@@ -69,9 +69,10 @@ pub(super) fn due(
 
 /// Calls in the present target that hold a change of target up: their agents are asked to give them up first.
 pub fn in_the_way(fleet: &Fleet, command: &Command) -> Vec<(ServiceId, AgentId, IntentSeq)> {
-    match command {
-        Command::ChangeTarget { run, plan, plan_hash, safety, .. } => fleet.holds_target(run, plan, *plan_hash, safety),
-        _ => Vec::new(),
+    if let Command::ChangeTarget { run, plan, plan_hash, safety, .. } = command {
+        fleet.holds_target(run, plan, *plan_hash, safety)
+    } else {
+        Vec::new()
     }
 }
 

@@ -94,11 +94,14 @@ fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Pre
     let table = rule.resource().unwrap_or_default();
     let told = evidence.of_service(&service.manifest.service);
     let told = || told.iter().filter(|sight| sight.signal.region == *to && sight.signal.subject == subject);
-    let counts = told().filter_map(|sight| match &sight.signal.reading {
-        Reading::Items { from, there, here } if *from == service.active => {
+    let counts = told().filter_map(|sight| {
+        if let Reading::Items { from, there, here } = &sight.signal.reading
+            && *from == service.active
+        {
             Some((sight.observed_at, &sight.signal.observer, *there, *here))
+        } else {
+            None
         }
-        _ => None,
     });
     let fresh = counts.filter(|(at, ..)| evidence.now.since(*at) <= ITEMS_FRESH);
     if let Some((at, observer, there, here)) = fresh.max_by_key(|(at, ..)| *at) {
@@ -109,9 +112,12 @@ fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Pre
             format!("{there} items in {}, {here} in {to}, counted {age} ago by {observer}", service.active),
         );
     }
-    let why = told().find_map(|sight| match &sight.signal.reading {
-        Reading::Unknown { reason } => Some(format!("{}: {reason}", sight.signal.observer)),
-        _ => None,
+    let why = told().find_map(|sight| {
+        if let Reading::Unknown { reason } = &sight.signal.reading {
+            Some(format!("{}: {reason}", sight.signal.observer))
+        } else {
+            None
+        }
     });
     let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
     (RuleState::Missing, format!("{table} was not counted in both regions within the last {}{why}", words(ITEMS_FRESH)))

@@ -27,7 +27,13 @@ fn suspect(tally: &Tally<'_, '_>, pattern: Pattern) -> Vec<String> {
             _ if tally.check.from == Vantage::Own => {
                 format!("{check} to be asked from outside {about}: its own word does not count")
             }
-            _ => format!(
+            Pattern::Well
+            | Pattern::Outage
+            | Pattern::LocalOnly
+            | Pattern::OutsideOnly
+            | Pattern::Asymmetric
+            | Pattern::Grey
+            | Pattern::MostRegionsDown => format!(
                 "{} outside {about} to see {check} fail: only its own region does, {} see it well",
                 observers(tally.needed),
                 observers(tally.passing.len())

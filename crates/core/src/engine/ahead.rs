@@ -79,13 +79,11 @@ fn opens_same(one: &Command, other: &Command) -> bool {
 /// The service that a command is about, if it can make a step due. What people order is followed by the leader's
 /// ordinary round.
 pub fn service_of(fleet: &Fleet, command: &Command) -> Option<ServiceId> {
-    match command {
-        Command::StartRun { plan, .. } => Some(plan.service.clone()),
-        Command::CloseIntent { run, .. } | Command::ProveClosed { run, .. } => {
-            fleet.runs.get(run).map(|run| run.plan.service.clone())
-        }
-        _ => None,
+    if let Command::StartRun { plan, .. } = command {
+        return Some(plan.service.clone());
     }
+    let (Command::CloseIntent { run, .. } | Command::ProveClosed { run, .. }) = command else { return None };
+    fleet.runs.get(run).map(|run| run.plan.service.clone())
 }
 
 /// The part of the state that decides about one service.

@@ -90,10 +90,13 @@ impl Fleet {
         };
         let retired = match &reply {
             Reply::RunStarted { run, existing: false } => self.retire_runs(run),
-            Reply::Ok => match command {
-                Command::RemoveService { service, .. } => self.retire_all_runs(service),
-                _ => Vec::new(),
-            },
+            Reply::Ok => {
+                if let Command::RemoveService { service, .. } = command {
+                    self.retire_all_runs(service)
+                } else {
+                    Vec::new()
+                }
+            }
             Reply::RunStarted { .. }
             | Reply::ManifestApplied { .. }
             | Reply::IntentOpened { .. }
@@ -111,10 +114,7 @@ impl Fleet {
         touched.push(Entity::Mesh);
         touched.sort();
         touched.dedup();
-        let run = run.or_else(|| match &reply {
-            Reply::RunStarted { run, .. } => Some(run.clone()),
-            _ => None,
-        });
+        let run = run.or_else(|| if let Reply::RunStarted { run, .. } = &reply { Some(run.clone()) } else { None });
         let service =
             service.or_else(|| run.as_ref().and_then(|run| self.runs.get(run)).map(|run| run.plan.service.clone()));
         let note = AuditNote { actor, kind: kind.to_owned(), service, run, text, refused };

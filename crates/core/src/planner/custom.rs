@@ -232,10 +232,7 @@ pub fn misplaced(manifest: &Manifest) -> Option<(usize, String)> {
         let Ok(mut steps) = super::built_in(manifest, from, to) else { continue };
         for number in 0..manifest.steps.len() {
             if let Err(error) = insert_one(manifest, number, from, to, &mut steps) {
-                let reason = match error {
-                    PlanError::Unfit { reason } => reason,
-                    other => other.to_string(),
-                };
+                let reason = if let PlanError::Unfit { reason } = error { reason } else { error.to_string() };
                 fault.get_or_insert((number, reason));
                 break;
             }

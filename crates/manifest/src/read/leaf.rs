@@ -65,7 +65,19 @@ pub(super) fn scalar(kind: Kind, text: &str, plain: bool) -> Result<Value, Refus
         Kind::Window if given == Type::Text => well_formed::<Window>(text),
         Kind::Rule if given == Type::Text => well_formed::<Predicate>(text),
         Kind::Word(words) => word(words, text, given).ok_or_else(|| refused_word(words, text)),
-        _ => Err(wrong()),
+        Kind::Text
+        | Kind::Name
+        | Kind::Integer { .. }
+        | Kind::Percent
+        | Kind::Decimal
+        | Kind::Duration
+        | Kind::Seconds
+        | Kind::Window
+        | Kind::Rule
+        | Kind::List(_)
+        | Kind::Names(_)
+        | Kind::Regions(_)
+        | Kind::Record(_) => Err(wrong()),
     }
 }
 

@@ -120,6 +120,7 @@ pub(crate) fn is_unreachable<E>(error: &SdkError<E, HttpResponse>) -> bool
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`SdkError` is open-ended")]
     match error {
         // Credentials that cannot be loaded end here too, and are no sign of the service.
         SdkError::DispatchFailure(failure) => failure
@@ -136,11 +137,10 @@ where
 
 /// Could no credentials be loaded to sign the request with? Then it was not sent.
 pub(crate) fn is_without_credentials<E>(error: &SdkError<E, HttpResponse>) -> bool {
-    match error {
-        SdkError::DispatchFailure(failure) => {
-            failure.as_connector_error().is_some_and(|error| has_cause::<CredentialsError>(error))
-        }
-        _ => false,
+    if let SdkError::DispatchFailure(failure) = error {
+        failure.as_connector_error().is_some_and(|error| has_cause::<CredentialsError>(error))
+    } else {
+        false
     }
 }
 
@@ -238,6 +238,7 @@ fn describe<E>(operation: &str, error: &SdkError<E, HttpResponse>) -> String
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`SdkError` is open-ended")]
     match error {
         SdkError::ServiceError(failure) => {
             let status = failure.raw().status().as_u16();

@@ -126,6 +126,7 @@ fn place<'a>(whole: &'a mut Value, path: &str) -> &'a mut Value {
         if !value.is_object() {
             *value = Value::Object(Map::new());
         }
+        #[expect(clippy::wildcard_enum_match_arm, reason = "only an object has members")]
         match value {
             Value::Object(members) => members.entry(name).or_insert(Value::Null),
             other => other,

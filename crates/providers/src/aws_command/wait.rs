@@ -110,10 +110,13 @@ impl Acceptor {
             "pathAll" => !items().is_empty() && items().iter().all(|item| *item == self.expected),
             "pathAny" => items().contains(&self.expected),
             "status" => self.expected == seen.status,
-            "error" => match &self.expected {
-                Value::Bool(wanted) => seen.error.is_some() == *wanted,
-                code => seen.error.as_deref() == code.as_str(),
-            },
+            "error" => {
+                if let Value::Bool(wanted) = &self.expected {
+                    seen.error.is_some() == *wanted
+                } else {
+                    seen.error.as_deref() == self.expected.as_str()
+                }
+            }
             _ => false,
         }
     }

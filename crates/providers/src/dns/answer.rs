@@ -45,6 +45,7 @@ fn answers(query: &Message, response: &Message) -> bool {
 /// The values of one kind. Names without the final dot.
 pub fn values(response: &Message, kind: RecordType) -> Vec<String> {
     let values = response.answers.iter().filter(|record| record.record_type() == kind);
+    #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
     let values = values.filter_map(|record| match &record.data {
         RData::A(a) => Some(a.0.to_string()),
         RData::AAAA(aaaa) => Some(aaaa.0.to_string()),
@@ -58,14 +59,15 @@ pub fn values(response: &Message, kind: RecordType) -> Vec<String> {
 
 /// The values of TXT records, each with its strings joined.
 pub fn texts(response: &Message) -> Vec<String> {
-    let values = response.answers.iter().filter_map(|record| match &record.data {
-        RData::TXT(txt) => Some(joined(&txt.txt_data)),
-        _ => None,
-    });
+    let values = response
+        .answers
+        .iter()
+        .filter_map(|record| if let RData::TXT(txt) = &record.data { Some(joined(&txt.txt_data)) } else { None });
     values.collect()
 }
 
 pub fn addresses(response: &Message) -> Vec<IpAddr> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
     let found = response.answers.iter().filter_map(|record| match &record.data {
         RData::A(a) => Some(IpAddr::V4(a.0)),
         RData::AAAA(aaaa) => Some(IpAddr::V6(aaaa.0)),
@@ -76,10 +78,11 @@ pub fn addresses(response: &Message) -> Vec<IpAddr> {
 
 /// The name that is to be asked for instead: the last of a chain.
 pub fn alias(response: &Message) -> Option<Name> {
-    response.answers.iter().rev().find_map(|record| match &record.data {
-        RData::CNAME(target) => Some(target.0.clone()),
-        _ => None,
-    })
+    response
+        .answers
+        .iter()
+        .rev()
+        .find_map(|record| if let RData::CNAME(target) = &record.data { Some(target.0.clone()) } else { None })
 }
 
 pub(crate) fn joined(parts: &[Box<[u8]>]) -> String {

@@ -47,14 +47,16 @@ impl Provided for Aurora {
                 None => not_here(&deed.to),
             },
             Does::AwaitNear => near(lag_here(&deed.resource, aws, unix_now()).await?),
-            Does::HandOver => match handed_over(&clusters, accepted) {
+            Does::HandOver => {
+                let seen = handed_over(&clusters, accepted);
                 // Only writes that a failover gave up are in one.
-                Observation::Satisfied { .. } if !accepted => {
+                if matches!(seen, Observation::Satisfied { .. }) && !accepted {
                     let kept = kept(&deed.resource, aws, &rds).await?;
                     satisfied(&json!({ "writer": clusters.writer_name(), "snapshot": kept }))
+                } else {
+                    seen
                 }
-                seen => seen,
-            },
+            }
             Does::AwaitHandedOver => arrived(&clusters),
             Does::HandBack => moved(&clusters, clusters.source, accepted),
             Does::Promote if clusters.is_writer(clusters.target) => match deed.resource.clusters.get(&deed.to) {

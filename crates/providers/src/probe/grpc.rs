@@ -90,6 +90,7 @@ async fn channel(dialed: Dialed, place: &Place) -> Result<Channel, Trouble> {
 
 fn refused(address: SocketAddr, service: &str, status: &Status) -> Trouble {
     let message: String = status.message().chars().take(SHOWN_MAX).collect();
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other gRPC codes are treated alike")]
     match status.code() {
         Code::NotFound => Trouble::Target(format!("{address} knows no service {service:?}")),
         Code::Unimplemented => Trouble::Target(format!("{address} speaks gRPC, but has no health service")),

@@ -63,6 +63,7 @@ impl Trouble {
 
     /// What an operation on the way to `peer` ended with.
     pub(crate) fn io(what: &str, peer: SocketAddr, error: &io::Error) -> Self {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
         let text = match error.kind() {
             ErrorKind::ConnectionRefused => format!("{what}: {peer} refused the connection"),
             ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe => {

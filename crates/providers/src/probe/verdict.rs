@@ -10,6 +10,7 @@ use super::trouble::Trouble;
 
 pub(super) fn of(address: SocketAddr, error: &Error) -> Trouble {
     let own = |text: &str| Trouble::Own(format!("TLS with {address}: {text}"));
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
         Error::InvalidCertificate(certificate) => of_certificate(address, certificate),
         // A check shows no certificate, so there is no bad one either.
@@ -31,6 +32,7 @@ pub(super) fn of(address: SocketAddr, error: &Error) -> Trouble {
 
 fn of_certificate(address: SocketAddr, error: &CertificateError) -> Trouble {
     let own = |text: String| Trouble::Own(format!("the certificate of {address} cannot be judged: {text}"));
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
         // Every client that looks at certificates sees these, too.
         CertificateError::Expired | CertificateError::ExpiredContext { .. } | CertificateError::Revoked => {

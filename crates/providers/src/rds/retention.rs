@@ -14,16 +14,12 @@ pub(super) struct Primary {
 }
 
 pub(super) fn with_settings(observed: Observation, settings: Option<&Settings>) -> Observation {
-    match observed {
-        Observation::Satisfied { read_back } => {
-            let mut read_back: Value = serde_json::from_str(&read_back).unwrap_or_default();
-            if let (Value::Object(fields), Some(settings)) = (&mut read_back, settings) {
-                fields.insert("settings".to_owned(), json!(settings));
-            }
-            Observation::Satisfied { read_back: read_back.to_string() }
-        }
-        other => other,
+    let Observation::Satisfied { read_back } = observed else { return observed };
+    let mut read_back: Value = serde_json::from_str(&read_back).unwrap_or_default();
+    if let (Value::Object(fields), Some(settings)) = (&mut read_back, settings) {
+        fields.insert("settings".to_owned(), json!(settings));
     }
+    Observation::Satisfied { read_back: read_back.to_string() }
 }
 
 pub(super) fn observe(instance: &Instance, days: u32, accepted: bool) -> Observation {

@@ -57,6 +57,7 @@ impl Link {
                 return Err(Fault::Silent(reason));
             }
         };
+        #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
         match response.metadata.response_code {
             ResponseCode::NoError | ResponseCode::NXDomain => {
                 Ok(response.answers.into_iter().filter(|record| record.name == owner).collect())
@@ -116,6 +117,7 @@ impl Link {
 
 /// PowerDNS refuses a request from a wrong clock as one without permission.
 fn hint(code: ResponseCode, key: &str) -> String {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
     match code {
         ResponseCode::Refused => format!("; let the key {key} update the zone, and see that both clocks are right"),
         ResponseCode::NotAuth => format!("; name the zone's primary server, and see that it has the key {key}"),

@@ -145,9 +145,8 @@ fn blocked(reason: &str) -> (&str, &str) {
 
 /// `{"status":"ACTIVE","max":4}` as `status ACTIVE, max 4`.
 pub(crate) fn said(evidence: &str) -> String {
-    let words = |value: &Value| match value {
-        Value::String(text) => text.clone(),
-        other => other.to_string().replace(['"', '{', '}'], ""),
+    let words = |value: &Value| {
+        if let Value::String(text) = value { text.clone() } else { value.to_string().replace(['"', '{', '}'], "") }
     };
     match serde_json::from_str::<Value>(evidence) {
         Ok(Value::Object(fields)) if !fields.is_empty() => {

@@ -106,6 +106,7 @@ impl Reading {
     fn take(&mut self, event: Event<'_>, line: usize) {
         let is_after_paragraph =
             std::mem::replace(&mut self.is_after_paragraph, matches!(event, Event::End(TagEnd::Paragraph)));
+        #[expect(clippy::wildcard_enum_match_arm, reason = "other Markdown is ignored")]
         match event {
             Event::Start(Tag::Heading { level, .. }) => {
                 self.heading = Some(Heading { line, level: level as usize, text: String::new() });

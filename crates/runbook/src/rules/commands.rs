@@ -18,10 +18,10 @@ pub fn refused(runbook: &Runbook<'_>) -> Vec<Finding> {
         let is_cause =
             |mistake: &&Mistake| !goes_on || !matches!(mistake, Mistake::Missing { .. } | Mistake::Stray { .. });
         // A misspelt option is one mistake, not two.
-        let meant = aws.mistakes.iter().filter_map(|mistake| match mistake {
-            Mistake::NoOption { near, .. } => *near,
-            _ => None,
-        });
+        let meant = aws
+            .mistakes
+            .iter()
+            .filter_map(|mistake| if let Mistake::NoOption { near, .. } = mistake { *near } else { None });
         let meant: Vec<&str> = meant.collect();
         let is_told = |mistake: &&Mistake| matches!(mistake, Mistake::Missing { names } if names.iter().all(|name| meant.contains(name)));
         findings.extend(

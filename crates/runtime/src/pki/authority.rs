@@ -210,9 +210,8 @@ fn common_name(text: &str) -> DistinguishedName {
 
 fn mesh_of(certificate: &X509Certificate<'_>) -> Option<String> {
     let san = certificate.subject_alternative_name().ok()??;
-    san.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix("spiffe://").map(str::to_owned),
-        _ => None,
+    san.value.general_names.iter().find_map(|name| {
+        if let GeneralName::URI(uri) = name { uri.strip_prefix("spiffe://").map(str::to_owned) } else { None }
     })
 }
 

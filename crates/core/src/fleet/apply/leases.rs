@@ -270,9 +270,8 @@ pub(crate) fn fence_seen(run: &Run) -> bool {
 /// Is every fence of the manifest's list closed that only an agent can close? The steps of a database are not asked that the
 /// list does not name: what closes by itself stands before the database.
 pub(crate) fn declared_fences_seen(run: &Run, fencing: &Fencing) -> bool {
-    let is_listed = |system| match system {
-        System::Postgresql => fencing.fences.contains(&Fence::PostgresqlReadOnly),
-        other => other == System::Hook,
+    let is_listed = |system| {
+        system == System::Hook || (system == System::Postgresql && fencing.fences.contains(&Fence::PostgresqlReadOnly))
     };
     let declared = |step: &&Step| step.action.role() == Role::Fence && is_listed(step.action.system());
     let mut steps = run.plan.steps.iter().filter(|step| step.region == run.plan.from).filter(declared);
@@ -315,7 +314,12 @@ pub(super) fn go_on_without_fence(
     let waits = match &run.state {
         RunState::Held { need: Need::Consent { .. }, .. } => true,
         RunState::Held { need: Need::Decision { step }, .. } => is_throttle(step),
-        _ => false,
+        RunState::Running
+        | RunState::Unwinding
+        | RunState::Held { .. }
+        | RunState::Done
+        | RunState::Compensated
+        | RunState::Refused { .. } => false,
     };
     if waits && !still_failed {
         run.state = RunState::Running;

@@ -219,11 +219,13 @@ impl Fleet {
         };
         let by_topic = notice::sent_as(&service.manifest, &step).is_none_or(|notice| notice.topics().is_some());
         if let Some(episode) = self.episode(id, kind, event.as_deref()) {
-            let outcome = match outcome {
-                Telling::Failed { reason } if event.is_some() && episode.repeat_with_mark(&step, &asked) => {
-                    Telling::Refused { reason: reason.clone() }
-                }
-                other => other.clone(),
+            let outcome = if let Telling::Failed { reason } = outcome
+                && event.is_some()
+                && episode.repeat_with_mark(&step, &asked)
+            {
+                Telling::Refused { reason: reason.clone() }
+            } else {
+                outcome.clone()
             };
             if matches!(outcome, Telling::Refused { .. }) {
                 let place = if by_topic { asked } else { notice::attempt(&step, &by) };

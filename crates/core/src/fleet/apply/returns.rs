@@ -152,7 +152,11 @@ impl Fleet {
                 format!("{region} may still accept writes (not proven closed since {})", run.started_at)
             }
             RunState::Running => format!("the snapshot of the writes that only {region} has is not finished"),
-            _ => format!("{region} is just being opened again"),
+            RunState::Unwinding
+            | RunState::Held { .. }
+            | RunState::Done
+            | RunState::Compensated
+            | RunState::Refused { .. } => format!("{region} is just being opened again"),
         };
         Err(precondition(format!("{why}: try again when run {} is done (`meshctl watch {}`)", run.id, run.id)))
     }

@@ -105,7 +105,13 @@ impl Service {
                 Some(_) => Ok(format!("rollout {name} goes on")),
                 None => Err(precondition(format!("rollout {name} is not paused"))),
             },
-            _ => {
+            Order::Start
+            | Order::Abort
+            | Order::GatesPass
+            | Order::GatesFail
+            | Order::GatesUnknown
+            | Order::Next
+            | Order::RollBack => {
                 rollout.paused = None;
                 rollout.go_back(format!("aborted by {by}: {text}"), idle && shares == rollout.before, now);
                 Ok(format!("rollout {name} is aborted: {text}"))
@@ -157,7 +163,15 @@ impl Service {
                 rollout.phase = Phase::Shifting;
                 Ok(format!("rollout {name}: stage {} begins", rollout.stage + 1))
             }
-            _ => Err(refused()),
+            Order::Start
+            | Order::Pause
+            | Order::Resume
+            | Order::Abort
+            | Order::GatesPass
+            | Order::GatesFail
+            | Order::GatesUnknown
+            | Order::Next
+            | Order::RollBack => Err(refused()),
         }
     }
 

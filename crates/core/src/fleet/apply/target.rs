@@ -40,9 +40,14 @@ impl Fleet {
         if let Some((busy, _)) = still_changing(run, plan).next() {
             return Err(precondition(format!("{} of {id} is being carried out in {}", busy.id, busy.region)));
         }
-        let proof = service.authority.get(&plan.from).and_then(|authority| match &authority.state {
-            AuthorityState::Proven { run: by, proof } if by == id => Some(proof.clone()),
-            _ => None,
+        let proof = service.authority.get(&plan.from).and_then(|authority| {
+            if let AuthorityState::Proven { run: by, proof } = &authority.state
+                && by == id
+            {
+                Some(proof.clone())
+            } else {
+                None
+            }
         });
         let steps = carried_over(run, plan, proof.is_some(), now);
         let is_bearable =

@@ -74,7 +74,7 @@ impl Rds {
             Ok(output) => Ok(output.db_instances().first().map(plain)),
             Err(error) => match ReadError::of(operation, &error) {
                 ReadError::NotFound(_) => Ok(None),
-                error => Err(error),
+                error @ (ReadError::Denied(_) | ReadError::Unreadable(_)) => Err(error),
             },
         }
     }

@@ -12,6 +12,7 @@ use crate::route53::batch::{Change, Item};
 /// The set as a manifest would write it; `Err` names what a manifest cannot say; `None`: of a type that carries no
 /// address, which is left alone.
 pub(super) fn record_set(set: &ResourceRecordSet) -> Option<Result<RecordSet, String>> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
     let kind = match set.r#type() {
         RrType::A => RecordKind::A,
         RrType::Aaaa => RecordKind::Aaaa,

@@ -23,6 +23,7 @@ pub(super) enum Failure {
 
 impl Failure {
     pub(super) fn of(error: &kube::Error) -> Self {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors of `kube` are told apart by their causes")]
         match error {
             kube::Error::Api(status) => {
                 let message = match status.reason.as_str() {
