@@ -326,6 +326,15 @@ pub enum ProtectPolicy {
     Automatic,
 }
 
+impl ProtectPolicy {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Manual => "manual",
+            Self::Automatic => "automatic",
+        }
+    }
+}
+
 /// Fail over without being told to?
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -358,34 +367,47 @@ pub enum LossPolicy {
     Accept,
 }
 
+impl LossPolicy {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Block => "block",
+            Self::Accept => "accept",
+        }
+    }
+}
+
 /// Longer than a restart or a short loss of packets, shorter than a person takes to wake up.
 pub const SUSTAINED_DEFAULT: Duration = Duration::from_secs(30);
 /// Long enough that a person has looked before a second automatic move.
 pub const COOL_DOWN_DEFAULT: Duration = Duration::from_secs(3600);
 
-impl Default for Policy {
+impl Policy {
     /// RDS promotion takes 5 to 10 minutes (AWS, "Promoting a read replica"), so its bound is 30. An idle PostgreSQL
     /// primary shows a lag of up to 5 minutes (AWS, "Monitoring replication lag"), published once a minute, so a
     /// caught-up replica may need 6 minutes to be seen as such. The others are what a person at the console would wait.
+    pub const DEFAULT: Self = Self {
+        automatic: AutomaticMode::Off,
+        sustained: SUSTAINED_DEFAULT,
+        cool_down: COOL_DOWN_DEFAULT,
+        windows: Vec::new(),
+        loss: LossPolicy::Block,
+        quorum: None,
+        fence_timeout: Duration::from_secs(300),
+        catch_up_timeout: Duration::from_secs(600),
+        promote_timeout: Duration::from_secs(1800),
+        scale_timeout: Duration::from_secs(1800),
+        gate_timeout: Duration::from_secs(300),
+        traffic_timeout: Duration::from_secs(300),
+        verify_timeout: Duration::from_secs(300),
+        notice_timeout: Duration::from_secs(120),
+        protect: ProtectPolicy::Manual,
+        ttl_before_move: None,
+    };
+}
+
+impl Default for Policy {
     fn default() -> Self {
-        Self {
-            automatic: AutomaticMode::Off,
-            sustained: SUSTAINED_DEFAULT,
-            cool_down: COOL_DOWN_DEFAULT,
-            windows: Vec::new(),
-            loss: LossPolicy::Block,
-            quorum: None,
-            fence_timeout: Duration::from_secs(300),
-            catch_up_timeout: Duration::from_secs(600),
-            promote_timeout: Duration::from_secs(1800),
-            scale_timeout: Duration::from_secs(1800),
-            gate_timeout: Duration::from_secs(300),
-            traffic_timeout: Duration::from_secs(300),
-            verify_timeout: Duration::from_secs(300),
-            notice_timeout: Duration::from_secs(120),
-            protect: ProtectPolicy::Manual,
-            ttl_before_move: None,
-        }
+        Self::DEFAULT
     }
 }
 

@@ -386,13 +386,18 @@ fn policy(fields: Fields<'_>) -> Policy {
             Some("notify") => AutomaticMode::Notify,
             Some("fence") => AutomaticMode::Fence,
             Some("full") => AutomaticMode::Full,
-            Some(_) | None => AutomaticMode::Off,
+            Some("off") => AutomaticMode::Off,
+            Some(_) | None => default.automatic,
         },
         sustained: duration("sustained", default.sustained),
         cool_down: duration("cool-down", default.cool_down),
         // One that cannot be read was reported by the reader.
         windows: fields.texts("windows").unwrap_or_default().iter().filter_map(|text| text.parse().ok()).collect(),
-        loss: if fields.word("loss") == Some("accept") { LossPolicy::Accept } else { LossPolicy::Block },
+        loss: match fields.word("loss") {
+            Some("accept") => LossPolicy::Accept,
+            Some("block") => LossPolicy::Block,
+            Some(_) | None => default.loss,
+        },
         quorum: fields.integer("quorum"),
         fence_timeout: duration("fence-timeout", default.fence_timeout),
         catch_up_timeout: duration("catch-up-timeout", default.catch_up_timeout),
@@ -404,7 +409,8 @@ fn policy(fields: Fields<'_>) -> Policy {
         notice_timeout: duration("notice-timeout", default.notice_timeout),
         protect: match fields.word("protect") {
             Some("automatic") => ProtectPolicy::Automatic,
-            Some(_) | None => ProtectPolicy::Manual,
+            Some("manual") => ProtectPolicy::Manual,
+            Some(_) | None => default.protect,
         },
         ttl_before_move: fields.duration("ttl-before-move"),
     }

@@ -1,13 +1,18 @@
 //! The table of keys: what may stand in a manifest, and where. The reader, the JSON Schema and the tests all walk it.
 
+mod durations;
 mod fences;
 mod infrastructure;
 mod probes;
 mod steps;
 
+use mesh_core::clients::MOVED_TIMEOUT_DEFAULT;
 use mesh_core::kinds;
+use mesh_core::manifest::Policy;
 pub use mesh_core::manifest::keys::{Field, Kind, Presence, Record, Words};
 use mesh_core::manifest::keys::{default, joined, optional, record, required, words};
+
+use self::durations::written;
 
 const NAME: &str = "Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.";
 const STATUS: Kind = Kind::Integer { min: 100, max: 599 };
@@ -351,11 +356,13 @@ static EMAIL: Record = record(&[
     ),
 ]);
 
+const USUAL: &Policy = &Policy::DEFAULT;
+
 static POLICY: Record = record(&[
     default(
         "automatic",
         Kind::Word(&AUTOMATIC),
-        "off",
+        USUAL.automatic.name(),
         "What happens when the active region is down. off: people are notified. notify: they also read what would be done. \
          fence: do what can be undone, then ask one person, or two if more may be lost than objectives.rpo. full: move the service. \
          All but off need a critical check.",
@@ -363,13 +370,13 @@ static POLICY: Record = record(&[
     default(
         "sustained",
         Kind::Duration,
-        "30s",
+        written!(USUAL.sustained),
         "For how long a quorum must have seen the active region fail before it counts as down, 1s to 1h.",
     ),
     default(
         "cool-down",
         Kind::Duration,
-        "1h",
+        written!(USUAL.cool_down),
         "Time after an automatic failover in which no other one starts, 1m to 30d. `meshctl ack` ends it.",
     ),
     optional(
@@ -380,7 +387,7 @@ static POLICY: Record = record(&[
     default(
         "loss",
         Kind::Word(&words(&["block", "accept"])),
-        "block",
+        USUAL.loss.name(),
         "block: an expected loss above objectives.rpo, or one that was never measured, blocks an automatic promotion.",
     ),
     optional(
@@ -388,28 +395,38 @@ static POLICY: Record = record(&[
         Kind::Integer { min: 1, max: 100 },
         "Number of observers in other regions that must agree. Default: the majority of those that reported recently.",
     ),
-    default("fence-timeout", Kind::Duration, "5m", "A fence that takes longer holds the run until two people consent."),
+    default(
+        "fence-timeout",
+        Kind::Duration,
+        written!(USUAL.fence_timeout),
+        "A fence that takes longer holds the run until two people consent.",
+    ),
     default(
         "catch-up-timeout",
         Kind::Duration,
-        "10m",
+        written!(USUAL.catch_up_timeout),
         "A replica that takes longer to catch up holds the run until two people accept the loss.",
     ),
-    default("promote-timeout", Kind::Duration, "30m", "Time limit for a promotion."),
-    default("scale-timeout", Kind::Duration, "30m", "Time limit for nodes, pods and tasks to become ready."),
+    default("promote-timeout", Kind::Duration, written!(USUAL.promote_timeout), "Time limit for a promotion."),
+    default(
+        "scale-timeout",
+        Kind::Duration,
+        written!(USUAL.scale_timeout),
+        "Time limit for nodes, pods and tasks to become ready.",
+    ),
     default(
         "gate-timeout",
         Kind::Duration,
-        "5m",
+        written!(USUAL.gate_timeout),
         "Time limit for the replication latency to fall below `objectives.rpo`.",
     ),
-    default("traffic-timeout", Kind::Duration, "5m", "Time limit for a change of records."),
-    default("verify-timeout", Kind::Duration, "5m", "Time limit for a verification."),
-    default("notice-timeout", Kind::Duration, "2m", "Time limit for a notice."),
+    default("traffic-timeout", Kind::Duration, written!(USUAL.traffic_timeout), "Time limit for a change of records."),
+    default("verify-timeout", Kind::Duration, written!(USUAL.verify_timeout), "Time limit for a verification."),
+    default("notice-timeout", Kind::Duration, written!(USUAL.notice_timeout), "Time limit for a notice."),
     default(
         "protect",
         Kind::Word(&words(&["manual", "automatic"])),
-        "manual",
+        USUAL.protect.name(),
         "Who makes the region that the service has left its standby again. manual: a person, with `meshctl protect`. automatic: the \
          mesh, once that region is back and closed.",
     ),
@@ -427,7 +444,7 @@ static POLICY: Record = record(&[
     default(
         "moved-timeout",
         Kind::Duration,
-        "10m",
+        written!(MOVED_TIMEOUT_DEFAULT),
         "How long a move waits for these clients, 1m to 1h. Then it ends and says who is left. The service itself has \
          moved long before.",
     ),

@@ -1,5 +1,8 @@
 //! How a region that may not write is kept from it.
 
+use mesh_core::lease::{LEASE_DEFAULT, MARGIN_DEFAULT};
+
+use super::durations::written;
 use super::{Kind, Record, Words, default, optional, record, required, words};
 
 pub(super) static FENCE: Record = Record {
@@ -78,11 +81,16 @@ static API_STAGE: Record = record(&[
 ]);
 
 pub(super) static LEASE: Record = record(&[
-    default("length", Kind::Duration, "15s", "How long a region may write after its agents last heard the leader."),
+    default(
+        "length",
+        Kind::Duration,
+        written!(LEASE_DEFAULT),
+        "How long a region may write after its agents last heard the leader.",
+    ),
     default(
         "margin",
         Kind::Duration,
-        "2s",
+        written!(MARGIN_DEFAULT),
         "Extra wait after a lease: longer than any pause that stops every clock of an agent's machine.",
     ),
 ]);

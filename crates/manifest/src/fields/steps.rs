@@ -1,3 +1,7 @@
+use mesh_core::manifest::migration::{KEEP_OLD_DEFAULT, TTL_AHEAD_DEFAULT, WATCH_DEFAULT};
+use mesh_core::manifest::steps::STEP_TIMEOUT_DEFAULT;
+
+use super::durations::written;
 use super::{Field, Kind, NAME, Record, Words, default, optional, record, required, words};
 
 static ON_FAILURE: Words = words(&["hold", "continue"]);
@@ -25,8 +29,12 @@ const EXPECT: Field =
 const UNDO: Field = optional("undo", Kind::Text, "The command that undoes the step when the run is aborted.");
 const REPEATABLE: Field =
     default("repeatable", Kind::Boolean, "false", "Running the command twice does no harm, so it needs no check.");
-const TIMEOUT: Field =
-    default("timeout", Kind::Duration, "5m", "Time limit for the step with all its attempts, 1s to 24h.");
+const TIMEOUT: Field = default(
+    "timeout",
+    Kind::Duration,
+    written!(STEP_TIMEOUT_DEFAULT),
+    "Time limit for the step with all its attempts, 1s to 24h.",
+);
 const FAILS: Field = default(
     "on-failure",
     Kind::Word(&ON_FAILURE),
@@ -142,15 +150,15 @@ pub(super) static MIGRATION: Record = record(&[
     default(
         "ttl-ahead",
         Kind::Duration,
-        "24h",
+        written!(TTL_AHEAD_DEFAULT),
         "How long before the cutover the names get the TTLs of this manifest: at least as long as their former TTL.",
     ),
-    default("watch", Kind::Duration, "24h", "How long the `gates` must pass after the cutover."),
+    default("watch", Kind::Duration, written!(WATCH_DEFAULT), "How long the `gates` must pass after the cutover."),
     optional("gates", CHECKS, "Checks that must pass during `watch`. If one fails, the migration is held."),
     default(
         "keep-old",
         Kind::Duration,
-        "7d",
+        written!(KEEP_OLD_DEFAULT),
         "How long the old region is kept after the cutover, so that you can return.",
     ),
     optional(
