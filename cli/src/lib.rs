@@ -1,5 +1,7 @@
 //! `meshctl`, the operator's command line: a thin client of the coordinators.
 
+#![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
+
 pub mod args;
 pub mod backup_file;
 pub mod check;

@@ -1,5 +1,7 @@
 //! Tests of the agent: its session, promises, guard and process. They are one program, because each further one is linked separately.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 mod binary;
 mod guard;
 mod promises;

@@ -1,5 +1,7 @@
 //! Tests of `meshctl` that need no mesh. They are one program, because each further one is linked separately.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 mod attention;
 mod exit_codes;
 mod rendering;

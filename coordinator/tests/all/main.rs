@@ -1,5 +1,7 @@
 //! Tests of the coordinator: its store, consensus, services and process. They are one program, because each further one is linked separately.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 mod fixture;
 mod raft_cluster;
 mod raft_store;

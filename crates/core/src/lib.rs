@@ -4,6 +4,8 @@
 //! draws a random number, opens a file or a socket, or logs. The coordinators replicate [`fleet::Fleet`] through
 //! Raft; [`engine`] tells the leader what to propose next; [`execute`] tells an agent what to do next with one intent.
 
+#![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
+
 pub mod access;
 pub mod attention;
 pub mod audit;

@@ -2,6 +2,8 @@
 //!
 //! `cargo run -p mesh-providers --example postgres_gap -- [ROUNDS]`. One writer, one row a transaction, commits on disk.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 #[path = "../tests/all/postgres/rig.rs"]
 #[expect(dead_code, clippy::panic, reason = "the tests use more of it, and may end so")]
 mod rig;

@@ -3,6 +3,8 @@
 //! `aws/` speaks to AWS, one service a file, and hands out plain values. Beside it, one module for each
 //! kind of resource turns those values into an [`Observation`] and a job into one call.
 
+#![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
+
 use async_trait::async_trait;
 use mesh_core::execute::{CallResult, Job, Observation};
 

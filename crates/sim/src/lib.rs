@@ -5,6 +5,7 @@
 //! modelled is the world: links between regions and parts of them, clocks, processes, disks, a replicated log, databases.
 //! The judges see all of it, and share nothing with what they judge. docs/simulation.md says what is covered.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "an oracle, fault or planted bug concerns few variants")]
 #![allow(
     clippy::expect_used,
     clippy::indexing_slicing,

@@ -1,5 +1,6 @@
 //! The pages for a mesh in trouble and for a large one. `MESH_PAGES=DIR` keeps them, to be looked at in a browser.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(clippy::expect_used, reason = "a helper that fails ends its test")]
 
 use std::collections::BTreeMap;

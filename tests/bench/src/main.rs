@@ -1,5 +1,7 @@
 //! `mesh-bench`: the mesh beside its peers, on this machine and in the same run. One JSON line a figure on stdout.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 mod commit;
 mod etcd;
 mod footprint;

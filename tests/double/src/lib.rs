@@ -3,6 +3,8 @@
 //! It shares no code with the mesh and honours nothing that AWS does not. [`world`] holds the rules, as a function of
 //! what is asked and when; [`wire`] the protocols; everything else is listeners around them.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 pub mod account;
 pub mod api;
 pub mod apigateway;

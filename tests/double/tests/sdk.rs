@@ -1,6 +1,8 @@
 //! The SDK clients of production against the double, each protocol once: what they send is understood, and what they
 //! get they can read, errors included.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 //! Histories of a simulated object are good, and of what becomes of them by a change at random both checkers say the same.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(
     clippy::expect_used,
     clippy::indexing_slicing,

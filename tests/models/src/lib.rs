@@ -5,6 +5,8 @@
 //! a run may be aborted and the ask list may change. Every order of all of it is tried, and in every state at most one
 //! region may write. [`Rules`] breaks one rule at a time, to show that the model would see it.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 pub mod explore;
 pub mod rules;
 pub mod runs;

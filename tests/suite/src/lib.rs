@@ -4,6 +4,7 @@
 //! The programs are those beside this test's own executable's directory: `cargo build --workspace --bins` makes them,
 //! `make test` does so first.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "a rig that cannot do what it was told fails its test")]
 
 pub mod by_itself;

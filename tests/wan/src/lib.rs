@@ -8,6 +8,7 @@
 //! Namespaces have no name: each lives as long as the helper process that holds its device and whatever runs in it. The
 //! helper ends when its standard input does, so that nothing is left behind however the test ends.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(clippy::panic, reason = "a network that cannot do what it was told fails its test")]
 
 mod delivery;

@@ -1,5 +1,7 @@
 //! Tests of a whole mesh, with real processes. They are one program, because each further one is linked separately.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
+
 mod automatic;
 mod check;
 mod coordinators;
