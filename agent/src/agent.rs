@@ -187,6 +187,8 @@ pub async fn run_in(
         leases: Arc::clone(&leases),
         steering: Arc::clone(&steering),
         names: Arc::clone(&names),
+        answers_names: asked.is_some(),
+        answers_health_checks: checked.is_some(),
         promise_address: serving.promise_address.clone(),
         board,
         clock,

@@ -59,6 +59,10 @@ pub struct Link {
     pub leases: Arc<Leases>,
     pub steering: Arc<Steering>,
     pub names: Arc<Names>,
+    /// It has `[name_server] listen`.
+    pub answers_names: bool,
+    /// It has `[traffic] listen`.
+    pub answers_health_checks: bool,
     /// Where other agents ask this one for promises.
     pub promise_address: Option<String>,
     pub board: Arc<Board>,

@@ -1,5 +1,6 @@
 //! What this node does for agents: it serves their sessions, answers their pings and commits what they report.
 
+pub mod answers;
 pub mod aws_events;
 pub mod leases;
 pub mod outcome;

@@ -13,7 +13,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::agents::service::AgentSessionService;
-use crate::agents::{pongs, relay, watchlist};
+use crate::agents::{answers, pongs, relay, watchlist};
 use crate::consensus::RaftService;
 use crate::denials;
 use crate::driver;
@@ -71,6 +71,7 @@ pub fn tasks(node: &Arc<Node>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(driver::run(Arc::clone(node)));
     tasks.spawn(pongs::run(Arc::clone(node)));
+    tasks.spawn(answers::run(Arc::clone(node)));
     tasks.spawn(relay::run(Arc::clone(node)));
     tasks.spawn(watchlist::run(Arc::clone(node)));
     tasks.spawn(denials::run(Arc::clone(node)));

@@ -181,6 +181,8 @@ async fn open(
         pass_on_to: target.pass_on_to.clone(),
         journal: link.journal.0.to_vec(),
         process: link.process,
+        answers_names: link.answers_names,
+        answers_health_checks: link.answers_health_checks,
     });
     let _ = outbound.try_send(v1::FromAgent { message: Some(hello) });
     let channel = grpc::connect(&target.address, &link.identities).map_err(|error| Loss {
@@ -260,6 +262,7 @@ impl Conversation<'_> {
         }
         match message.message {
             Some(Heard::Pong(pong)) => self.hear_pong(pong)?,
+            Some(Heard::PingNow(_)) => self.ping(),
             Some(Heard::Offer(job)) => {
                 self.hear_offer(Job::try_from(job).map_err(|error| format!("an offer that is none: {error}"))?);
             }

@@ -234,6 +234,19 @@ async fn a_paused_run_waits_and_a_halt_is_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_request_for_a_ping_is_followed_before_the_next_message() {
+    let mesh = Mesh::new();
+    let leader = Coordinator::start(&mesh, "c1", LEADS).await;
+    let _agent = start(&mesh, &[&leader]);
+    let before = leader.session(0).await;
+    assert!(!before.hello.answers_names && !before.hello.answers_health_checks, "it listens for neither");
+    (0..5).for_each(|_| leader.say(Say::PingNow(v1::PingNow {})));
+    leader.say(Say::Halt(v1::Halt { run: "maip-g3".to_owned() }));
+    let halted = |told: &Told| told.sessions.first().filter(|heard| !heard.halted.is_empty()).cloned();
+    assert!(leader.until("the halt's acknowledgement", halted).await.pings >= before.pings + 5);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_check_is_answered_without_a_call() {
     let mesh = Mesh::new();
     let leader = Coordinator::start(&mesh, "c1", LEADS).await;

@@ -25,7 +25,7 @@ use v1::to_agent::Message as Said;
 use super::{aws_events, leases, outcome, relay};
 use crate::consensus::ConsensusError;
 use crate::node::Node;
-use crate::sessions::session::{OUTBOUND_MAX, Outbound, Session, Stalled, Stalls};
+use crate::sessions::session::{Listens, OUTBOUND_MAX, Outbound, Session, Stalled, Stalls};
 use crate::sessions::signals::Age;
 use crate::{denials, refusal};
 
@@ -160,7 +160,8 @@ async fn begin(
     leases::note_address(node, &agent, hello.promise_address.clone()).await;
     let version = hello.version.chars().take(VERSION_MAX).collect();
     let session = Session::new(agent, region, version, outbound.clone()).of_process(hello.process);
-    let session = Arc::new(session.passed_on_by(speaker.via.clone()));
+    let listens = Listens { names: hello.answers_names, health_checks: hello.answers_health_checks };
+    let session = Arc::new(session.listening(listens).passed_on_by(speaker.via.clone()));
     if node.sessions.of(&session.agent).is_some_and(|live| live.is_of_another(&session)) {
         return Err(Status::failed_precondition(format!(
             "another process runs as {}, with a copy of this data directory: stop one of them, and give it a name and an empty \

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tracing::debug;
 
 use super::Session;
@@ -18,12 +18,14 @@ type Ping = (Arc<Session>, u64);
 pub struct Pongs {
     queue: mpsc::Sender<Ping>,
     waiting: Mutex<Option<mpsc::Receiver<Ping>>>,
+    /// The queue has a ping that the leader asked for.
+    urgent: Notify,
 }
 
 impl Default for Pongs {
     fn default() -> Self {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
-        Self { queue, waiting: Mutex::new(Some(waiting)) }
+        Self { queue, waiting: Mutex::new(Some(waiting)), urgent: Notify::new() }
     }
 }
 
@@ -33,9 +35,16 @@ impl Pongs {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
+    /// Returns once a ping that the leader asked for has been queued.
+    pub async fn urgent(&self) {
+        self.urgent.notified().await;
+    }
+
     pub fn ask(&self, session: &Arc<Session>, nonce: u64) {
         if self.queue.try_send((Arc::clone(session), nonce)).is_err() {
             debug!(agent = %session.agent, "too many pings wait; this one goes unanswered");
+        } else if session.is_nudged() {
+            self.urgent.notify_one();
         }
     }
 }

@@ -30,11 +30,19 @@ pub struct Session {
     pub version: String,
     /// The coordinator that passes it on.
     pub via: Option<String>,
+    pub listens: Listens,
     /// Random, for each start of the agent. 0: it has told none.
     process: u64,
     outbound: Outbound,
     ended: CancellationToken,
     state: Mutex<State>,
+}
+
+/// The questions from outside that an agent answers.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Listens {
+    pub names: bool,
+    pub health_checks: bool,
 }
 
 /// Intents that make no progress, with the moment since when.
@@ -59,6 +67,8 @@ struct State {
     stalls: Option<Stalls>,
     /// The names that it was last told to answer.
     served: Option<v1::ServedNames>,
+    /// It was sent `PingNow`, and no pong since.
+    is_nudged: bool,
     /// Ended rights that it was told of.
     told: BTreeSet<(ServiceId, Generation)>,
     halts: BTreeMap<RunId, Vec<oneshot::Sender<()>>>,
@@ -85,6 +95,7 @@ impl Session {
             withdrawn: BTreeSet::new(),
             stalls: None,
             served: None,
+            is_nudged: false,
             told: BTreeSet::new(),
             halts: BTreeMap::new(),
             checks: BTreeMap::new(),
@@ -96,6 +107,7 @@ impl Session {
             region,
             version,
             via: None,
+            listens: Listens::default(),
             process: 0,
             outbound,
             ended: CancellationToken::new(),
@@ -112,6 +124,12 @@ impl Session {
     #[must_use]
     pub fn of_process(mut self, process: u64) -> Self {
         self.process = process;
+        self
+    }
+
+    #[must_use]
+    pub fn listening(mut self, listens: Listens) -> Self {
+        self.listens = listens;
         self
     }
 
@@ -183,7 +201,22 @@ impl Session {
 
     /// A pong follows, made from the state that is read after this: so a pause that is committed later sees its time.
     pub fn note_permission(&self) {
-        self.lock().ponged = Some(Instant::now());
+        let mut state = self.lock();
+        state.ponged = Some(Instant::now());
+        state.is_nudged = false;
+    }
+
+    /// Asks the agent for a ping, once between two pongs: the agent remembers few pings, and a burst of changes must not
+    /// push out the one whose pong is on its way.
+    pub fn nudge(&self) {
+        let was_nudged = std::mem::replace(&mut self.lock().is_nudged, true);
+        if !was_nudged {
+            self.send(Message::PingNow(v1::PingNow {}));
+        }
+    }
+
+    pub fn is_nudged(&self) -> bool {
+        self.lock().is_nudged
     }
 
     pub fn pong(
@@ -355,6 +388,17 @@ mod tests {
         assert!(check.await.is_err() && survey.await.is_err());
         assert!(session.survey(v1::SurveyQuestion::default()).await.is_err(), "nobody is asked after the end");
         assert!(session.check(v1::Job::default()).await.is_err(), "nobody is asked after the end");
+    }
+
+    #[test]
+    fn an_agent_is_asked_for_one_ping_between_two_pongs() {
+        let (session, inbound) = session(8);
+        session.nudge();
+        session.nudge();
+        assert_eq!(inbound.len(), 1);
+        session.note_permission();
+        session.nudge();
+        assert_eq!(inbound.len(), 2);
     }
 
     #[test]

@@ -3,7 +3,8 @@ use std::sync::Arc;
 use mesh_coordinator::evidence::Snapshot;
 use mesh_core::access::Role;
 use mesh_core::detect::Doubt;
-use mesh_core::fleet::Command;
+use mesh_core::fleet::{Command, Reply};
+use mesh_core::manifest::{RecordData, Steer};
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
@@ -348,6 +349,30 @@ async fn a_session_is_passed_on_to_a_leader_that_the_agent_does_not_reach() {
     assert_eq!(agent.ending().await.code(), Code::Aborted, "the newer session replaces it, whatever its way");
     let status = world.operator(1, Role::Viewer, "vic").get_status(v1::GetStatusRequest::default()).await;
     assert_eq!(status.expect("answered").into_inner().agents[0].via, None);
+}
+
+#[tokio::test]
+async fn a_name_server_is_asked_for_a_ping_when_a_name_changes_also_via_another_coordinator() {
+    let world = World::start(2).await;
+    let mut agent = world.connect(2, EAST, "use1-a").await;
+    let (name, pass_on_to) = ("use1-a".to_owned(), Some(world.nodes[0].address.clone()));
+    let hello = v1::Hello { agent: name, region: EAST.to_owned(), pass_on_to, ..Default::default() };
+    agent.say(Say::Hello(v1::Hello { answers_names: true, ..hello })).await;
+    agent.say(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
+    assert_eq!(agent.pong().await.served, Some(v1::ServedNames::default()));
+
+    let mut manifest = Box::new(maip());
+    let record = &mut manifest.traffic[0];
+    (record.steer, record.zone_id) = (Steer::MeshDns, "maip.example.com".to_owned());
+    for (set, last) in record.active.values_mut().flatten().zip(1..) {
+        set.data = RecordData::Values { ttl_seconds: 5, values: vec![format!("192.0.2.{last}")] };
+    }
+    let (source, by) = ("served".to_owned(), "test".to_owned());
+    let reply = world.shared.apply(&Command::ApplyManifest { manifest, source, by, expected_version: 1 });
+    assert!(matches!(reply, Reply::ManifestApplied { .. }), "{reply:?}");
+    agent.until("the request for a ping", |message| matches!(message, Hear::PingNow(_)).then_some(())).await;
+    agent.say(Say::Ping(v1::Ping { nonce: 2, ..Default::default() })).await;
+    assert_eq!(agent.pong().await.served.expect("the new answers").names[0].record, "api.maip.example.com");
 }
 
 #[tokio::test]
