@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use hickory_server::Server;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::RecordSet;
 use mesh_core::steer::Writer;
@@ -33,9 +32,9 @@ mod limit;
 mod tcp;
 #[cfg(test)]
 mod tests;
+mod udp;
 
 use answer::{Served, Table};
-use handler::Handler;
 
 const FILE_NAME: &str = "names";
 /// After a start a leader is waited for. An agent that returns with a lost region would otherwise lead clients back there for a
@@ -174,20 +173,15 @@ impl Sockets {
 
 /// Serves until `stop`, or until what it returns is dropped.
 pub fn start(sockets: Sockets, names: &Arc<Names>, stop: &CancellationToken) -> AbortOnDropHandle<()> {
-    let mut server = Server::new(Handler::new(Arc::clone(names)));
-    server.register_socket(sockets.udp);
-    let by_tcp = tcp::serve(sockets.tcp, Handler::new(Arc::clone(names)), stop.clone());
     let (names, stop) = (Arc::clone(names), stop.clone());
     AbortOnDropHandle::new(tokio::spawn(async move {
+        // A task of its own: with each datagram, it alone is polled.
+        let asked = Arc::clone(&names);
+        let _by_udp = AbortOnDropHandle::new(tokio::spawn(async move { udp::serve(sockets.udp, &asked).await }));
         tokio::select! {
             () = stop.cancelled() => {}
-            () = names.keep() => {}
-            () = by_tcp => {}
-            ended = server.block_until_done() => {
-                if let Err(error) = ended {
-                    tracing::error!(%error, "names are answered no more");
-                }
-            }
+            () = Arc::clone(&names).keep() => {}
+            () = tcp::serve(sockets.tcp, names, stop.clone()) => {}
         }
     }))
 }

@@ -124,7 +124,9 @@ impl Table {
     /// `draw`: a random number, by which one of several weighted record sets is chosen. `may_lead_to`: clients, as far as this
     /// agent knows.
     pub fn reply(&self, name: &Name, kind: RecordType, draw: u32, may_lead_to: &dyn Fn(&Writer) -> bool) -> Reply {
-        let asked = name.to_ascii().trim_end_matches('.').to_ascii_lowercase();
+        let mut asked = name.to_ascii();
+        asked.truncate(asked.trim_end_matches('.').len());
+        asked.make_ascii_lowercase();
         let Some((origin, zone)) = self.zone_of(&asked) else { return Reply::refused() };
         // Nobody gets a copy of the zone.
         if matches!(kind, RecordType::AXFR | RecordType::IXFR) {

@@ -1,93 +1,90 @@
-//! Requests as `hickory-server` reads them.
+//! One question and its answer, as bytes. `hickory-server` reads and writes the messages.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::SocketAddr;
 
-use async_trait::async_trait;
 use hickory_proto::op::{Edns, Header, HeaderCounts, MessageType, Metadata, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Record};
-use hickory_server::net::runtime::Time;
+use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
 use hickory_server::net::xfer::Protocol;
-use hickory_server::server::{Request, RequestHandler, ResponseHandler, ResponseInfo};
+use hickory_server::server::Request;
 use hickory_server::zone_handler::MessageResponseBuilder;
 
 use super::Names;
 use super::answer::Reply;
-use super::limit::Limit;
 
 /// What passes every network in one piece (DNS flag day 2020).
 const UDP_BYTES_MAX: u16 = 1_232;
 const UDP_BYTES_MIN: u16 = 512;
 
-pub(super) struct Handler {
-    names: Arc<Names>,
-    limit: Mutex<Limit>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Via {
+    Tcp,
+    Udp,
+    /// From a network that has asked too often: it is told to ask again over TCP.
+    UdpBeyondLimit,
 }
 
-impl Handler {
-    pub(super) fn new(names: Arc<Names>) -> Self {
-        Self { names, limit: Mutex::default() }
+/// Returns the answer, which is written into `buffer`. None: the message gets no answer.
+pub(super) fn respond<'b>(
+    names: &Names,
+    question: &[u8],
+    from: SocketAddr,
+    via: Via,
+    buffer: &'b mut Vec<u8>,
+) -> Option<&'b [u8]> {
+    let asked = Header::read(&mut BinDecoder::new(question)).ok()?.metadata;
+    // Two servers would answer each other without end.
+    if asked.message_type == MessageType::Response {
+        return None;
     }
-
-    fn reply(&self, request: &Request) -> Reply {
-        let metadata = &request.metadata;
-        if metadata.op_code != OpCode::Query {
-            return Reply::error(ResponseCode::NotImp);
-        }
-        if request.version() > 0 {
-            return Reply::error(ResponseCode::BADVERS);
-        }
-        let [question] = request.queries.queries() else { return Reply::error(ResponseCode::FormErr) };
-        if question.query_class() != DNSClass::IN {
-            return Reply::refused();
-        }
-        match self.names.table() {
-            Some(table) => {
-                let (name, kind) = (question.original().name(), question.query_type());
-                table.reply(name, kind, rand::random(), &*self.names.may_lead_to)
-            }
-            None => Reply::unknown(),
-        }
-    }
-
-    fn allows(&self, request: &Request) -> bool {
-        let now = self.names.clock.stamp();
-        let mut limit = self.limit.lock().unwrap_or_else(PoisonError::into_inner);
-        request.protocol() != Protocol::Udp || limit.allows(request.src().ip(), now)
+    let mut metadata = Metadata::response_from_request(&asked);
+    let protocol = if via == Via::Tcp { Protocol::Tcp } else { Protocol::Udp };
+    let Ok(request) = Request::from_bytes(question.to_vec(), from, protocol) else {
+        return header_alone(metadata, ResponseCode::FormErr, buffer);
+    };
+    let reply = match via {
+        Via::Tcp | Via::Udp => reply(names, &request),
+        Via::UdpBeyondLimit => Reply::error(ResponseCode::NoError),
+    };
+    metadata.truncation = via == Via::UdpBeyondLimit;
+    metadata.response_code = reply.code;
+    metadata.authoritative = reply.is_authoritative;
+    let udp_bytes = request.max_payload().clamp(UDP_BYTES_MIN, UDP_BYTES_MAX);
+    let edns = request.edns.is_some().then(|| {
+        let mut edns = Edns::new();
+        edns.set_max_payload(udp_bytes).set_version(0);
+        edns
+    });
+    let none = || std::iter::empty::<&Record>();
+    let response = MessageResponseBuilder::new(&request.queries, edns.as_ref());
+    let response = response.build(metadata, reply.answers.iter(), reply.authority.iter(), none(), none());
+    buffer.clear();
+    let mut encoder = BinEncoder::new(buffer);
+    encoder.set_max_size(if via == Via::Tcp { u16::MAX } else { udp_bytes });
+    match response.destructive_emit(&mut encoder) {
+        Ok(_) => Some(buffer),
+        Err(_) => header_alone(metadata, ResponseCode::ServFail, buffer),
     }
 }
 
-#[async_trait]
-impl RequestHandler for Handler {
-    async fn handle_request<R: ResponseHandler, T: Time>(&self, request: &Request, mut to: R) -> ResponseInfo {
-        let mut metadata = Metadata::response_from_request(&request.metadata);
-        let reply = match self.allows(request) {
-            true => self.reply(request),
-            false => {
-                metadata.truncation = true;
-                Reply::error(ResponseCode::NoError)
-            }
-        };
-        metadata.response_code = reply.code;
-        metadata.authoritative = reply.is_authoritative;
-        let edns = request.edns.as_ref().map(|asked| {
-            let mut edns = Edns::new();
-            edns.set_max_payload(asked.max_payload().clamp(UDP_BYTES_MIN, UDP_BYTES_MAX)).set_version(0);
-            edns
-        });
-        let mut response = MessageResponseBuilder::from_message_request(request);
-        if let Some(edns) = &edns {
-            response.edns(edns);
-        }
-        let none = || std::iter::empty::<&Record>();
-        let response = response.build(metadata, reply.answers.iter(), reply.authority.iter(), none(), none());
-        match to.send_response(response).await {
-            Ok(sent) => sent,
-            Err(error) => {
-                tracing::debug!(%error, "a DNS answer could not be sent");
-                let mut failed = Metadata::new(request.metadata.id, MessageType::Response, request.metadata.op_code);
-                failed.response_code = ResponseCode::ServFail;
-                ResponseInfo::from(Header { metadata: failed, counts: HeaderCounts::default() })
-            }
-        }
+fn reply(names: &Names, request: &Request) -> Reply {
+    if request.metadata.op_code != OpCode::Query {
+        return Reply::error(ResponseCode::NotImp);
     }
+    if request.version() > 0 {
+        return Reply::error(ResponseCode::BADVERS);
+    }
+    let [question] = request.queries.queries() else { return Reply::error(ResponseCode::FormErr) };
+    if question.query_class() != DNSClass::IN {
+        return Reply::refused();
+    }
+    let Some(table) = names.table() else { return Reply::unknown() };
+    table.reply(question.original().name(), question.query_type(), rand::random(), &*names.may_lead_to)
+}
+
+fn header_alone(mut metadata: Metadata, code: ResponseCode, buffer: &mut Vec<u8>) -> Option<&[u8]> {
+    metadata.response_code = code;
+    buffer.clear();
+    Header { metadata, counts: HeaderCounts::default() }.emit(&mut BinEncoder::new(buffer)).ok()?;
+    Some(buffer)
 }

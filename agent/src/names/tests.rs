@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::op::{Edns, Message as Dns, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use mesh_core::manifest::{RecordData, RecordKind, Routing};
 use mesh_providers::Resolver;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::handler::{Via, respond};
 use super::*;
 use crate::fixtures::FakeClock;
 use crate::lease::endpoint::PER_ADDRESS_MAX;
@@ -93,11 +94,58 @@ async fn the_last_answer_stands_without_a_leader_also_after_a_restart() {
     assert_eq!(second.addresses(RECORD).await, ["192.0.2.2"]);
 }
 
+fn question() -> Dns {
+    let mut question = Dns::query();
+    question.add_query(Query::query(Name::from_ascii("api.svc.example.com.").expect("a name"), RecordType::A));
+    question
+}
+
+/// The answer of an agent whose name has 50 addresses: more than 512 bytes, and fewer than 1,232.
+fn answer_to(question: &[u8], via: Via) -> Option<Dns> {
+    let directory = tempfile::tempdir().expect("a directory");
+    let names = Names::open(&zones(), directory.path(), FakeClock::new() as Arc<dyn Clock>, |_| true);
+    let values = (1..=50).map(|last| format!("192.0.2.{last}")).collect();
+    let many = RecordSet { data: RecordData::Values { ttl_seconds: 5, values }, ..a("") };
+    names.hear(Some(told(&[(RECORD, &[many])]))).expect("understood");
+    let (from, mut used_before) = ("192.0.2.200:53".parse().expect("an address"), vec![0xff; 2_000]);
+    let answer = respond(&names, question, from, via, &mut used_before)?;
+    assert!(answer.len() <= 1_232, "{} bytes", answer.len());
+    Some(Dns::from_vec(answer).expect("a message"))
+}
+
+#[test]
+fn an_answer_that_does_not_fit_or_is_beyond_the_limit_sends_the_client_to_tcp() {
+    let (plain, mut large) = (question(), question());
+    large.edns.insert(Edns::new()).set_max_payload(4_096);
+    for (asked, via, is_whole) in [
+        (&plain, Via::Udp, false),
+        (&large, Via::Udp, true),
+        (&plain, Via::Tcp, true),
+        (&large, Via::UdpBeyondLimit, false),
+    ] {
+        let answer = answer_to(&asked.to_vec().expect("a message"), via).expect("an answer");
+        assert_eq!((answer.metadata.id, &answer.queries), (asked.metadata.id, &asked.queries));
+        assert_eq!((answer.answers.len() == 50, answer.metadata.truncation), (is_whole, !is_whole), "{via:?}");
+        assert_eq!(answer.edns.map(|edns| edns.max_payload()), asked.edns.as_ref().map(|_| 1_232), "{via:?}");
+    }
+}
+
+#[test]
+fn a_message_that_is_no_question_gets_an_error_or_no_answer() {
+    let code = |bytes: &[u8]| answer_to(bytes, Via::Udp).map(|answer| answer.metadata.response_code);
+    let bytes = question().to_vec().expect("a message");
+    assert_eq!(code(&bytes[..11]), None, "shorter than a header");
+    assert_eq!(code(&bytes[..15]), Some(ResponseCode::FormErr));
+    let answer = answer_to(&bytes, Via::Tcp).expect("an answer").to_vec().expect("a message");
+    assert_eq!((code(&answer), code(&answer[..15])), (None, None), "a response, whole or damaged");
+    let mut update = question();
+    update.metadata.op_code = OpCode::Update;
+    assert_eq!(code(&update.to_vec().expect("a message")), Some(ResponseCode::NotImp));
+}
+
 /// Is a question over this connection answered?
 async fn is_answered(stream: &mut TcpStream) -> bool {
-    let mut question = hickory_proto::op::Message::query();
-    question.add_query(Query::query(Name::from_ascii("api.svc.example.com.").expect("a name"), RecordType::A));
-    let bytes = question.to_vec().expect("a message");
+    let bytes = question().to_vec().expect("a message");
     let length = u16::try_from(bytes.len()).expect("a short one");
     let sent = stream.write_all(&[length.to_be_bytes().as_slice(), &bytes].concat()).await;
     sent.is_ok() && stream.read_u16().await.is_ok()

@@ -27,8 +27,8 @@ use crate::monitor::MetricsConfig;
 pub const LEVEL_ENV: &str = "MESH_LOG";
 
 /// openraft says at `info` whatever it tries again, and at `warn` every heartbeat that a dead node does not answer: without a
-/// quorum that is 25 lines a second. hickory-server says at `info` whatever it is asked. A configured level can name it all the same, as in `info,openraft=info`.
-const QUIET: &str = "openraft=error,hickory_server=warn";
+/// quorum that is 25 lines a second. A configured level can name it all the same, as in `info,openraft=info`.
+const QUIET: &str = "openraft=error";
 
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
 

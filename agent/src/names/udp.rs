@@ -1,0 +1,41 @@
+//! Questions over UDP, answered one after the other. An answer needs no I/O, so the task and the queue that `hickory-server`
+//! uses for each question would cost more than the answer. The socket's receive buffer bounds what waits.
+
+use std::time::Duration;
+
+use tokio::net::UdpSocket;
+
+use super::Names;
+use super::handler::{Via, respond};
+use super::limit::Limit;
+
+/// Longer than any question that resolvers send.
+const QUESTION_BYTES_MAX: usize = 4_096;
+/// An error that lasts must not take a core.
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
+
+/// Serves until it is dropped.
+pub(super) async fn serve(socket: UdpSocket, names: &Names) {
+    let (mut received, mut buffer, mut limit) = (vec![0u8; QUESTION_BYTES_MAX], Vec::new(), Limit::default());
+    loop {
+        let (length, from) = match socket.recv_from(&mut received).await {
+            Ok(datagram) => datagram,
+            Err(error) => {
+                tracing::warn!(%error, "cannot receive DNS questions over UDP");
+                tokio::time::sleep(PAUSE_AFTER_ERROR).await;
+                continue;
+            }
+        };
+        // Linux would deliver the answer to this host itself.
+        if from.ip().to_canonical().is_unspecified() {
+            continue;
+        }
+        let via = if limit.allows(from.ip(), names.clock.stamp()) { Via::Udp } else { Via::UdpBeyondLimit };
+        let answer = received.get(..length).and_then(|question| respond(names, question, from, via, &mut buffer));
+        if let Some(answer) = answer
+            && let Err(error) = socket.send_to(answer, from).await
+        {
+            tracing::debug!(%error, "a DNS answer could not be sent");
+        }
+    }
+}
