@@ -2,19 +2,21 @@
 //! sent to the same server by itself. `name_queries`: what one core of an agent answers, beside Knot DNS. `name_shares`: are the
 //! weights of a shift kept?
 //!
-//! Route 53 is missing: here stands a double of it, which takes as long as it is told.
+//! Route 53's own time is missing, since its double takes as long as it is told: so `route53-records` is not measured, and
+//! `route53-health` only until the agents answer its health checks.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, ensure};
 use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::plan::{Action, PlanKind};
+use mesh_core::plan::{PlanKind, Role};
 use mesh_core::run::Run;
 use mesh_core::shift::Shares;
 use mesh_demo::maip::{NEW, OLD};
 use mesh_demo::ports;
 use mesh_support::name_server::{self, KEY, Kind, NameServer};
 use serde_json::json;
+use tokio::task::JoinHandle;
 
 use crate::procfs::cpu_seconds;
 use crate::report;
@@ -29,6 +31,8 @@ use ground::{AGENTS, Ground};
 
 /// Of the agents themselves.
 const ZONE: &str = "svc.example.com";
+/// Of the AWS double.
+const HOSTED_ZONE: (&str, &str) = ("ZMAIP0000000000", "maip.example.com");
 const ADDRESSES: [(&str, Ipv4Addr); 2] = [(OLD, Ipv4Addr::new(192, 0, 2, 1)), (NEW, Ipv4Addr::new(192, 0, 2, 2))];
 const MORE_MS_GOAL: f64 = 50.0;
 /// Asked before anything is counted.
@@ -54,6 +58,12 @@ pub async fn run(site: &Site, options: Options) -> anyhow::Result<()> {
             updated(site, &server, name, options.changes).await.with_context(|| name.to_owned())?;
         }
     }
+    served(site, options).await.context("mesh-dns")?;
+    // Each of these runs waits for seconds, until the double's health checkers agree.
+    checked(site, options.changes.div_ceil(2)).await.context("route53-health")
+}
+
+async fn served(site: &Site, options: Options) -> anyhow::Result<()> {
     let servers = ports::free(AGENTS.len())?;
     let named: String = servers.iter().zip(1..).map(|(at, nth)| format!("\"ns{nth}.{ZONE}\" = \"{at}\"\n")).collect();
     let ground = Ground::raise(site, |_, nth| {
@@ -61,16 +71,32 @@ pub async fn run(site: &Site, options: Options) -> anyhow::Result<()> {
         (String::new(), format!("[name_server]\nlisten = \"{listen}\"\n[name_server.zones.\"{ZONE}\"]\n{named}"))
     });
     let ground = ground.await?;
-    let id = ground.adopt(&manifest("mesh-dns", ZONE)).await?;
     let record = format!("api.{ZONE}");
-    let moved = moves(&ground, &id, &servers, &record, options.changes).await?;
+    let id = ground.adopt(&manifest("mesh-dns", ZONE, &record)).await?;
+    let moved = moves(&ground, &id, options.changes, |_, address| watch(&servers, &record, address)).await?;
     tell("mesh_dns", &moved, None);
     let (agent, at) = AGENTS.first().zip(servers.first()).context("there are agents")?;
     queries(ground.pid(agent)?, *at, &record, options.queries).await?;
     shares(&ground, &id, *at, &record, options.resolutions).await
 }
 
-fn manifest(steer: &str, zone: &str) -> String {
+async fn checked(site: &Site, changes: u32) -> anyhow::Result<()> {
+    let ground = Ground::raise(site, |_, _| Default::default()).await?;
+    let endpoints = [(OLD, ground.health_endpoint(OLD)?), (NEW, ground.health_endpoint(NEW)?)];
+    let named: String = endpoints.iter().map(|(region, at)| format!("      {region}: \"{at}\"\n")).collect();
+    let (zone_id, zone) = HOSTED_ZONE;
+    let yaml = manifest("route53-health", zone_id, &format!("www.{zone}"));
+    let id = ground.adopt(&format!("{yaml}    health-endpoints:\n{named}")).await?;
+    let watch = |to: &str, _| {
+        let one =
+            |(region, at)| tokio::spawn(ask::until_checked(at, format!("/v1/traffic/{id}/{region}"), region == to));
+        endpoints.map(one).into()
+    };
+    tell("health", &moves(&ground, &id, changes, watch).await?, None);
+    Ok(())
+}
+
+fn manifest(steer: &str, zone: &str, record: &str) -> String {
     let answers: String = ADDRESSES
         .iter()
         .map(|(region, address)| format!("      {region}: [{{ type: A, ttl: 5s, values: [{address}] }}]\n"))
@@ -78,7 +104,7 @@ fn manifest(steer: &str, zone: &str) -> String {
     format!(
         "apiVersion: mesh/v1\nservice: web\nwriter: multi\nregions: {{ {OLD}: primary, {NEW}: standby }}\n\
          objectives: {{ rto: 2m, rpo: 0s }}\ntraffic:\n  - name: api\n    steer: {steer}\n    zone-id: {zone}\n    \
-         record: api.{zone}\n    active:\n{answers}"
+         record: {record}\n    active:\n{answers}"
     )
 }
 
@@ -92,24 +118,30 @@ async fn updated(site: &Site, server: &NameServer, name: &str, changes: u32) -> 
     });
     let ground = ground.await?;
     ground.credential("key", KEY)?;
-    let id = ground.adopt(&manifest("rfc2136", name_server::ZONE)).await?;
-    let moved = moves(&ground, &id, &[server.address], name_server::RECORD, changes).await?;
+    let id = ground.adopt(&manifest("rfc2136", name_server::ZONE, name_server::RECORD)).await?;
+    let moved =
+        moves(&ground, &id, changes, |_, address| watch(&[server.address], name_server::RECORD, address)).await?;
     tell(name, &moved, Some(&by_itself));
     Ok(())
 }
 
-/// There and back: milliseconds of each move.
+/// Ends with the time at which it saw the new answer, in milliseconds since 1970.
+type Watcher = JoinHandle<anyhow::Result<f64>>;
+
+fn watch(servers: &[SocketAddr], record: &str, wanted: Ipv4Addr) -> Vec<Watcher> {
+    servers.iter().map(|server| tokio::spawn(ask::until(*server, record.to_owned(), wanted))).collect()
+}
+
+/// There and back: milliseconds of each move. `watch` is given the target region and its address.
 async fn moves(
     ground: &Ground,
     id: &ServiceId,
-    servers: &[SocketAddr],
-    record: &str,
     changes: u32,
+    watch: impl Fn(&str, Ipv4Addr) -> Vec<Watcher>,
 ) -> anyhow::Result<Vec<f64>> {
     let mut took = Vec::new();
     for (region, address) in ADDRESSES.iter().rev().cycle().take(usize::try_from(changes)?) {
-        let seen = servers.iter().map(|server| tokio::spawn(ask::until(*server, record.to_owned(), *address)));
-        let seen: Vec<_> = seen.collect();
+        let seen = watch(region, *address);
         let run = ground.run(PlanKind::Failover, id, Some(&RegionId::new(*region)?)).await?;
         let decided = decided(&run).context("the run changed no name")?;
         let mut last = f64::MIN;
@@ -123,8 +155,7 @@ async fn moves(
 
 /// When the change of the name was committed, in milliseconds since 1970.
 fn decided(run: &Run) -> Option<f64> {
-    let changes = |action: &Action| matches!(action, Action::DnsReplace { .. } | Action::MeshDnsAnswer { .. });
-    let step = run.plan.steps.iter().find(|step| changes(&step.action))?;
+    let step = run.plan.steps.iter().find(|step| step.action.role() == Role::Traffic)?;
     Some(run.steps.get(&step.id)?.forward.intents.first()?.opened_at.as_millis() as f64)
 }
 
@@ -133,7 +164,7 @@ fn tell(name: &str, moved: &[f64], by_itself: Option<&[f64]>) {
     let alone = by_itself.map(|all| median(all.iter().copied()));
     let more = json!({
         "changes": moved.len(), "p99": rounded(at_percent(moved, 99), 1),
-        "more_ms": alone.map(|alone| rounded(value - alone, 1)), "more_ms_goal": alone.map(|_| MORE_MS_GOAL),
+        "more_ms": rounded(value - alone.unwrap_or_default(), 1), "more_ms_goal": MORE_MS_GOAL,
         "all": moved.iter().map(|ms| rounded(*ms, 1)).collect::<Vec<_>>(),
     });
     let peer = if alone.is_some() { "the same change, sent to the same server by itself" } else { "none" };

@@ -9,7 +9,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::bail;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -19,6 +20,7 @@ const SOURCES: u32 = 1_024;
 /// Questions without an answer yet. Linux's default receive buffer holds about 250, and drops what comes beyond that.
 const IN_FLIGHT_MAX: usize = 64;
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+/// With the timer's rounding, a change is seen up to 2 ms late.
 const POLL: Duration = Duration::from_millis(1);
 /// Longer than any change of a name.
 const CHANGED_WITHIN: Duration = Duration::from_secs(60);
@@ -76,6 +78,23 @@ pub async fn until(server: SocketAddr, name: String, wanted: Ipv4Addr) -> anyhow
         tokio::time::sleep(POLL).await;
     }
     bail!("{server} never answered {wanted} for {name}")
+}
+
+/// Asks as a health checker until the agent answers 200 (`passes`) or 503: when it did, in milliseconds since 1970.
+pub async fn until_checked(agent: SocketAddr, path: String, passes: bool) -> anyhow::Result<f64> {
+    let (wanted, began) = (if passes { "HTTP/1.1 200" } else { "HTTP/1.1 503" }, Instant::now());
+    while began.elapsed() < CHANGED_WITHIN {
+        let (mut stream, mut answer) = (TcpStream::connect(agent).await?, String::new());
+        stream
+            .write_all(format!("GET {path} HTTP/1.1\r\nHost: {agent}\r\nConnection: close\r\n\r\n").as_bytes())
+            .await?;
+        timeout(CHANGED_WITHIN, stream.read_to_string(&mut answer)).await??;
+        if answer.starts_with(wanted) {
+            return Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64() * 1e3);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    bail!("{agent} never answered {wanted} for {path}")
 }
 
 pub async fn many(server: SocketAddr, name: &str, count: u64) -> anyhow::Result<Answered> {

@@ -1,5 +1,6 @@
 //! A mesh whose agents can change names.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -75,6 +76,11 @@ impl Ground {
     pub fn pid(&self, name: &str) -> anyhow::Result<u32> {
         let process = self.stand.mesh.all.iter().find(|process| process.name == name);
         process.map(|process| process.pid()).with_context(|| format!("{name} does not run"))
+    }
+
+    /// Where an agent of the region answers health checks.
+    pub fn health_endpoint(&self, region: &str) -> anyhow::Result<SocketAddr> {
+        Ok(self.stand.health_endpoints.get(region).with_context(|| format!("{region} has no agent"))?.parse()?)
     }
 
     /// Stores a service, and sets its names up.
