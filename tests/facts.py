@@ -102,6 +102,39 @@ def route53(data):
     return []
 
 
+def private_checks(data):
+    """The commands that `meshctl traffic private-checks` prints: operations, options, members and values."""
+    route53 = model(data, "route53")
+    if "CreateHealthCheckSource" not in route53["operations"]:
+        print("route53: this botocore has no private health checks yet, so the commands for them are not compared")
+        return []
+    shapes, problems = route53["shapes"], []
+    source = (FACTS.parents[3] / "cli/src/commands/private_checks.rs").read_text()
+    named = lambda words: words.title().replace("-", "")  # noqa: E731
+    given = {}
+    for command, rest in re.findall(r"aws route53 ([a-z-]+) (.*?'\{\w+\}')", source, re.S):
+        operation = route53["operations"].get(named(command))
+        if operation is None:
+            problems.append(f"route53: AWS has no {command} any more")
+            continue
+        given[operation["input"]["shape"]] = {named(option) for option in re.findall(r"--([a-z-]+)", rest)}
+    if len(given) != 3:
+        problems.append(f"route53: {len(given)} of 3 commands for private health checks were found")
+    for shape, start in [("SubnetConfiguration", "let subnet ="), ("HealthCheckSourceConfig", "let source ="), ("HealthCheckConfig", "Some(json!")]:
+        given[shape] = set(re.findall(r'"(\w+)":', source.split(start)[1].split("})")[0]))
+    given["HealthCheckConfig"] |= set(re.findall(r'"(\w+)"', re.search("let host_key = .*", source).group()))
+    for shape, members in given.items():
+        problems += [f"route53 {shape}: AWS has no {name} any more" for name in sorted(members - set(shapes[shape]["members"]))]
+        problems += [f"route53 {shape}: {name} is missing here" for name in shapes[shape].get("required", []) if name not in members]
+    values = [("HealthCheckConfig", *pair) for pair in re.findall(r'"(\w+)": "([A-Z]+)"', source)]
+    values += [("HealthCheckSource", "HealthCheckSourceStatus", status) for status in re.findall(r"CREATE_[A-Z]+", source)]
+    for shape, member, value in values:
+        known = shapes[shape]["members"].get(member)
+        if known is None or value not in shapes[known["shape"]]["enum"]:
+            problems.append(f"route53 {member}: AWS has no {value} any more")
+    return problems
+
+
 def operations(package, data, version):
     """The operations that the mesh itself calls: are they in the table, and does AWS still have what the table has of them?"""
     sys.path.insert(0, str(package))
@@ -143,7 +176,7 @@ def main():
         package = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else newest(scratch)
         data = package / "botocore" / "data"
         version = re.search(r"__version__ = '([^']+)'", (package / "botocore" / "__init__.py").read_text())
-        problems = states(data) + databases(data) + partitions(data) + route53(data)
+        problems = states(data) + databases(data) + partitions(data) + route53(data) + private_checks(data)
         problems += operations(package, data, version.group(1) if version else "?")
     for problem in problems:
         print(problem)

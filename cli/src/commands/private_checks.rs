@@ -1,14 +1,15 @@
 //! `traffic private-checks`: the `aws` commands that create Route 53's health checks of agents without a public address.
 //!
 //! AWS's Rust SDK lacks `CreateHealthCheckSource` and `EndpointType`. `traffic setup` finds the checks by what they ask.
+//! `tests/facts.py` compares the names in these commands with AWS's service model.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddrV4};
 use std::path::Path;
 
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::Manifest;
-use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S, url};
+use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S, is_private, url};
 use serde_json::{Value, json};
 
 use super::{Context, manifest};
@@ -19,7 +20,7 @@ pub fn print(context: &Context, path: &Path) -> Outcome {
     let (manifest, _) = manifest::load(path)?;
     let lines: Vec<String> = manifest.regions.keys().flat_map(|region| of_region(&manifest, region)).collect();
     if lines.is_empty() {
-        return Err(Failure::failed(format!("{} has no `health-endpoints`", manifest.service)).hint(
+        return Err(Failure::failed(format!("{} has no private `health-endpoints`", manifest.service)).hint(
             "write `steer: route53-health` and the agents' private addresses into `traffic` (docs/operations.md)",
         ));
     }
@@ -35,8 +36,12 @@ pub fn print(context: &Context, path: &Path) -> Outcome {
 
 /// The source lies in the other region: a check runs only in the region of its source, and has to outlive the one that it asks.
 fn of_region(manifest: &Manifest, region: &RegionId) -> Vec<String> {
-    let endpoints: BTreeSet<&String> =
-        manifest.traffic.iter().filter_map(|record| record.health_endpoints.get(region)).collect();
+    let endpoints = manifest.traffic.iter().filter_map(|record| record.health_endpoints.get(region));
+    // Route 53 refuses a private check of a public address; `traffic setup` creates a public one.
+    let is_public = |endpoint: &str| {
+        endpoint.parse::<SocketAddrV4>().is_ok() && !is_private(&url(endpoint, &manifest.service, region))
+    };
+    let endpoints: BTreeSet<&String> = endpoints.filter(|endpoint| !is_public(endpoint)).collect();
     let other = manifest.regions.keys().find(|other| *other != region);
     let Some(other) = other.filter(|_| !endpoints.is_empty()) else { return Vec::new() };
     let subnet = |nth: u8| {
@@ -52,11 +57,13 @@ fn of_region(manifest: &Manifest, region: &RegionId) -> Vec<String> {
         format!(
             "# The agents of {region} are checked from a VPC in {other} that reaches them. Services can share a source."
         ),
+        "# Give one subnet in each zone that Route 53 uses for private checks there: two or three. Zone ids look like usw2-az1."
+            .to_owned(),
         format!(
             "aws route53 create-health-check-source --caller-reference \"mesh-{other}-$(date +%s)\" \
              --health-check-source-config '{source}'"
         ),
-        "# Repeat until the status is CREATE_COMPLETED.".to_owned(),
+        "# Repeat until the status is CREATE_COMPLETED. After CREATE_FAILED, StatusReason says why.".to_owned(),
         format!("aws route53 get-health-check-source --health-check-source-id '{id}'"),
     ];
     let checks = endpoints.into_iter().filter_map(|endpoint| check(&url(endpoint, &manifest.service, region), &id));

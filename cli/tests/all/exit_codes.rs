@@ -243,6 +243,11 @@ fn the_commands_for_private_health_checks_are_filled_in_from_the_manifest() {
     });
     assert_eq!(document(2), wanted);
     assert_eq!(document(5)["FullyQualifiedDomainName"], "mesh-usw2.example.com");
+    let mixed = public.replace("mesh-use1.example.com", "100.64.0.10").replace("mesh-usw2.example.com", "198.51.100.5");
+    std::fs::write(dir.path().join("web.yaml"), mixed).expect("written");
+    let output = meshctl(dir.path(), &["traffic", "private-checks", "web.yaml"]);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("100.64.0.10") && !printed.contains("198.51.100.5"), "only private addresses: {printed}");
     std::fs::write(dir.path().join("maip.yaml"), include_str!("../../../examples/maip.yaml")).expect("written");
     assert_exit(&meshctl(dir.path(), &["traffic", "private-checks", "maip.yaml"]), 1);
 }

@@ -118,7 +118,10 @@ pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
 pub fn is_private(url: &str) -> bool {
     let endpoint = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
     match endpoint.and_then(|endpoint| endpoint.parse().ok()) {
-        Some(SocketAddr::V4(address)) => address.ip().is_private(),
+        // VPCs also use the shared range of RFC 6598, which public health checks refuse.
+        Some(SocketAddr::V4(address)) => {
+            address.ip().is_private() || matches!(address.ip().octets(), [100, 64..=127, ..])
+        }
         Some(SocketAddr::V6(address)) => address.ip().is_unique_local(),
         None => false,
     }
