@@ -185,7 +185,9 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
             }
             Steer::Rfc2136 => {
                 return Err(format!(
-                    "{} is in zone {}, whose server knows no weights: its traffic goes to one region at a time",
+                    "{} is in zone {}, whose server knows no weights: its traffic goes to one region at a time. To shift \
+                     it, make it a CNAME of a name with `steer: mesh-dns` or `steer: route53-records`, and put that name \
+                     into the manifest instead",
                     record.record, record.zone_id
                 ));
             }

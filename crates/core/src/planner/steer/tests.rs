@@ -78,6 +78,7 @@ fn a_name_on_another_server_is_looked_at_first_and_changed_after_the_promotion()
     let shares = crate::shift::Shares::split(WEST, 10, EAST);
     let refused = crate::planner::plan_shift(&service, &shares).expect_err("it knows no weights");
     assert!(refused.to_string().contains("knows no weights"), "{refused}");
+    assert!(refused.to_string().contains("steer: mesh-dns"), "it names a way that can shift: {refused}");
 }
 
 #[test]
