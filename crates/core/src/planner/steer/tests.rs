@@ -46,6 +46,7 @@ fn a_setup_creates_one_health_check_a_region_for_all_names_and_sees_them_before_
     assert_eq!(plan.steps[2].after.len(), 2);
     let price = plan.warnings.first().expect("the price");
     assert!(price.contains("2 health checks cost $3.00") && price.contains("$5.50"), "{price}");
+    assert!(price.contains("ARC costs $1,825"), "{price}");
     assert_eq!(plan_traffic_repair(&service).expect("a plan").steps, plan.steps);
 }
 
