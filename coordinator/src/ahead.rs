@@ -7,12 +7,12 @@ use futures::future::{BoxFuture, FutureExt, join, join_all};
 use mesh_core::engine;
 use mesh_core::fleet::{Command, Reply};
 use mesh_core::ids::ServiceId;
+use mesh_core::proposals::{kind, subject};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::consensus::ConsensusError;
 use crate::node::Node;
-use crate::subject::{kind, subject};
 use crate::view;
 
 type Committed = Result<Reply, ConsensusError>;

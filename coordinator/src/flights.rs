@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mesh_core::fleet::{Command, Fleet};
 use mesh_core::ids::ServiceId;
 use mesh_core::late_calls;
+use mesh_core::proposals::subject;
 use tokio::time::Instant;
-
-use crate::subject::subject;
 
 /// What foresight shares with the driver.
 #[derive(Default)]

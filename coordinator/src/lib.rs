@@ -26,7 +26,6 @@ pub mod serve;
 pub mod sessions;
 pub mod sign_in;
 pub mod store;
-pub mod subject;
 pub mod view;
 pub mod watched;
 pub mod web;

@@ -30,6 +30,7 @@ pub mod migration;
 pub mod notice;
 pub mod plan;
 pub mod planner;
+pub mod proposals;
 pub mod protection;
 pub mod resource_id;
 pub mod rollout;

@@ -13,7 +13,8 @@ use mesh_core::ids::{AgentId, Generation, IntentSeq, RunId};
 use mesh_core::late_calls::LateCalls;
 use mesh_core::lease::due;
 use mesh_core::lease::{Ack, Ledger, News};
-use mesh_core::run::{Direction, Need, Run, RunState};
+use mesh_core::proposals::{Proposals, subject};
+use mesh_core::run::{Need, Run, RunState};
 use mesh_core::time::{Timestamp, duration_millis};
 
 use crate::consensus::Role;
@@ -31,8 +32,6 @@ mod judging;
 
 pub const AGENT_SILENCE: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Micros = SECOND;
-const PAUSE_MIN: Micros = 100 * MILLI;
-const PAUSE_MAX: Micros = 5 * SECOND;
 /// Measurements of a lag that are kept of one observer.
 pub const LAGS_MAX: usize = 64;
 /// How late a call may be seen by the leader's own count.
@@ -68,8 +67,9 @@ pub struct Office {
     reports: Vec<Option<SelfReport>>,
     /// Up to which index of the log the state was looked at, and whether it asks for nothing by itself.
     calm: (usize, bool),
-    flying: BTreeMap<String, usize>,
-    rests: BTreeMap<String, (Micros, Micros)>,
+    proposals: Proposals,
+    /// The subjects of its own proposals, by the index at which they will be applied.
+    proposed: BTreeMap<usize, String>,
     lost: BTreeMap<(RunId, IntentSeq), Command>,
     settling: BTreeMap<usize, (usize, IntentSeq)>,
     /// What people wait for, by the index at which it will be applied.
@@ -171,8 +171,8 @@ impl Office {
         self.term = term;
         self.ledger = Ledger::elected(steady);
         self.led_since = None;
-        self.flying.clear();
-        self.rests.clear();
+        self.proposals = Proposals::default();
+        self.proposed.clear();
         self.lost.clear();
         self.settling.clear();
         self.asked.clear();
@@ -222,15 +222,13 @@ impl World {
             let now = self.nodes[node].mesh_time(self.now);
             self.nodes[node].office.led_since = Some(now);
         }
-        let now = self.now;
+        let now = self.steady(node);
         let office = &mut self.nodes[node].office;
-        let subject = office.flying.iter().find(|(_, at)| **at == index).map(|(subject, _)| subject.clone());
-        if let Some(subject) = subject {
-            office.flying.remove(&subject);
-            let rest = office.rests.remove(&subject);
+        if let Some(subject) = office.proposed.remove(&index) {
             if let Some(Applied { reply: Reply::Refused(_), .. }) = &applied {
-                let pause = rest.map_or(PAUSE_MIN, |(_, pause)| (pause * 2).min(PAUSE_MAX));
-                office.rests.insert(subject, (now + pause, pause));
+                office.proposals.record_failure(subject, now);
+            } else {
+                office.proposals.record_success(&subject);
             }
         }
         let (settling, asked) = (office.settling.remove(&index), office.asked.remove(&index));
@@ -398,6 +396,9 @@ impl World {
         self.nodes[node].office.next_round = 0;
         self.wake(node, LOOK_EVERY);
         let Some(led_since) = self.nodes[node].office.led_since else { return };
+        if let Some(pause) = self.nodes[node].office.proposals.until_retry(self.steady(node)) {
+            self.wake(node, (duration_millis(pause) + 1) * MILLI);
+        }
         self.take_up_all(node);
         let it = &mut self.nodes[node];
         it.office.ledger.take_over(it.fleet.services.iter());
@@ -546,17 +547,18 @@ impl World {
     }
 
     pub fn propose_once(&mut self, node: usize, command: Command) {
-        let subject = subject(&command);
-        let now = self.now;
-        let office = &self.nodes[node].office;
-        let rests = office.rests.get(&subject).is_some_and(|(until, _)| *until > now);
-        if rests || office.flying.contains_key(&subject) || self.withholds(node, &command) {
+        self.propose_about(node, subject(&command), command);
+    }
+
+    pub fn propose_about(&mut self, node: usize, subject: String, command: Command) {
+        let now = self.steady(node);
+        if self.withholds(node, &command) || !self.nodes[node].office.proposals.begin(&subject, now) {
             return;
         }
         let command = self.spoil_proposal(&self.nodes[node].fleet, command);
         self.judge_proposal(node, &command);
         let index = self.propose(node, Some(command));
-        self.nodes[node].office.flying.insert(subject, index);
+        self.nodes[node].office.proposed.insert(index, subject);
     }
 
     fn offer(&mut self, node: usize, now: Timestamp) {
@@ -679,25 +681,4 @@ fn is_calm(fleet: &Fleet, names: &Names) -> bool {
 fn agent_of(fleet: &Fleet, (run, seq): &(RunId, IntentSeq)) -> Option<AgentId> {
     let mut open = fleet.runs.get(run)?.open_intents();
     open.find(|(_, _, intent)| intent.seq == *seq).map(|(_, _, intent)| intent.agent.clone())
-}
-
-/// What a command is about: of those about one thing only one is on its way at a time.
-pub fn subject(command: &Command) -> String {
-    match command {
-        Command::OpenIntent { run, step, direction, .. }
-        | Command::CloseIntent { run, step, direction, .. }
-        | Command::FailStep { run, step, direction, .. } => format!("{run}/{step}/{direction:?}"),
-        Command::Grant { run, step } => format!("{run}/{step}/{:?}", Direction::Forward),
-        Command::StartRun { plan, .. } => format!("{}/start", plan.service),
-        Command::Revoke { run } => format!("{run}/revoke"),
-        Command::ProveClosed { run, .. } => format!("{run}/closed"),
-        Command::NoteLoss { run, .. } => format!("{run}/loss"),
-        Command::ChangeTarget { run, .. } => format!("{run}/target"),
-        Command::RegisterAgent { agent, .. } | Command::BindJournal { agent, .. } => format!("{agent}/registration"),
-        Command::SetAskList { .. } => "asks".to_owned(),
-        Command::RetireAskLists { version, .. } => format!("asks/{version}"),
-        Command::EndOthers { service, .. } | Command::ConfirmWriter { service, .. } => format!("{service}/writer"),
-        Command::NoteNewer { service, .. } => format!("{service}/newer"),
-        other => format!("{other:?}").chars().take(16).collect(),
-    }
 }

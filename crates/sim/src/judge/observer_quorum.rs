@@ -8,9 +8,9 @@ use std::rc::Rc;
 
 use mesh_core::fleet::Command;
 use mesh_core::ids::{RegionId, RunId};
+use mesh_core::proposals::subject;
 use mesh_core::run::Cause;
 
-use crate::coordinator::subject;
 use crate::event::Entry;
 use crate::world::World;
 use crate::{Micros, SECOND};

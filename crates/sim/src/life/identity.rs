@@ -61,7 +61,7 @@ impl World {
         let fleet = &self.nodes[node].fleet;
         if !fleet.agents.contains_key(&name) {
             let region = self.names.regions[agent / AGENTS_PER_REGION].clone();
-            self.propose_once(node, Command::RegisterAgent { agent: name, region });
+            self.propose_about(node, format!("{name}/registration"), Command::RegisterAgent { agent: name, region });
             return Admission::Later;
         }
         if self.bug(Bug::AnybodyIsTheAgent) {
@@ -70,7 +70,7 @@ impl World {
         match fleet.check_journal(&name, Some(journal)) {
             Ok(true) => Admission::Welcome,
             Ok(false) => {
-                self.propose_once(node, Command::BindJournal { agent: name, journal });
+                self.propose_about(node, format!("{name}/registration"), Command::BindJournal { agent: name, journal });
                 Admission::Later
             }
             Err(_) => Admission::Refused,
