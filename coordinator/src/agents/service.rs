@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use mesh_core::access::{Identity, Role};
+use mesh_core::detect::held::Age;
 use mesh_core::fleet::{Command, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, JournalId, RegionId, RunId, ServiceId};
 use mesh_core::run::StallKind;
@@ -26,7 +27,6 @@ use super::{aws_events, leases, outcome, relay};
 use crate::consensus::ConsensusError;
 use crate::node::Node;
 use crate::sessions::session::{Listens, OUTBOUND_MAX, Outbound, Session, Stalled, Stalls};
-use crate::sessions::signals::Age;
 use crate::{denials, refusal};
 
 /// Refused sessions, by agent and reason.

@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use mesh_core::detect::held::{Age, Held};
 use mesh_core::detect::{Doubt, SelfReport, Sight};
 use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::lease::Mono;
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-mod held;
 pub mod ripening;
 mod shown;
 
-use held::Held;
 use ripening::Ripening;
 
 /// Signals kept of one agent: 64 services with 8 subjects.
@@ -32,15 +32,6 @@ const KEEP: Duration = Duration::from_secs(2 * 3600);
 /// Shortest time between two such rounds: each looks at all.
 const CLEAR_EVERY: Duration = Duration::from_secs(10);
 
-/// How old a signal was when it was sent.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Age {
-    pub seen: Duration,
-    /// Since the first failure of the present unbroken row; zero if the last answer was a pass.
-    pub failing: Option<Duration>,
-    pub alternations: u32,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Recorded {
     News,
@@ -49,8 +40,8 @@ enum Recorded {
     NoRoom,
 }
 
-#[derive(Default)]
 pub struct Signals {
+    origin: Instant,
     state: Mutex<State>,
     changes: watch::Sender<u64>,
     /// Observers of whom one may complete a quorum.
@@ -66,7 +57,7 @@ struct State {
     by_observer: BTreeMap<AgentId, Observed>,
     total: usize,
     changed: BTreeSet<ServiceId>,
-    cleared: Option<Instant>,
+    cleared: Option<Mono>,
 }
 
 struct Subject {
@@ -88,6 +79,13 @@ struct Observed {
     report: Option<SelfReport>,
 }
 
+impl Default for Signals {
+    fn default() -> Self {
+        let (state, changes, ripening) = Default::default();
+        Self { origin: Instant::now(), state, changes, ripening }
+    }
+}
+
 impl Signals {
     /// In the order in which the observer sent them.
     pub fn record(&self, mut signal: Signal, age: Age, now: Instant) {
@@ -95,12 +93,10 @@ impl Signals {
         if let Reading::Failing { reason, .. } | Reading::Unknown { reason } = &mut signal.reading {
             shorten(reason);
         }
-        // Older than this machine's clock can say is older than anything that is asked.
-        let Some(observed) = now.checked_sub(age.seen) else { return };
         let service = signal.service.clone();
         self.ripening.note(&signal, age);
         let mut state = self.lock();
-        if state.record(signal, age, observed, now) != Recorded::News {
+        if state.record(signal, age, now.saturating_duration_since(self.origin)) != Recorded::News {
             return;
         }
         if !state.changed.contains(&service) {
@@ -138,6 +134,7 @@ impl Signals {
 
     /// All sights of a service, earlier lags too. `at` is the mesh's time of `now`.
     pub fn sights_of(&self, service: &ServiceId, at: Timestamp, now: Instant) -> Vec<Sight> {
+        let now = now.saturating_duration_since(self.origin);
         let state = self.lock();
         let subjects = state.services.get(service).into_iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values);
         subjects.flat_map(|subject| subject.by_observer.values()).flat_map(|held| held.sights(at, now)).collect()
@@ -162,11 +159,11 @@ impl State {
         self.services.get_mut(&place.service)?.get_mut(&place.region)?.get_mut(&place.subject)
     }
 
-    fn record(&mut self, signal: Signal, age: Age, observed: Instant, now: Instant) -> Recorded {
+    fn record(&mut self, signal: Signal, age: Age, now: Mono) -> Recorded {
         let of = self.services.get_mut(&signal.service).and_then(|of| of.get_mut(&signal.region));
         let of = of.and_then(|of| of.get_mut(&signal.subject));
         if let Some(known) = of.and_then(|of| of.by_observer.get_mut(&signal.observer)) {
-            return if known.renew(signal, age, observed, now) { Recorded::News } else { Recorded::Again };
+            return if known.renew(Arc::new(signal), age, now) { Recorded::News } else { Recorded::Again };
         }
         if self.total >= SIGNALS_MAX {
             self.clear(now);
@@ -181,7 +178,7 @@ impl State {
         let of = self.services.entry(signal.service.clone()).or_default().entry(signal.region.clone()).or_default();
         let subject = of.entry(signal.subject.clone()).or_insert_with(|| Subject::of(&signal));
         self.by_observer.entry(signal.observer.clone()).or_default().places.push(Arc::clone(&subject.place));
-        subject.by_observer.insert(signal.observer.clone(), Held::new(signal, age, observed, now));
+        subject.by_observer.insert(signal.observer.clone(), Held::new(Arc::new(signal), age, now));
         self.total += 1;
         Recorded::News
     }
@@ -217,13 +214,13 @@ impl State {
         }
     }
 
-    fn clear(&mut self, now: Instant) {
-        if self.cleared.is_some_and(|cleared| now.saturating_duration_since(cleared) < CLEAR_EVERY) {
+    fn clear(&mut self, now: Mono) {
+        if self.cleared.is_some_and(|cleared| now.saturating_sub(cleared) < CLEAR_EVERY) {
             return;
         }
         self.cleared = Some(now);
         for subject in self.services.values_mut().flat_map(BTreeMap::values_mut).flat_map(BTreeMap::values_mut) {
-            subject.by_observer.retain(|_, held| now.saturating_duration_since(held.heard()) < KEEP);
+            subject.by_observer.retain(|_, held| now.saturating_sub(held.heard()) < KEEP);
         }
         self.services.retain(|_, regions| {
             regions.retain(|_, subjects| {

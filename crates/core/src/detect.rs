@@ -26,6 +26,7 @@ use tally::Words;
 
 mod checks;
 pub mod doubt;
+pub mod held;
 pub mod hysteresis;
 mod missing;
 mod region;

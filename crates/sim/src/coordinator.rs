@@ -1,12 +1,13 @@
 //! What a coordinator keeps in memory, and what it does while it leads: `coordinator/src/{driver,sessions}` in small.
 //! What is due is said by the core.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use mesh_core::decide::last_look;
 use mesh_core::detect::SelfReport;
+use mesh_core::detect::held::Held;
 use mesh_core::engine::{self, AgentPresence, View};
 use mesh_core::fleet::{Applied, Authority, AuthorityState, Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, Generation, IntentSeq, RunId};
@@ -18,7 +19,7 @@ use mesh_core::run::{Need, Run, RunState};
 use mesh_core::time::{Timestamp, duration_millis};
 
 use crate::consensus::Role;
-use crate::desk::{Held, HeldLag, Told, ToldLag};
+use crate::desk::{Check, Told};
 use crate::event::{Entry, Event, Heard, Report, Say};
 use crate::life::Life;
 use crate::people::Asking;
@@ -32,8 +33,6 @@ mod judging;
 
 pub const AGENT_SILENCE: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Micros = SECOND;
-/// Measurements of a lag that are kept of one observer.
-pub const LAGS_MAX: usize = 64;
 /// How late a call may be seen by the leader's own count.
 const LATE_LOOK: Duration = Duration::from_millis(200);
 /// Of the looks that could come to nothing, one in so many is taken all the same.
@@ -62,8 +61,8 @@ pub struct Office {
     /// Agents whose hosts were replaced: their regions, and when they were heard last.
     past: BTreeMap<AgentId, (usize, Duration)>,
     /// By agent and region.
-    desk: Vec<Option<Held>>,
-    lags: Vec<VecDeque<HeldLag>>,
+    desk: Vec<Option<Check>>,
+    lags: Vec<Option<Held>>,
     reports: Vec<Option<SelfReport>>,
     /// Up to which index of the log the state was looked at, and whether it asks for nothing by itself.
     calm: (usize, bool),
@@ -86,7 +85,7 @@ impl Office {
             sessions: (0..agents).map(|_| None).collect(),
             gone: vec![None; agents],
             desk: vec![None; places],
-            lags: vec![VecDeque::new(); places],
+            lags: vec![None; places],
             reports: vec![None; agents],
             ..Self::default()
         }
@@ -103,7 +102,7 @@ impl Office {
 
     /// Did anybody tell last that the region fails?
     pub fn sees_fail(&self, region: usize) -> bool {
-        self.desk.iter().skip(region).step_by(REGIONS_MAX).flatten().any(Held::fails)
+        self.desk.iter().skip(region).step_by(REGIONS_MAX).flatten().any(Check::fails)
     }
 
     pub fn was_heard(&mut self, agent: usize, now: Duration) {
@@ -121,7 +120,7 @@ impl Office {
         self.reports[agent] = None;
         for place in agent * REGIONS_MAX..(agent + 1) * REGIONS_MAX {
             self.desk[place] = None;
-            self.lags[place].clear();
+            self.lags[place] = None;
         }
     }
 
@@ -135,36 +134,35 @@ impl Office {
         self.past.get(former).map(|(_, heard)| *heard)
     }
 
-    /// What an agent said. True if something fails, or does no longer.
-    pub fn hold(&mut self, agent: usize, signals: Vec<Told>, lags: &[ToldLag], now: Duration) -> bool {
-        lags.iter().for_each(|told| self.hold_lag(agent, told, now));
+    /// What an agent said. True if something fails, or does no longer. Other news waits for the next round, so that a session
+    /// that rests causes the same rounds as one that is played.
+    pub fn hold(&mut self, agent: usize, signals: Vec<Told>, now: Duration) -> bool {
         let mut changed = false;
         for told in signals {
-            let held = &mut self.desk[agent * REGIONS_MAX + told.region];
-            match held {
-                Some(known) => {
-                    let failed = known.fails();
-                    known.renew(told, now);
-                    changed |= failed != known.fails() || failed;
+            let place = agent * REGIONS_MAX + told.region;
+            match (told.is_lag(), &mut self.lags[place], &mut self.desk[place]) {
+                (true, Some(lags), _) => {
+                    lags.renew(told.signal, told.age, now);
                 }
-                None => {
+                (true, lags @ None, _) => *lags = Some(Held::new(told.signal, told.age, now)),
+                (false, _, Some(check)) => {
+                    changed |= check.fails();
+                    check.renew(told, now);
+                    changed |= check.fails();
+                }
+                (false, _, check @ None) => {
                     changed = true;
-                    *held = Some(Held::new(told, now));
+                    *check = Some(Check::new(told, now));
                 }
             }
         }
         changed
     }
 
-    fn hold_lag(&mut self, agent: usize, told: &ToldLag, now: Duration) {
-        let held = &mut self.lags[agent * REGIONS_MAX + told.region];
-        let is_new = held.back().is_none_or(|last| last.at < told.at) || held.iter().all(|known| known.at != told.at);
-        if is_new {
-            held.push_back(HeldLag::new(told, now));
-        }
-        while held.len() > LAGS_MAX {
-            held.pop_front();
-        }
+    /// Is this the newest lag that the agent has reported?
+    pub fn has_lag(&self, agent: usize, told: &Told) -> bool {
+        let held = self.lags[agent * REGIONS_MAX + told.region].as_ref();
+        told.is_lag() && held.is_some_and(|held| held.signal().at == told.signal.at)
     }
 
     pub fn begin(&mut self, term: u64, steady: Duration) {
@@ -275,7 +273,7 @@ impl World {
             }
             Say::Standings(ack) => self.hear_ack(node, agent, ack),
             Say::Halted { asking, run } => self.hear_halted(node, agent, asking, &run),
-            Say::Signals(signals, lags) => self.hear_signals(node, agent, signals, &lags, now),
+            Say::Signals(signals) => self.hear_signals(node, agent, signals, now),
             Say::Outcome(report) => self.hear_outcome(node, conn, *report),
         }
     }
@@ -351,8 +349,8 @@ impl World {
         }
     }
 
-    fn hear_signals(&mut self, node: usize, agent: usize, signals: Vec<Told>, lags: &[ToldLag], now: Duration) {
-        if self.nodes[node].office.hold(agent, signals, lags, now) {
+    fn hear_signals(&mut self, node: usize, agent: usize, signals: Vec<Told>, now: Duration) {
+        if self.nodes[node].office.hold(agent, signals, now) {
             self.wake(node, self.set.rest);
         }
     }

@@ -14,7 +14,7 @@ use mesh_core::time::Timestamp;
 
 use crate::Micros;
 use crate::aim;
-use crate::desk::{Told, ToldLag};
+use crate::desk::Told;
 use crate::life;
 use crate::people;
 use crate::zone;
@@ -40,7 +40,7 @@ pub enum Say {
         ack: Ack,
     },
     Standings(Ack),
-    Signals(Vec<Told>, Vec<ToldLag>),
+    Signals(Vec<Told>),
     /// No call of the run starts any more, and none is out.
     Halted {
         asking: u64,

@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use mesh_core::detect::held::Age;
 use mesh_core::detect::wanted_for;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::signal::{Reading, Signal};
 use tokio::sync::Notify;
-
-use super::Age;
 
 /// Regions that fail and are not down yet; few, and no more than the services have.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! What people are shown of the signals when there are too many of them for one answer: of each subject equally many, and
 //! those first that are not well.
 
+use mesh_core::detect::held::Held;
 use mesh_core::signal::{Reading, Signal};
 
-use super::held::Held;
 use super::{Signals, Subject};
 
 struct Views<'a> {

@@ -8,13 +8,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::detect::held::Age;
 use mesh_core::detect::hysteresis::{Hysteresis, Seen};
 use mesh_core::lease::Stamp;
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 
 use super::{seen, whole_millis};
-use crate::desk::{Told, ToldLag};
+use crate::desk::Told;
 use crate::event::{Answer, Event, Say};
 use crate::net::{Part, Place};
 use crate::plant::Bug;
@@ -51,10 +52,8 @@ struct Resting {
     next: Micros,
 }
 
-#[derive(Clone, Copy)]
 struct Lag {
-    lag: Duration,
-    at: Timestamp,
+    signal: Arc<Signal>,
     seen: Seen,
 }
 
@@ -72,13 +71,14 @@ impl Lane {
     }
 
     /// Its last measurement.
-    pub fn last_lag(&self, now: Stamp) -> Option<ToldLag> {
+    pub fn last_lag(&self, now: Stamp) -> Option<Told> {
         let lag = self.lags.back().filter(|_| self.is_lag)?;
         Some(self.told_lag(lag, now))
     }
 
-    fn told_lag(&self, lag: &Lag, now: Stamp) -> ToldLag {
-        ToldLag { region: self.region, lag: lag.lag, at: lag.at, age: whole_millis(lag.seen.age(now)) }
+    fn told_lag(&self, lag: &Lag, now: Stamp) -> Told {
+        let age = Age { seen: whole_millis(lag.seen.age(now)), ..Age::default() };
+        Told { signal: Arc::clone(&lag.signal), region: self.region, age }
     }
 
     /// `age`: how old it was when it was read.
@@ -87,7 +87,8 @@ impl Lane {
             self.lags.pop_front();
         }
         let at = stamp.unix().minus(age);
-        self.lags.push_back(Lag { lag, at, seen: Seen::measured(stamp, at) });
+        let signal = Arc::new(Signal { reading: Reading::ReplicaLag { lag }, at, ..(*self.signal).clone() });
+        self.lags.push_back(Lag { signal, seen: Seen::measured(stamp, at) });
     }
 
     /// When it asks again, as `agent/src/prober/schedule.rs` has it: a turn's moment is drawn anew each time.
@@ -339,40 +340,39 @@ impl World {
     }
 
     pub fn tell_signals(&mut self, agent: usize) {
-        let Some((mut signals, lags)) = self.news_of_lanes(agent) else { return };
+        let Some(mut signals) = self.news_of_lanes(agent) else { return };
         if self.plant == Some(Bug::FailsAtFirst) {
             let active = self.names.region(&self.judge.fleet.services[&self.names.service].active);
             signals.iter_mut().filter(|told| told.region == active).for_each(as_if_failing);
         }
         if let Some(conn) = self.agents[agent].conn.as_ref().map(|conn| conn.conn) {
-            self.say_to_node(conn, Say::Signals(signals, lags));
+            self.say_to_node(conn, Say::Signals(signals));
         }
     }
 
     /// What was not told yet in this session.
-    pub fn news_of_lanes(&mut self, agent: usize) -> Option<(Vec<Told>, Vec<ToldLag>)> {
+    pub fn news_of_lanes(&mut self, agent: usize) -> Option<Vec<Told>> {
         self.reckon_lanes(agent);
         let stamp = self.stamp(agent);
         let it = &mut self.agents[agent];
         let conn = it.conn.as_mut().filter(|conn| conn.welcomed)?;
-        let (mut signals, mut lags) = (Vec::new(), Vec::new());
+        let mut signals = Vec::new();
         let unasked = self.plant == Some(Bug::FailsAtFirst);
         for of in it.subjects.iter().filter(|of| of.number > conn.sent || unasked && of.number == 0) {
             if of.is_lag {
                 let from = if conn.sent == 0 { 0 } else { of.lags.len().saturating_sub(1) };
-                lags.extend(of.lags.range(from..).map(|lag| of.told_lag(lag, stamp)));
+                signals.extend(of.lags.range(from..).map(|lag| of.told_lag(lag, stamp)));
             } else {
-                signals.push(Told {
-                    signal: Arc::clone(&of.signal),
-                    region: of.region,
-                    age: whole_millis(of.seen.age(stamp)),
+                let age = Age {
+                    seen: whole_millis(of.seen.age(stamp)),
                     failing: of.fails().then(|| whole_millis(it.isolation.failing_for(&of.seen, stamp))),
                     alternations: of.seen.alternations,
-                });
+                };
+                signals.push(Told { signal: Arc::clone(&of.signal), region: of.region, age });
             }
         }
         conn.sent = it.published;
-        (!signals.is_empty() || !lags.is_empty()).then_some((signals, lags))
+        (!signals.is_empty()).then_some(signals)
     }
 }
 
@@ -380,6 +380,6 @@ fn as_if_failing(told: &mut Told) {
     if let Reading::Unknown { .. } = told.signal.reading {
         let reading = Reading::Failing { reason: String::new(), since: Timestamp::default() };
         told.signal = Arc::new(Signal { reading, ..(*told.signal).clone() });
-        (told.failing, told.age) = (Some(Duration::from_secs(180)), Duration::ZERO);
+        (told.age.failing, told.age.seen) = (Some(Duration::from_secs(180)), Duration::ZERO);
     }
 }

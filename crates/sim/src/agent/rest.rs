@@ -5,13 +5,13 @@
 //! its own time and with its own draws, before what happens goes on: what they leave behind is what all of them would
 //! have left, as each overwrites the one before. Only measured lags add up; those are reckoned.
 
+use mesh_core::detect::held::LAGS_MAX;
 use mesh_core::lease::Standing;
 
 use super::{Agent, Conn, TICK};
 use crate::Micros;
 use crate::consensus::{Role, coordinator};
-use crate::coordinator::LAGS_MAX;
-use crate::desk::{Told, ToldLag};
+use crate::desk::Told;
 use crate::event::Event;
 use crate::rng::Rng;
 use crate::world::World;
@@ -210,7 +210,7 @@ impl World {
         // Between two answers of one lane there are at most an interval and a half.
         let interval = self.set.interval.div_ceil(TICK);
         let rest = (interval * 3 / 2 + 2) * TICK;
-        let kept = if has_lag { LAGS_MAX as u64 * interval * TICK + rest } else { rest };
+        let kept = if has_lag { (LAGS_MAX as u64 + 1) * interval * TICK + rest } else { rest };
         let mut at = if first.saturating_sub(next) > kept { first - kept } else { next };
         while at < first {
             let told = if first - at > rest { self.lag_of_turn(agent, at) } else { self.news_of_turn(agent, at) };
@@ -233,20 +233,20 @@ impl World {
         arrived
     }
 
-    fn news_of_turn(&mut self, agent: usize, at: Micros) -> Option<(Vec<Told>, Vec<ToldLag>)> {
+    fn news_of_turn(&mut self, agent: usize, at: Micros) -> Option<Vec<Told>> {
         let now = std::mem::replace(&mut self.now, at);
         let told = self.news_of_lanes(agent);
         self.now = now;
         told
     }
 
-    fn lag_of_turn(&mut self, agent: usize, at: Micros) -> Option<(Vec<Told>, Vec<ToldLag>)> {
+    fn lag_of_turn(&mut self, agent: usize, at: Micros) -> Option<Vec<Told>> {
         let now = std::mem::replace(&mut self.now, at);
         self.reckon_lanes(agent);
         self.now = now;
         let stamp = self.stamp_at(agent, at);
         let lag = self.agents[agent].subjects.iter().find_map(|lane| lane.last_lag(stamp));
-        Some((Vec::new(), lag.into_iter().collect()))
+        Some(lag.into_iter().collect())
     }
 
     /// When the ping of a turn arrives, and what it tells after that.
@@ -260,13 +260,15 @@ impl World {
     }
 
     /// As the leader hears it.
-    fn was_told(&mut self, agent: usize, ping: Micros, news: Micros, told: Option<(Vec<Told>, Vec<ToldLag>)>) {
+    fn was_told(&mut self, agent: usize, ping: Micros, news: Micros, told: Option<Vec<Told>>) {
         let Some(conn) = &self.agents[agent].conn else { return };
         let it = &mut self.nodes[self.conns[conn.conn].node];
         let steady = it.clocks.stamp(if told.is_some() { news } else { ping }).monotonic;
         it.office.was_heard(agent, steady);
-        if let Some((signals, lags)) = told {
-            it.office.hold(agent, signals, &lags, steady);
+        if let Some(mut signals) = told {
+            // A session that is played reports each lag once.
+            signals.retain(|told| !it.office.has_lag(agent, told));
+            it.office.hold(agent, signals, steady);
         }
     }
 

@@ -15,7 +15,7 @@ use mesh_core::time::Timestamp;
 
 use super::{LOOK_ANYWAY, Office};
 use crate::SECOND;
-use crate::desk::Held;
+use crate::desk::Check;
 use crate::plant::Bug;
 use crate::setting::{AGENTS_PER_REGION, REGIONS_MAX};
 use crate::world::World;
@@ -74,7 +74,7 @@ impl World {
         let fails = |service: &Service| {
             let active = self.names.region(&service.active);
             let of_active = desk.iter().skip(active).step_by(REGIONS_MAX).enumerate();
-            let long = of_active.filter(|(_, held)| held.as_ref().is_some_and(|held| held.row() > row));
+            let long = of_active.filter(|(_, held)| held.as_ref().is_some_and(|check| check.held.failed_for() > row));
             let mut regions = long.map(|(agent, _)| agent / AGENTS_PER_REGION);
             let first = regions.next();
             self.plant.is_some() && first.is_some() || regions.any(|region| Some(region) != first)
@@ -172,7 +172,7 @@ impl World {
     }
 
     /// What was told of a region, in the order in which it is looked at.
-    fn held_about<'a>(&'a self, office: &'a Office, region: usize) -> impl Iterator<Item = &'a Held> {
+    fn held_about<'a>(&'a self, office: &'a Office, region: usize) -> impl Iterator<Item = &'a Check> {
         let agents = self.names.agents_by_name.iter();
         agents.filter_map(move |agent| office.desk[agent * REGIONS_MAX + region].as_ref())
     }
@@ -253,29 +253,13 @@ impl World {
     fn sights(&self, office: &Office, now: Timestamp, steady: Duration, lags: bool) -> Vec<Sight> {
         let mut sights = Vec::new();
         for region in &self.names.by_name {
-            sights.extend(self.held_about(office, *region).map(|held| held.sight(now, steady)));
-            for agent in self.names.agents_by_name.iter().copied().filter(|_| lags) {
-                let held = &office.lags[agent * REGIONS_MAX + region];
-                if !held.is_empty() {
-                    let of = self.database_signal(agent, *region);
-                    sights.extend(held.iter().map(|lag| lag.sight(&of, now, steady)));
-                }
+            sights.extend(self.held_about(office, *region).flat_map(|check| check.held.sights(now, steady)));
+            let agents = self.names.agents_by_name.iter().filter(|_| lags);
+            for held in agents.filter_map(|agent| office.lags[agent * REGIONS_MAX + region].as_ref()) {
+                sights.extend(held.sights(now, steady));
             }
         }
         sights
-    }
-
-    fn database_signal(&self, agent: usize, region: usize) -> Signal {
-        Signal {
-            observer: self.names.agents[agent].clone(),
-            observer_region: self.names.regions[agent / AGENTS_PER_REGION].clone(),
-            service: self.names.service.clone(),
-            region: self.names.regions[region].clone(),
-            subject: self.set.database().to_owned(),
-            reading: Reading::Unknown { reason: String::new() },
-            at: Timestamp::default(),
-            answered: false,
-        }
     }
 }
 
