@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mesh_core::access::APPROVALS_NEEDED;
 use mesh_core::emergency::{self, Known, Order, Refused, SILENCE_MIN};
 use mesh_core::fleet::EnrolledKey;
+use mesh_core::gate::PERMIT_FOR;
 use mesh_core::ids::{AgentId, KeyId, RegionId, RunId, ServiceId};
 use mesh_core::run::Approval;
 use mesh_core::time::Timestamp;
@@ -21,8 +22,8 @@ use tonic::Status;
 
 use crate::clock::{Clock, Stamp};
 use crate::executor::Executor;
-use crate::gate::{Gate, PERMIT_FOR};
-use crate::journal::record::Ordered;
+use crate::gate::Gate;
+use crate::journal::Ordered;
 use crate::lease::Leases;
 
 mod conduct;

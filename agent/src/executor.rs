@@ -1,4 +1,4 @@
-//! Carries out intents: one task each, at most [`JOBS_MAX`]. It decides nothing; `mesh_core::execute` does.
+//! Carries out intents: one task each, a bounded number. It decides nothing; [`mesh_core::executor`] does.
 //!
 //! Order of every effect: accepted in the journal, observed, permitted, call started in the journal, call, call ended in
 //! the journal, observed until terminal, outcome in the journal, reported until acknowledged.
@@ -8,9 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mesh_core::execute::Job;
+use mesh_core::executor::MeshTime;
 use mesh_core::ids::{RegionId, RunId};
-use mesh_core::run::{Outcome, OutcomeResult};
-use mesh_core::time::Timestamp;
 use mesh_providers::Provider;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -20,21 +19,15 @@ use crate::clock::Clock;
 use crate::gate::Gate;
 use crate::journal::{Event, IntentId, JournalError, Log, Record};
 
+pub use mesh_core::executor::{Offered, Report};
 use pulse::Pulse;
 pub use pulse::Stalled;
-use since::Since;
 
 pub mod check;
 mod pulse;
-mod since;
 #[cfg(test)]
 mod tests;
 mod work;
-
-/// Intents that are carried out at once. A run has at most as many steps.
-pub const JOBS_MAX: usize = 64;
-/// Intents in the journal, the reported but unacknowledged among them.
-pub const ENTRIES_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -57,8 +50,7 @@ struct Shared {
     settings: Settings,
     /// Intents with a task.
     running: Mutex<BTreeMap<IntentId, Task>>,
-    /// The mesh's time, as the last offer said it.
-    mesh_time: Mutex<Option<(Timestamp, Since)>>,
+    mesh_time: Mutex<MeshTime>,
     outcomes: watch::Sender<()>,
 }
 
@@ -70,38 +62,6 @@ struct Task {
     /// Ends it with an outcome, before its next call: the run goes on without the intent. A program that runs is ended.
     withdrawn: CancellationToken,
     pulse: Arc<Mutex<Pulse>>,
-}
-
-/// What became of an offer.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Offered {
-    Taken,
-    /// It is in hand; nothing new happens.
-    Known,
-    /// Its outcome is in the journal: report it again.
-    Finished(Box<Report>),
-    /// It was finished and acknowledged before.
-    Settled,
-    /// Not taken, nothing is in the journal: report this once.
-    Refused(Box<Report>),
-}
-
-impl Offered {
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::Taken => "taken",
-            Self::Known => "known",
-            Self::Finished(_) => "finished",
-            Self::Settled => "settled",
-            Self::Refused(_) => "refused",
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    pub job: Job,
-    pub outcome: Outcome,
 }
 
 impl Executor {
@@ -139,35 +99,24 @@ impl Executor {
     /// Takes the job unless it is known.
     pub fn offer(&self, job: Job) -> Offered {
         let intent = IntentId::from(&job);
-        let (mut settled, mut finished, mut entries) = (false, None, 0);
+        let (mut answer, mut entries) = (None, 0);
         self.shared.log.read(&mut |book| {
-            settled = book.is_settled(&intent);
-            finished = book.entry(&intent).and_then(|entry| entry.outcome.clone());
+            answer = Offered::without_work(&job, book, &self.shared.settings.region);
             entries = book.entries().count();
         });
-        if settled {
-            return Offered::Settled;
+        if let Some(answer) = answer {
+            return answer;
         }
-        if let Some(outcome) = finished {
-            return Offered::Finished(Box::new(Report { job, outcome }));
-        }
-        if job.region != self.shared.settings.region {
-            let detail = format!("this agent serves {}, not {}", self.shared.settings.region, job.region);
-            return Offered::Refused(Box::new(Report { job, outcome: not_taken(detail, false) }));
-        }
-        self.shared.note_mesh_time(&job);
+        self.shared.mesh_time().record_offer(&job, self.shared.clock.stamp());
         self.shared.gate.offered(intent.clone());
         self.shared.gate.acting(&job);
-        let running = self.shared.running().len();
-        if self.shared.running().contains_key(&intent) {
-            return Offered::Known;
+        let running = self.shared.running();
+        let offered = Offered::by_load(&job, running.contains_key(&intent), running.len(), entries);
+        drop(running);
+        if offered == Offered::Taken {
+            self.spawn(job);
         }
-        if running >= JOBS_MAX || entries >= ENTRIES_MAX {
-            let detail = format!("{running} intents in hand, {entries} in the journal: no more are taken");
-            return Offered::Refused(Box::new(Report { job, outcome: not_taken(detail, true) }));
-        }
-        self.spawn(job);
-        Offered::Taken
+        offered
     }
 
     /// No mutating call of the run starts after this returns; one that was out has ended.
@@ -257,30 +206,11 @@ impl Shared {
         self.log.append(Record { at: self.clock.stamp().unix(), event }).await
     }
 
-    fn note_mesh_time(&self, job: &Job) {
-        if let Some(at) = job.mesh_time {
-            let now = Since::now(self.clock.stamp());
-            *self.mesh_time.lock().unwrap_or_else(PoisonError::into_inner) = Some((at, now));
-        }
-    }
-
-    fn mesh_now(&self) -> Option<Timestamp> {
-        let (at, since) = (*self.mesh_time.lock().unwrap_or_else(PoisonError::into_inner))?;
-        Some(at.plus(since.age(self.clock.stamp())))
+    fn mesh_time(&self) -> MutexGuard<'_, MeshTime> {
+        self.mesh_time.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<IntentId, Task>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn not_taken(detail: String, retry: bool) -> Outcome {
-    Outcome {
-        result: OutcomeResult::Refused { retry },
-        detail,
-        read_back: String::new(),
-        before: String::new(),
-        calls: 0,
-        provider_wait: Duration::ZERO,
     }
 }

@@ -70,11 +70,6 @@ impl FakeClock {
         now.monotonic += by;
         now.realtime += by;
     }
-
-    /// As a suspended machine: the monotonic clock stands still.
-    pub fn suspend(&self, by: Duration) {
-        self.0.lock().expect("no test panics while it holds this").boottime += by;
-    }
 }
 
 struct FakeSleep {

@@ -17,16 +17,14 @@ use mesh_core::time::Timestamp;
 use mesh_runtime::files;
 use rustix::fs::FlockOperation;
 
-pub mod book;
 pub mod frame;
 pub mod log;
 pub mod record;
 #[cfg(test)]
 mod tests;
 
-pub use book::{Book, Entry};
 pub use log::{JournalLog, Log};
-pub use record::{Event, IntentId, Record};
+pub use mesh_core::journal::{Book, Entry, Event, IntentId, Ordered, Record};
 
 use frame::Frame;
 
@@ -119,7 +117,7 @@ impl Journal {
         if self.failed {
             return Err(JournalError::Failed);
         }
-        let body = record.encode();
+        let body = record::encode(&record);
         let frame = frame::encode(&body).ok_or(JournalError::TooLarge { bytes: body.len() })?;
         self.failed = true;
         let path = self.directory.join(FILE_NAME);
@@ -172,7 +170,7 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
         match frame::decode(rest) {
             Frame::End => return Ok((id, book)),
             Frame::Whole { body, rest: behind } => {
-                let record = Record::decode(body).map_err(|reason| damaged(offset, &reason))?;
+                let record = record::decode(body).map_err(|reason| damaged(offset, &reason))?;
                 if let Event::Named(named) = &record.event {
                     id.get_or_insert(*named);
                 }
@@ -196,7 +194,7 @@ fn write_compacted(directory: &Path, id: JournalId, book: &Book, now: Timestamp)
     let mut bytes = MAGIC.to_vec();
     let named = Record { at: now, event: Event::Named(id) };
     for record in std::iter::once(named).chain(book.records(now)) {
-        let body = record.encode();
+        let body = record::encode(&record);
         bytes.extend(frame::encode(&body).ok_or(JournalError::TooLarge { bytes: body.len() })?);
     }
     let mut file = File::create(&new_path).map_err(io_error("creating", &new_path))?;

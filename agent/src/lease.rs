@@ -15,8 +15,7 @@ use mesh_proto::v1;
 use tokio::sync::watch;
 
 use crate::clock::{Clock, Stamp};
-use crate::journal::record::Ordered;
-use crate::journal::{Event, JournalError, Log, Record};
+use crate::journal::{Event, JournalError, Log, Ordered, Record};
 
 pub mod asking;
 pub mod endpoint;

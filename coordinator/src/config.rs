@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use mesh_core::gate::PERMIT_FOR;
 use mesh_core::ids::RegionId;
 use mesh_runtime::config::{self, ConfigError};
 use mesh_runtime::monitor::MetricsConfig;
@@ -14,7 +15,6 @@ use mesh_runtime::tls::TlsFiles;
 use serde::Deserialize;
 
 use crate::consensus::{ConsensusConfig, Founder, SNAPSHOT_EVERY_DEFAULT};
-use crate::sessions::pongs::PERMIT_FOR;
 use crate::store::{StoreOptions, snapshot};
 use crate::web::WebConfig;
 

@@ -24,7 +24,7 @@ use super::peers::Peers;
 use super::{Emergency, Signed, known, refusal};
 use crate::clock::Stamp;
 use crate::journal::IntentId;
-use crate::journal::record::Ordered;
+use crate::journal::Ordered;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Other agents are told of the order so often, and count as silent after [`AGENT_SILENCE`].

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use mesh_core::execute::Observation;
+use mesh_core::executor::Since;
 use mesh_core::run::StallKind;
 
-use super::since::Since;
 use crate::clock::Stamp;
 
 /// An AWS control plane answers within a second; five without an answer are no coincidence, and soon enough for a person.

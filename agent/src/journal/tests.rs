@@ -87,7 +87,7 @@ fn a_torn_tail_is_cut_off_wherever_it_tore() {
     write(directory.path(), &earlier);
     let path = directory.path().join(FILE_NAME);
     let whole = std::fs::read(&path).expect("readable");
-    let tail = frame::encode(&last.encode()).expect("a short record");
+    let tail = frame::encode(&record::encode(&last)).expect("a short record");
     for kept in 0..tail.len() {
         // The size may have been extended before the data came: zeros in its place.
         for filler in [0, tail.len() - kept] {
@@ -104,7 +104,7 @@ fn damage_before_the_last_record_refuses_to_start_and_says_what_to_do() {
     write(directory.path(), &story());
     let path = directory.path().join(FILE_NAME);
     let whole = std::fs::read(&path).expect("readable");
-    let last = frame::encode(&story().last().expect("records").encode()).expect("short").len();
+    let last = frame::encode(&record::encode(story().last().expect("records"))).expect("short").len();
     for at in (0..whole.len() - last).step_by(3) {
         let mut damaged = whole.clone();
         damaged[at] ^= 0x40;

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use mesh_core::access::Identity;
 use mesh_core::engine;
 use mesh_core::fleet::{Command, Fleet};
+use mesh_core::gate::PERMIT_FOR;
 use mesh_core::ids::{AgentId, RunId};
 use mesh_core::plan::System;
 use mesh_core::time::{Timestamp, duration_millis};
@@ -18,7 +19,6 @@ use v1::control_run_request::Order;
 use super::reads;
 use crate::node::Node;
 use crate::refusal;
-use crate::sessions::pongs::PERMIT_FOR;
 
 /// How long a pause waits for acknowledgements. After it, silence is by the end of the agents' permission.
 const HALT_WITHIN: Duration = Duration::from_secs(3);

@@ -1,15 +1,12 @@
 //! Pings that wait for their answer.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc};
 use tracing::debug;
 
 use super::Session;
 
-/// How long a pong permits mutating calls, counted by the agent from its own sending of the ping.
-pub const PERMIT_FOR: Duration = Duration::from_secs(5);
 /// Pings that may wait; further ones go unanswered, and their agents ask again in a second.
 pub(crate) const WAITING_MAX: usize = 2 * super::AGENTS_MAX;
 

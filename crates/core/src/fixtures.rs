@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use crate::detect::Verdict;
 use crate::engine::{AgentPresence, View};
+use crate::execute::Job;
 use crate::fleet::{Command, Fleet, Reply};
 use crate::ids::{AgentId, Hash32, RegionId, ServiceId};
 use crate::kinds::Declared;
 use crate::kinds::dynamodb::DynamodbGlobalTable;
 use crate::kinds::ecs::{Ecs, EcsService};
+use crate::lease::Stamp;
 use crate::manifest::{
     Channel, Manifest, Notice, Objectives, Policy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole,
     Resource, ResourceKind, Routing, Severity, Steer, TrafficRecord, Verification, WriterMode,
@@ -203,4 +205,39 @@ pub fn task_service(service: &str, clusters: &[(&str, &str)]) -> ResourceKind {
     let ecs = |cluster: &str| EcsService { cluster: cluster.to_owned(), service: service.to_owned(), tasks: 4 };
     let services = clusters.iter().map(|(name, cluster)| (region(name), ecs(cluster))).collect();
     ResourceKind::Declared(Declared::Ecs(Ecs { services }))
+}
+
+/// All clocks of an agent show this time.
+pub fn stamp(millis: u64) -> Stamp {
+    let time = Duration::from_millis(millis);
+    Stamp { boottime: time, monotonic: time, realtime: time }
+}
+
+/// A mutating step of the run of this generation.
+pub fn job(generation: u64, seq: u64) -> Job {
+    use crate::ids::{Generation, IntentSeq, RunId, StepId, Token};
+    use crate::plan::{Action, Retry};
+    let (topic_arn, text) = ("arn:aws:sns:us-east-1:123456789012:oncall".to_owned(), "maip has moved".to_owned());
+    Job {
+        service: service("maip"),
+        run: RunId::new(format!("maip-g{generation}")).expect("a name"),
+        step: StepId::new("sns-notify-oncall").expect("a name"),
+        direction: crate::run::Direction::Forward,
+        token: Token { generation: Generation(generation), intent: IntentSeq(seq) },
+        key: format!("maip-g{generation}/sns-notify-oncall"),
+        region: region(EAST),
+        action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text },
+        time_left: Duration::from_secs(300),
+        retry: Retry { attempts_max: 3, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
+        maybe_sent_since: None,
+        mesh_time: None,
+        retried_by_person: false,
+        evidence: BTreeMap::new(),
+    }
+}
+
+/// A notice of the same service, beside its runs.
+pub fn notice_job(generation: u64, seq: u64) -> Job {
+    let run = crate::notice::run_name(&service("maip")).expect("a name");
+    Job { run, key: format!("maip/blocked/{seq}"), ..job(generation, seq) }
 }

@@ -17,11 +17,14 @@ pub mod drill;
 pub mod emergency;
 pub mod engine;
 pub mod execute;
+pub mod executor;
 pub mod facts;
 #[cfg(test)]
 mod fixtures;
 pub mod fleet;
+pub mod gate;
 pub mod ids;
+pub mod journal;
 pub mod kinds;
 pub mod late_calls;
 pub mod lease;

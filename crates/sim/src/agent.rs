@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::detect::{Isolation, SelfReport};
-use mesh_core::ids::{Generation, JournalId, RunId};
+use mesh_core::executor::MeshTime;
+use mesh_core::gate::Gate;
+use mesh_core::ids::{Generation, IntentSeq, JournalId, RunId, ServiceId};
+use mesh_core::journal::{self, Book, Entry};
 use mesh_core::lease::holder::{Promise, Record};
 use mesh_core::lease::{Ack, Ask, Holder, News, Refused, Stamp};
 use mesh_core::time::Timestamp;
@@ -19,12 +22,10 @@ use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
 pub mod executor;
-pub mod gate;
 pub mod lane;
 pub mod rest;
 
-use executor::{Entry, Work};
-use gate::Gate;
+use executor::Task;
 use lane::Lane;
 use rest::Rest;
 
@@ -43,17 +44,33 @@ const HINTS_MAX: u32 = 3;
 pub struct Disk {
     /// What the agent's name stands for.
     pub journal: JournalId,
-    pub floor: Generation,
+    pub book: Book,
+    /// The service with leases.
+    service: ServiceId,
     pub promise: Option<Promise>,
     promise_since: Micros,
-    pub entries: BTreeMap<mesh_core::ids::IntentSeq, Entry>,
-    pub settled: std::collections::BTreeSet<mesh_core::ids::IntentSeq>,
 }
 
 impl Disk {
-    fn empty(journal: JournalId) -> Self {
-        let (entries, settled) = (BTreeMap::new(), std::collections::BTreeSet::new());
-        Self { journal, floor: Generation::default(), promise: None, promise_since: 0, entries, settled }
+    fn empty(journal: JournalId, service: ServiceId) -> Self {
+        Self { journal, book: Book::default(), service, promise: None, promise_since: 0 }
+    }
+
+    pub fn floor(&self) -> Generation {
+        self.book.floor(&self.service)
+    }
+
+    fn raise_floor(&mut self, generation: Generation) {
+        let event = journal::Event::Floor { service: self.service.clone(), generation };
+        self.book.apply(journal::Record { at: Timestamp::default(), event });
+    }
+
+    fn lease_record(&self) -> Record {
+        Record { promise: self.promise.clone(), ..self.book.lease_record(&self.service) }
+    }
+
+    pub fn entry(&self, seq: IntentSeq) -> Option<&Entry> {
+        self.book.entries().find_map(|(intent, entry)| (intent.seq == seq).then_some(entry))
     }
 }
 
@@ -85,6 +102,8 @@ pub struct Agent {
     hints: u32,
     highest_term: u64,
     pub gate: Gate,
+    /// Who waits until no call of a run is out.
+    halting: Vec<(u64, RunId)>,
     pub holder: Holder,
     looking: bool,
     /// Of its last turn that changed nothing: its session, and how far its leader had applied the log.
@@ -93,12 +112,11 @@ pub struct Agent {
     pub disk: Disk,
     /// Disks that it had before.
     disks: u32,
-    pub works: BTreeMap<mesh_core::ids::IntentSeq, Work>,
+    pub works: BTreeMap<IntentSeq, Task>,
     pub fsync: Micros,
     /// Notices that were sent, by their keys, since the process began.
     pub published_at: BTreeMap<String, Stamp>,
-    /// The mesh's time, as the last offer of this process said it.
-    pub mesh_time: Option<(Timestamp, Stamp)>,
+    pub mesh_time: MeshTime,
     /// What a leader said last of its right to write.
     last_news: Option<News>,
 }
@@ -132,15 +150,16 @@ impl World {
             hints: 0,
             highest_term: 0,
             gate: Gate::default(),
+            halting: Vec::new(),
             looking: false,
             calm: None,
             rest: None,
-            disk: Disk::empty(journal_of(agent, 0)),
+            disk: Disk::empty(journal_of(agent, 0), self.names.service.clone()),
             disks: 0,
             works: BTreeMap::new(),
             fsync: self.set.fsync,
             published_at: BTreeMap::new(),
-            mesh_time: None,
+            mesh_time: MeshTime::default(),
             last_news: None,
         }
     }
@@ -160,8 +179,8 @@ impl World {
         it.alive = true;
         let stamp = it.clocks.stamp(now);
         it.slips = Default::default();
-        let promise = it.disk.promise.clone();
-        let record = Record { floor: it.disk.floor, promise, open_call: it.open_call_on_disk() };
+        it.gate = Gate::new(stamp);
+        let record = it.disk.lease_record();
         self.agents[agent].holder = Holder::restarted(record, stamp);
         if self.bug(Bug::LeaseSurvivesRestart)
             && let Some(news) = self.agents[agent].last_news.clone()
@@ -169,11 +188,7 @@ impl World {
             self.agents[agent].holder.hear(&news, stamp, stamp);
             self.judge_right(agent);
         }
-        let unfinished: Vec<_> =
-            self.agents[agent].disk.entries.values().filter(|entry| entry.outcome.is_none()).cloned().collect();
-        for entry in unfinished {
-            self.resume_work(agent, entry);
-        }
+        self.resume_work(agent);
         self.seek(agent);
     }
 
@@ -188,9 +203,10 @@ impl World {
         it.published = 0;
         it.isolation = Isolation::default();
         it.gate = Gate::default();
+        it.halting.clear();
         it.works.clear();
         it.published_at.clear();
-        it.mesh_time = None;
+        it.mesh_time = MeshTime::default();
         it.looking = false;
         let conn = it.conn.take();
         if let Some(conn) = conn {
@@ -202,7 +218,7 @@ impl World {
     pub fn empty_disk(&mut self, agent: usize) {
         let it = &mut self.agents[agent];
         it.disks += 1;
-        it.disk = Disk::empty(journal_of(agent, it.disks));
+        it.disk = Disk::empty(journal_of(agent, it.disks), self.names.service.clone());
         self.judge.promised[agent].clear();
     }
 
@@ -256,7 +272,7 @@ impl World {
         let stamp = self.stamp(agent);
         let it = &self.agents[agent];
         let silent =
-            it.conn.as_ref().is_some_and(|conn| conn.welcomed && stamp.since_steady(conn.last_pong) >= SILENCE_MAX);
+            it.conn.as_ref().is_some_and(|conn| conn.welcomed && stamp.certainly_since(conn.last_pong) >= SILENCE_MAX);
         if silent {
             self.lose_session(agent);
             self.seek(agent);
@@ -281,7 +297,7 @@ impl World {
         let it = &self.agents[agent];
         let mut ack = it.holder.ack(self.stamp(agent));
         if !self.bug(Bug::FloorToldEarly) {
-            ack.floor = ack.floor.min(it.disk.floor);
+            ack.floor = ack.floor.min(it.disk.floor());
         }
         ack
     }
@@ -403,7 +419,7 @@ impl World {
             }
         }
         let it = &mut self.agents[agent];
-        if it.gate.pong(nonce, paused)
+        if it.gate.pong(nonce, paused, stamp)
             && let Some(conn) = &mut it.conn
         {
             conn.last_pong = stamp;
@@ -501,8 +517,7 @@ impl World {
         }
         match written {
             Written::Floor { generation, tell } => {
-                let disk = &mut self.agents[agent].disk;
-                disk.floor = disk.floor.max(generation);
+                self.agents[agent].disk.raise_floor(generation);
                 if tell && let Some(conn) = self.agents[agent].conn.as_ref().map(|conn| conn.conn) {
                     let ack = self.standing(agent);
                     self.say_to_node(conn, Say::Standings(ack));
@@ -512,7 +527,7 @@ impl World {
                 let forgets = self.bug(Bug::PromiseNotPersisted);
                 let disk = &mut self.agents[agent].disk;
                 if !forgets {
-                    disk.floor = disk.floor.max(ask.generation);
+                    disk.raise_floor(ask.generation);
                     // Two writes may end in the other order: the journal is one.
                     if since >= disk.promise_since {
                         (disk.promise, disk.promise_since) = (Some(kept), since);
@@ -521,7 +536,7 @@ impl World {
                 self.judge_promise(agent, &ask);
                 self.say_to_peer(agent, to, Peer::Promised { round: ask.round }, PROMISE_WITHIN);
             }
-            other => self.written_work(agent, other),
+            Written::Work(seq, record) => self.written_work(agent, seq, record),
         }
     }
 }
@@ -536,16 +551,5 @@ fn seen(stamp: Stamp, plant: Option<Bug>) -> Stamp {
     match plant {
         Some(Bug::SuspendUnseen) => Stamp { boottime: stamp.monotonic, realtime: stamp.monotonic, ..stamp },
         _ => stamp,
-    }
-}
-
-/// Time by the clock that a process waits with.
-pub trait Steady {
-    fn since_steady(self, earlier: Self) -> Duration;
-}
-
-impl Steady for Stamp {
-    fn since_steady(self, earlier: Self) -> Duration {
-        self.monotonic.saturating_sub(earlier.monotonic)
     }
 }

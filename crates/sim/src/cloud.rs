@@ -384,7 +384,7 @@ impl World {
 
     pub fn answer_call(&mut self, call: &Call, back: Micros, result: CallResult) {
         let (agent, epoch, seq) = (call.agent, call.epoch, call.job.token.intent);
-        let number = self.agents[agent].works.get(&seq).map_or(0, super::agent::executor::Work::number);
+        let number = self.agents[agent].works.get(&seq).map_or(0, super::agent::executor::Task::number);
         self.after(back, Event::CallEnded { agent, epoch, seq, call: number, result: Box::new(result) });
     }
 

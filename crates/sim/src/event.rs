@@ -7,6 +7,7 @@ use mesh_core::detect::SelfReport;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::fleet::Command;
 use mesh_core::ids::{Generation, IntentSeq, RunId, StepId};
+use mesh_core::journal;
 use mesh_core::lease::holder::Promise;
 use mesh_core::lease::{Ack, Ask, News};
 use mesh_core::run::{Direction, Outcome};
@@ -99,20 +100,8 @@ pub enum Written {
         ask: Ask,
         to: usize,
     },
-    Accepted(IntentSeq),
-    CallStarted {
-        seq: IntentSeq,
-        before: String,
-    },
-    CallEnded {
-        seq: IntentSeq,
-        result: CallResult,
-    },
-    Outcome {
-        seq: IntentSeq,
-        outcome: Outcome,
-    },
-    Acknowledged(IntentSeq),
+    /// A record about an intent.
+    Work(IntentSeq, journal::Record),
 }
 
 /// A mutating call on its way to a provider.

@@ -1,7 +1,7 @@
 //! The core simulator: the decision code that runs in production, in a model of everything around it.
 //!
 //! One thread, one seed, the same bytes each time. What decides is `mesh-core` itself: the agents' hysteresis and lease
-//! holders, the leader's verdicts, judgements, engine and lease book, the replicated state, the executor's rules. What is
+//! holders, gates and executors; the leader's signals, verdicts, engine, proposals and lease book; the replicated state. What is
 //! modelled is the world: links between regions and parts of them, clocks, processes, disks, a replicated log, databases.
 //! The judges see all of it, and share nothing with what they judge. docs/simulation.md says what is covered.
 

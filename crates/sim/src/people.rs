@@ -9,6 +9,7 @@ use mesh_core::access::{self, Role};
 use mesh_core::decide::{loss, safety};
 use mesh_core::detect;
 use mesh_core::fleet::{Applied, Command, Fleet, Reply, Service};
+use mesh_core::gate::PERMIT_FOR;
 use mesh_core::ids::{KeyId, RegionId, RunId, ServiceId};
 use mesh_core::plan::{Plan, PlanKind};
 use mesh_core::planner;
@@ -28,8 +29,6 @@ pub use deeds::{ANN, DAN, VIC};
 
 /// A pause waits so long for the agents' word.
 const HALT_WITHIN: Micros = 3 * SECOND;
-/// An agent may call for so long after a pong.
-const PERMIT_FOR: Duration = Duration::from_secs(5);
 /// Who got no answer in so long asks no more.
 const PATIENCE: Micros = 30 * SECOND;
 const APPLY: &str = "/mesh.v1.Operator/ApplyManifest";

@@ -10,7 +10,6 @@ use mesh_core::ids::Token;
 use mesh_core::manifest::RecordSet;
 use mesh_core::plan::Action;
 
-use crate::agent::Steady;
 use crate::event::{Call, Event};
 use crate::plant::Bug;
 use crate::world::World;
@@ -165,7 +164,7 @@ impl World {
             return Observation::Satisfied { read_back: "{}".to_owned() };
         }
         let sent = self.agents[agent].published_at.get(&job.key);
-        let sent_ago = sent.map(|at| self.stamp(agent).since_steady(*at));
+        let sent_ago = sent.map(|at| self.stamp(agent).certainly_since(*at));
         let wall = self.stamp(agent).unix();
         let reach = if self.bug(Bug::DoubtIsYoung) { Ok(true) } else { repeat::within_reach(job, sent_ago, wall) };
         match reach {

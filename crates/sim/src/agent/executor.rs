@@ -1,17 +1,17 @@
-//! Carries out intents as `agent/src/executor` does: accepted on disk, observed, permitted, the call on disk, the call,
-//! its end on disk, observed until terminal, the outcome on disk, reported. `mesh_core::execute` decides.
+//! The shell around the core's gate, journal book and executor, as `agent/src/executor` is in production: it waits for the disk,
+//! looks, calls and sleeps by events.
 
 use std::time::Duration;
 
-use mesh_core::execute::{self, CallResult, Job, Next, Observation, Progress};
-use mesh_core::ids::{Generation, IntentSeq};
+use mesh_core::execute::{CallResult, Job, Next, Observation, POLL_MIN};
+use mesh_core::executor::{Checks, Offered, Work};
+use mesh_core::gate::CallId;
+use mesh_core::ids::{IntentSeq, RunId};
+use mesh_core::journal::{self, Entry, IntentId};
 use mesh_core::lease::Stamp;
 use mesh_core::plan::Action;
 use mesh_core::run::{Outcome, OutcomeResult};
-use mesh_core::time::Timestamp;
 
-use super::gate::PERMIT_FOR;
-use super::{Agent, Steady};
 use crate::event::{Call, Event, Report, Say, Written};
 use crate::fault::Point;
 use crate::plant::Bug;
@@ -30,15 +30,6 @@ const STATEMENT_LIFETIME: Micros = 2 * SECOND;
 /// A signed request is carried out for so long.
 const SIGNATURE_LIFETIME: Micros = 300 * SECOND;
 
-/// An intent as the journal has it.
-#[derive(Clone, Debug)]
-pub struct Entry {
-    pub job: Job,
-    pub progress: Progress,
-    pub outcome: Option<Outcome>,
-    doubtful_since: Option<Timestamp>,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Accepting,
@@ -47,61 +38,23 @@ enum Stage {
     Starting,
     Calling,
     Ending,
-    Finished,
 }
 
 /// The task of one intent.
-pub struct Work {
-    job: Job,
+pub struct Task {
     stage: Stage,
-    progress: Progress,
-    started: Stamp,
-    last_call: Option<Stamp>,
-    looked_at: Stamp,
-    unreadable: u32,
+    /// None until the journal has the intent.
+    work: Option<Work>,
+    call: Option<CallId>,
     calls: u32,
     reported: Option<Stamp>,
-    /// What the look before the last call saw.
-    before: String,
-    /// Was it permitted before the last look?
-    offered: bool,
 }
 
-impl Agent {
-    pub fn open_call_on_disk(&self) -> Option<Generation> {
-        let open = self
-            .disk
-            .entries
-            .values()
-            .filter(|entry| entry.job.action.lets_write() && entry.outcome.is_none() && entry.progress.calls > 0);
-        open.map(|entry| entry.job.token.generation).max()
+impl Task {
+    const fn new(stage: Stage) -> Self {
+        Self { stage, work: None, call: None, calls: 0, reported: None }
     }
 
-    fn is_stale(&self, job: &Job) -> bool {
-        let replaced = |entry: &Entry| entry.job.key == job.key && entry.job.token > job.token;
-        let older = self.disk.floor > job.token.generation && job.is_leased();
-        older || self.disk.entries.values().any(replaced)
-    }
-
-    /// `lease`: how long one is, if the service has any.
-    fn permits(&self, job: &Job, now: Stamp, lease: Option<Duration>, permit_for: Duration) -> bool {
-        let right = |lease| self.holder.permits_call(job.token.generation, deadline(lease), now).is_ok();
-        self.gate.permits(job, now, permit_for) && (!job.action.lets_write() || lease.is_none_or(right))
-    }
-}
-
-/// The others have no leases.
-trait Leased {
-    fn is_leased(&self) -> bool;
-}
-
-impl Leased for Job {
-    fn is_leased(&self) -> bool {
-        !is_light(&self.service)
-    }
-}
-
-impl Work {
     /// Of its last call.
     pub const fn number(&self) -> u32 {
         self.calls
@@ -118,82 +71,94 @@ impl World {
     }
 
     fn permits(&self, agent: usize, job: &Job) -> bool {
+        let (it, now) = (&self.agents[agent], self.stamp(agent));
+        let at_gate = if self.bug(Bug::PermitTooLong) { earlier(now, Duration::from_secs(55)) } else { now };
+        let has_right = || it.holder.permits_call(job.token.generation, deadline(self.lease()), now).is_ok();
+        self.bug(Bug::CallWithoutPermission)
+            || it.gate.permits(job, at_gate) && (!self.needs_right(job) || self.bug(Bug::RightUnasked) || has_right())
+    }
+
+    fn needs_right(&self, job: &Job) -> bool {
+        job.action.lets_write() && self.set.is_leased()
+    }
+
+    /// The intent's entry, and what the gate and the journal say about it now.
+    fn check(&self, agent: usize, seq: IntentSeq) -> Option<(Entry, Checks)> {
         let it = &self.agents[agent];
-        if self.bug(Bug::CallWithoutPermission) {
-            return true;
-        }
-        if self.bug(Bug::RightUnasked) {
-            return it.gate.permits(job, self.stamp(agent), PERMIT_FOR);
-        }
-        let permit_for = if self.bug(Bug::PermitTooLong) { Duration::from_secs(60) } else { PERMIT_FOR };
-        let lease = self.set.is_leased().then(|| self.lease());
-        it.permits(job, self.stamp(agent), lease, permit_for)
+        let (entry, work) = (it.disk.entry(seq)?, it.works.get(&seq)?.work.as_ref()?);
+        let stale = work.is_stale(entry, &it.disk.book) && !self.bug(Bug::StaleGoesOn);
+        Some((entry.clone(), Checks { permitted: self.permits(agent, &entry.job), stale }))
+    }
+
+    fn task(&mut self, agent: usize, seq: IntentSeq) -> &mut Task {
+        self.agents[agent].works.get_mut(&seq).expect("the intent has a task")
+    }
+
+    fn work_mut(&mut self, agent: usize, seq: IntentSeq) -> &mut Work {
+        self.task(agent, seq).work.as_mut().expect("the journal has the intent")
+    }
+
+    /// Is this event for a task of the present process, and does the task wait for it?
+    fn is_at(&self, agent: usize, epoch: u32, seq: IntentSeq, stage: Stage) -> bool {
+        let it = &self.agents[agent];
+        it.epoch == epoch && it.works.get(&seq).is_some_and(|task| task.stage == stage)
+    }
+
+    fn journal(&mut self, agent: usize, seq: IntentSeq, event: journal::Event) {
+        let at = self.stamp(agent).unix();
+        self.write(agent, Written::Work(seq, journal::Record { at, event }));
     }
 
     pub fn hear_offer(&mut self, agent: usize, mut job: Job) {
         if self.bug(Bug::WrongServer) {
             to_another(&mut job.action);
         }
-        let (seq, heard) = (job.token.intent, self.stamp(agent));
+        let (seq, now) = (job.token.intent, self.stamp(agent));
         let it = &mut self.agents[agent];
-        if it.disk.settled.contains(&seq) {
-            return;
-        }
-        if it.disk.entries.get(&seq).is_some_and(|entry| entry.outcome.is_some()) {
-            self.report_outcomes(agent, true);
-            return;
-        }
-        it.mesh_time = job.mesh_time.map(|at| (at, heard)).or(it.mesh_time);
-        it.gate.offered(seq);
-        if job.action.mutates() && job.is_leased() {
-            it.holder.end(job.token.generation);
-        }
-        if job.action.lets_write()
-            && let Some(conn) = it.conn.as_ref().map(|conn| conn.conn)
-        {
+        let conn = it.conn.as_ref().expect("an offer comes in a session").conn;
+        let offered = Offered::without_work(&job, &it.disk.book, &self.names.regions[it.region]).unwrap_or_else(|| {
+            it.mesh_time.record_offer(&job, now);
+            it.gate.offered(IntentId::from(&job));
+            // The other services have no leases.
+            if job.action.mutates() && !is_light(&job.service) {
+                it.holder.end(job.token.generation);
+            }
+            Offered::by_load(&job, it.works.contains_key(&seq), it.works.len(), it.disk.book.entries().count())
+        });
+        if job.action.lets_write() && matches!(offered, Offered::Taken | Offered::Known) {
             self.ping(agent, conn);
         }
-        if self.agents[agent].works.contains_key(&seq) {
-            self.wake_works(agent);
-            return;
+        match offered {
+            Offered::Settled => {}
+            Offered::Finished(_) => self.report_outcomes(agent, true),
+            Offered::Refused(refused) => self.say_to_node(conn, report(&job, refused.outcome)),
+            Offered::Known => self.wake_works(agent),
+            Offered::Taken => {
+                self.agents[agent].works.insert(seq, Task::new(Stage::Accepting));
+                self.journal(agent, seq, journal::Event::Accepted(Box::new(job)));
+            }
         }
-        let now = self.stamp(agent);
-        let work = Work {
-            job,
-            stage: Stage::Accepting,
-            progress: Progress::default(),
-            started: now,
-            last_call: None,
-            looked_at: now,
-            unreadable: 0,
-            calls: 0,
-            reported: None,
-            before: String::new(),
-            offered: false,
-        };
-        self.agents[agent].works.insert(seq, work);
-        self.write(agent, Written::Accepted(seq));
     }
 
     /// After a restart, from the journal.
-    pub fn resume_work(&mut self, agent: usize, entry: Entry) {
-        let (seq, now) = (entry.job.token.intent, self.stamp(agent));
-        let called = entry.progress.calls > 0;
-        let work = Work {
-            calls: entry.progress.calls,
-            progress: entry.progress,
-            job: entry.job,
-            stage: Stage::Waiting,
-            started: now,
-            last_call: called.then_some(now),
-            looked_at: now,
-            unreadable: 0,
-            reported: None,
-            before: String::new(),
-            offered: false,
-        };
-        self.agents[agent].works.insert(seq, work);
-        self.work_after(agent, seq, MILLI);
+    pub fn resume_work(&mut self, agent: usize) {
+        let unfinished = self.agents[agent].disk.book.entries().filter(|(_, entry)| entry.outcome.is_none());
+        for seq in unfinished.map(|(intent, _)| intent.seq).collect::<Vec<_>>() {
+            self.begin_work(agent, seq);
+            self.work_after(agent, seq, MILLI);
+        }
+    }
+
+    fn begin_work(&mut self, agent: usize, seq: IntentSeq) {
+        let entry = self.agents[agent].disk.entry(seq).expect("the journal has the intent");
+        let work = Some(Work::new(entry.job.clone(), entry, self.stamp(agent)));
+        let task = Task { work, calls: entry.progress.calls, ..Task::new(Stage::Waiting) };
+        self.agents[agent].works.insert(seq, task);
+    }
+
+    fn wait(&mut self, agent: usize, seq: IntentSeq, pause: Duration) {
+        self.task(agent, seq).stage = Stage::Waiting;
+        self.work_after(agent, seq, u64::try_from(pause.as_micros()).unwrap_or(SECOND));
     }
 
     fn work_after(&mut self, agent: usize, seq: IntentSeq, delay: Micros) {
@@ -212,21 +177,17 @@ impl World {
 
     /// It looks.
     pub fn work(&mut self, agent: usize, epoch: u32, seq: IntentSeq) {
-        if self.agents[agent].epoch != epoch {
+        if !self.is_at(agent, epoch, seq, Stage::Waiting) {
             return;
         }
-        let stamp = self.stamp(agent);
-        let Some(work) = self.agents[agent].works.get_mut(&seq).filter(|work| work.stage == Stage::Waiting) else {
-            return;
-        };
-        work.stage = Stage::Looking;
-        work.looked_at = stamp;
-        let (job, accepted) = (work.job.clone(), work.progress.accepted.clone());
-        let offered = self.permits(agent, &job);
-        if let Some(work) = self.agents[agent].works.get_mut(&seq) {
-            work.offered = offered;
+        let Some((entry, checks)) = self.check(agent, seq) else { return };
+        if let Some(outcome) = self.work_mut(agent, seq).give_up(&entry, checks.stale, false) {
+            return self.finish(agent, seq, outcome);
         }
-        let job = self.for_provider(agent, &job);
+        let now = self.stamp(agent);
+        self.work_mut(agent, seq).record_look(checks.permitted, now);
+        self.task(agent, seq).stage = Stage::Looking;
+        let (job, accepted) = (self.agents[agent].mesh_time.for_provider(&entry, now), entry.progress.accepted);
         let (observation, took) = if job.action.is_postgres() {
             self.observe(agent, &job, accepted.is_some())
         } else {
@@ -238,151 +199,95 @@ impl World {
         );
     }
 
-    fn for_provider(&self, agent: usize, job: &Job) -> Job {
-        let (it, now) = (&self.agents[agent], self.stamp(agent));
-        let mesh_now = it.mesh_time.map(|(at, heard)| at.plus(now.since_steady(heard)));
-        match it.disk.entries.get(&job.token.intent) {
-            Some(entry) => entry.job.for_provider(entry.doubtful_since, mesh_now),
-            None => job.clone(),
-        }
-    }
-
     pub fn observed(&mut self, agent: usize, epoch: u32, seq: IntentSeq, observation: Observation) {
-        if self.agents[agent].epoch != epoch {
+        if !self.is_at(agent, epoch, seq, Stage::Looking) {
             return;
         }
+        let Some((mut entry, checks)) = self.check(agent, seq) else { return };
+        entry.progress.in_doubt &= !self.bug(Bug::ForgetsDoubt);
         let now = self.stamp(agent);
-        let Some(entry) = self.agents[agent].disk.entries.get(&seq).cloned() else {
-            self.agents[agent].works.remove(&seq);
-            return;
-        };
-        let Some(work) = self.agents[agent].works.get_mut(&seq).filter(|work| work.stage == Stage::Looking) else {
-            return;
-        };
-        work.unreadable = match observation {
-            Observation::Unreadable { .. } => work.unreadable + 1,
-            _ => 0,
-        };
-        let progress = Progress {
-            since_call: work.last_call.map(|at| now.since(at)).unwrap_or_default(),
-            elapsed: now.since(work.started),
-            look_took: now.since(work.looked_at),
-            unreadable: work.unreadable,
-            ..entry.progress.clone()
-        };
-        let progress =
-            if self.plant == Some(Bug::ForgetsDoubt) { Progress { in_doubt: false, ..progress } } else { progress };
-        let (job, offered) = (work.job.clone(), work.offered);
-        let permitted = self.permits(agent, &job) && (offered || entry.doubtful_since.is_none());
-        let stale = self.agents[agent].is_stale(&job) && !self.bug(Bug::StaleGoesOn);
-        let next = execute::next(&work_job(&self.agents[agent], seq), &progress, &observation, permitted);
-        match next {
+        match self.work_mut(agent, seq).next(&entry, &observation, checks, now) {
             Next::Finish(outcome) => self.finish(agent, seq, outcome),
-            Next::Wait(_) | Next::Call { .. } if stale => {
-                let outcome = execute::give_up(&job, &progress, "stale generation: a newer one is at work");
-                self.finish(agent, seq, outcome);
-            }
-            Next::Wait(pause) => {
-                self.stage(agent, seq, Stage::Waiting);
-                self.work_after(agent, seq, u64::try_from(pause.as_micros()).unwrap_or(SECOND));
-            }
-            Next::Call { before } => self.begin_call(agent, seq, before),
+            Next::Wait(pause) => self.wait(agent, seq, pause),
+            Next::Call { before } => self.begin_call(agent, &entry.job, before),
         }
     }
 
-    fn stage(&mut self, agent: usize, seq: IntentSeq, stage: Stage) {
-        if let Some(work) = self.agents[agent].works.get_mut(&seq) {
-            work.stage = stage;
+    /// No time has passed since the gate permitted it.
+    fn begin_call(&mut self, agent: usize, job: &Job, before: String) {
+        let (seq, now, longest) = (job.token.intent, self.stamp(agent), deadline(self.lease()));
+        let no_right =
+            self.needs_right(job) && self.agents[agent].holder.begin_call(job.token.generation, longest, now).is_err();
+        if no_right && !matches!(self.plant, Some(Bug::CallWithoutPermission | Bug::RightUnasked)) {
+            return self.wait(agent, seq, POLL_MIN);
         }
+        let call = self.agents[agent].gate.record_call(job);
+        let task = self.task(agent, seq);
+        (task.stage, task.call) = (Stage::Starting, Some(call));
+        if self.bug(Bug::CallBeforeJournal) {
+            self.send_call(agent, seq, before.clone());
+        }
+        self.journal(agent, seq, journal::Event::CallStarted { intent: job.into(), before });
     }
 
-    fn begin_call(&mut self, agent: usize, seq: IntentSeq, before: String) {
-        let job = work_job(&self.agents[agent], seq);
-        let (now, lease) = (self.stamp(agent), self.lease());
-        let refused = !self.permits(agent, &job) || self.agents[agent].is_stale(&job) && !self.bug(Bug::StaleGoesOn);
-        let unasked = matches!(self.plant, Some(Bug::CallWithoutPermission | Bug::RightUnasked));
-        let it = &mut self.agents[agent];
-        let no_right = job.action.lets_write()
-            && self.set.is_leased()
-            && it.holder.begin_call(job.token.generation, deadline(lease), now).is_err()
-            && !unasked;
-        if refused || no_right {
-            self.stage(agent, seq, Stage::Waiting);
-            self.work_after(agent, seq, 10 * MILLI);
+    pub fn written_work(&mut self, agent: usize, seq: IntentSeq, record: journal::Record) {
+        let event = record.event.clone();
+        self.agents[agent].disk.book.apply(record);
+        if !self.agents[agent].works.contains_key(&seq) {
             return;
         }
-        self.agents[agent].gate.begin(&job);
-        self.stage(agent, seq, Stage::Starting);
-        if let Some(work) = self.agents[agent].works.get_mut(&seq) {
-            work.before.clone_from(&before);
-        }
-        if self.bug(Bug::CallBeforeJournal) {
-            self.send_call(agent, seq);
-        }
-        self.write(agent, Written::CallStarted { seq, before });
-    }
-
-    pub fn written_work(&mut self, agent: usize, written: Written) {
-        match written {
-            Written::Floor { .. } | Written::Promise { .. } => {}
-            Written::Accepted(seq) => {
-                let it = &mut self.agents[agent];
-                let Some(work) = it.works.get_mut(&seq) else { return };
-                let job = work.job.clone();
-                work.stage = Stage::Waiting;
-                if job.is_leased() {
-                    it.disk.floor = it.disk.floor.max(job.token.generation);
-                }
-                let entry = Entry { job, progress: Progress::default(), outcome: None, doubtful_since: None };
-                it.disk.entries.entry(seq).or_insert(entry);
+        match event {
+            journal::Event::Accepted(_) => {
+                self.begin_work(agent, seq);
                 if !self.crashes_here(agent, Point::Accepted) {
                     self.work_after(agent, seq, 1);
                 }
             }
-            Written::CallStarted { seq, before } => {
-                let at = self.stamp(agent).unix();
-                let Some(entry) = self.agents[agent].disk.entries.get_mut(&seq) else { return };
-                entry.progress.record_call_started(&before);
-                entry.doubtful_since.get_or_insert(at);
+            journal::Event::CallStarted { before, .. } => {
                 if self.crashes_here(agent, Point::Journalled) {
                     return;
                 }
                 if !self.bug(Bug::CallBeforeJournal) {
-                    self.send_call(agent, seq);
+                    self.send_call(agent, seq, before);
                 }
                 self.crashes_here(agent, Point::Sent);
             }
-            Written::CallEnded { seq, result } => {
-                self.call_is_over(agent, seq, result);
+            journal::Event::CallEnded { .. } => {
+                self.end_call(agent, seq);
+                self.wait(agent, seq, Duration::ZERO);
                 self.crashes_here(agent, Point::Ended);
             }
-            Written::Outcome { seq, outcome } => {
-                let Some(entry) = self.agents[agent].disk.entries.get_mut(&seq) else { return };
-                entry.outcome = Some(outcome);
-                self.stage(agent, seq, Stage::Finished);
+            journal::Event::Outcome { intent, .. } => {
+                let it = &mut self.agents[agent];
+                // A call from before a restart is open until the journal has what came of it.
+                let lets_write = it.disk.entry(seq).is_some_and(|entry| entry.job.action.lets_write());
+                if lets_write && !it.gate.has_call_for(&intent.service) && it.disk.lease_record().open_call.is_none() {
+                    it.holder.end_call();
+                }
                 if !self.crashes_here(agent, Point::Finished) {
                     self.report_outcomes(agent, false);
                 }
             }
-            Written::Acknowledged(seq) => {
-                let it = &mut self.agents[agent];
-                it.disk.entries.remove(&seq);
-                it.disk.settled.insert(seq);
-                it.works.remove(&seq);
+            journal::Event::Acknowledged { .. } => {
+                self.end_call(agent, seq);
+                self.agents[agent].works.remove(&seq);
             }
+            journal::Event::Named(_)
+            | journal::Event::Floor { .. }
+            | journal::Event::Promised { .. }
+            | journal::Event::Writers { .. }
+            | journal::Event::Ordered { .. } => {}
         }
     }
 
-    fn send_call(&mut self, agent: usize, seq: IntentSeq) {
-        let now = self.stamp(agent);
-        let Some(work) = self.agents[agent].works.get_mut(&seq) else { return };
-        work.stage = Stage::Calling;
-        work.last_call = Some(now);
-        work.calls += 1;
-        let (job, call, before) = (work.job.clone(), work.calls, work.before.clone());
+    fn send_call(&mut self, agent: usize, seq: IntentSeq, before: String) {
+        let Some((Entry { job, .. }, checks)) = self.check(agent, seq) else { return };
         let epoch = self.agents[agent].epoch;
-        let stale = self.agents[agent].is_stale(&job) && !self.bug(Bug::StaleGoesOn);
-        if stale || !self.permits(agent, &job) {
+        let task = self.task(agent, seq);
+        task.stage = Stage::Calling;
+        task.calls += 1;
+        let call = task.calls;
+        if checks.stale || !checks.permitted {
             let result = Box::new(CallResult::NotApplied { reason: "permission ended before it was sent".to_owned() });
             self.after(1, Event::CallEnded { agent, epoch, seq, call, result });
             return;
@@ -412,42 +317,37 @@ impl World {
     }
 
     pub fn call_ended(&mut self, agent: usize, epoch: u32, seq: IntentSeq, call: u32, result: CallResult) {
-        if self.agents[agent].epoch != epoch {
+        if !self.is_at(agent, epoch, seq, Stage::Calling) || self.task(agent, seq).calls != call {
             return;
         }
-        let now = self.stamp(agent);
-        let Some(work) = self.agents[agent].works.get_mut(&seq) else { return };
-        if work.stage != Stage::Calling || work.calls != call {
-            return;
-        }
-        work.stage = Stage::Ending;
-        work.last_call = Some(now);
+        self.task(agent, seq).stage = Stage::Ending;
         self.counts.unknown_calls += u64::from(matches!(result, CallResult::Unknown { .. }));
-        self.write(agent, Written::CallEnded { seq, result });
+        let now = self.stamp(agent);
+        let work = self.work_mut(agent, seq);
+        work.record_call_ended(&result, now);
+        let intent = work.job().into();
+        self.journal(agent, seq, journal::Event::CallEnded { intent, result });
     }
 
-    fn call_is_over(&mut self, agent: usize, seq: IntentSeq, result: CallResult) {
-        self.agents[agent].gate.end(seq);
-        self.tell_halted(agent);
-        let it = &mut self.agents[agent];
-        if let Some(entry) = it.disk.entries.get_mut(&seq) {
-            entry.progress.record_call_ended(result);
-            entry.doubtful_since = entry.doubtful_since.filter(|_| entry.progress.in_doubt);
-            if entry.job.action.lets_write() {
-                it.holder.end_call();
-            }
+    fn end_call(&mut self, agent: usize, seq: IntentSeq) {
+        let Some(call) = self.task(agent, seq).call.take() else { return };
+        self.agents[agent].gate.end_call(call);
+        if self.work_mut(agent, seq).job().action.lets_write() {
+            self.agents[agent].holder.end_call();
         }
-        self.stage(agent, seq, Stage::Waiting);
-        self.work_after(agent, seq, 1);
+        self.tell_halted(agent);
     }
 
     fn finish(&mut self, agent: usize, seq: IntentSeq, mut outcome: Outcome) {
         if self.bug(Bug::BlockedIsRetried) && outcome.result == (OutcomeResult::Refused { retry: false }) {
             outcome.result = OutcomeResult::Refused { retry: true };
         }
-        self.stage(agent, seq, Stage::Ending);
+        self.task(agent, seq).stage = Stage::Ending;
         self.judge_outcome(agent, seq, &outcome);
-        self.write(agent, Written::Outcome { seq, outcome });
+        let now = self.stamp(agent);
+        let work = self.work_mut(agent, seq);
+        let event = journal::Event::Outcome { intent: work.job().into(), outcome: work.finish(outcome, now) };
+        self.journal(agent, seq, event);
     }
 
     /// `again`: those too that were reported a while ago.
@@ -456,33 +356,34 @@ impl World {
         let it = &mut self.agents[agent];
         let Some(conn) = it.conn.as_ref().filter(|conn| conn.welcomed).map(|conn| conn.conn) else { return };
         let mut reports = Vec::new();
-        for (seq, entry) in &it.disk.entries {
+        for (intent, entry) in it.disk.book.entries() {
             let Some(outcome) = &entry.outcome else { continue };
-            let work = it.works.get_mut(seq);
+            let work = it.works.get_mut(&intent.seq);
             let reported = work.as_ref().and_then(|work| work.reported);
-            if reported.is_some_and(|at| once || !again || now.since_steady(at) < REPORT_AGAIN) {
+            if reported.is_some_and(|at| once || !again || now.certainly_since(at) < REPORT_AGAIN) {
                 continue;
             }
             if let Some(work) = work {
                 work.reported = Some(now);
             }
-            let job = &entry.job;
-            let (run, step, direction) = (job.run.clone(), job.step.clone(), job.direction);
-            let report = Report { run, step, direction, seq: *seq, outcome: outcome.clone() };
-            reports.push(Say::Outcome(Box::new(report)));
+            reports.push(report(&entry.job, outcome.clone()));
         }
         for report in reports {
             self.say_to_node(conn, report);
         }
     }
 
-    pub fn hear_halt(&mut self, agent: usize, asking: u64, run: mesh_core::ids::RunId) {
-        self.agents[agent].gate.halt(asking, run);
+    pub fn hear_halt(&mut self, agent: usize, asking: u64, run: RunId) {
+        self.agents[agent].gate.halt(&run);
+        self.agents[agent].halting.push((asking, run));
         self.tell_halted(agent);
     }
 
     fn tell_halted(&mut self, agent: usize) {
-        let halted = self.agents[agent].gate.take_halted();
+        let it = &mut self.agents[agent];
+        let (out, halted): (Vec<_>, _) =
+            std::mem::take(&mut it.halting).into_iter().partition(|(_, run)| it.gate.has_call_in(run));
+        it.halting = out;
         let Some(conn) = self.agents[agent].conn.as_ref().map(|conn| conn.conn) else { return };
         for (asking, run) in halted {
             self.say_to_node(conn, Say::Halted { asking, run });
@@ -490,10 +391,9 @@ impl World {
     }
 
     pub fn hear_outcome_ack(&mut self, agent: usize, seq: IntentSeq) {
-        self.agents[agent].gate.forget(seq);
-        if self.agents[agent].disk.entries.contains_key(&seq) {
-            self.write(agent, Written::Acknowledged(seq));
-        }
+        let Some(intent) = self.agents[agent].disk.entry(seq).map(|entry| IntentId::from(&entry.job)) else { return };
+        self.agents[agent].gate.forget(&intent);
+        self.journal(agent, seq, journal::Event::Acknowledged { intent });
     }
 }
 
@@ -503,6 +403,11 @@ fn to_another(action: &mut Action) {
     }
 }
 
-fn work_job(agent: &Agent, seq: IntentSeq) -> Job {
-    agent.works[&seq].job.clone()
+fn report(job: &Job, outcome: Outcome) -> Say {
+    let (run, step, direction) = (job.run.clone(), job.step.clone(), job.direction);
+    Say::Outcome(Box::new(Report { run, step, direction, seq: job.token.intent, outcome }))
+}
+
+fn earlier(now: Stamp, by: Duration) -> Stamp {
+    Stamp { boottime: now.boottime - by, monotonic: now.monotonic - by, realtime: now.realtime - by }
 }

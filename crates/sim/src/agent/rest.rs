@@ -78,10 +78,10 @@ impl World {
             && !it.looking
             && it.slips.iter().all(|(_, late)| late.is_zero())
             && it.works.is_empty()
-            && it.disk.entries.is_empty()
+            && it.disk.book.entries().next().is_none()
             && it.subjects.iter().all(super::lane::Lane::rests)
             && self.conns[conn.conn].is_quiet()
-            && it.gate.is_answered()
+            && it.gate.unanswered_pings() <= 1
             && self.net.is_clear(Self::agents_of(it.region), coordinator(node))
             && self.leader_is_calm(node)
             && self.knows_all(agent, node)
@@ -114,7 +114,7 @@ impl World {
         let told_all =
             told.is_some_and(|told| told.ack.floor == floor && (!it.holder.may_ask() || Some(told.ack.asks) == newest));
         told_all
-            && it.disk.floor == floor
+            && it.disk.floor() == floor
             && it.holder.ack(self.stamp(agent)).promise_left.is_zero()
             && self.nodes[node].fleet.services.values().all(|of| !office.sees_fail(self.names.region(&of.active)))
     }

@@ -70,7 +70,7 @@ impl World {
 
     /// Before it is told: a refusal must not hide a call that may be out.
     pub fn judge_outcome(&mut self, agent: usize, seq: IntentSeq, outcome: &Outcome) {
-        let Some(entry) = self.agents[agent].disk.entries.get(&seq) else { return };
+        let Some(entry) = self.agents[agent].disk.entry(seq) else { return };
         let doubtful = matches!(entry.progress.last_call, Some(CallResult::Unknown { .. }));
         // A later token than its own: it was not applied, or something newer was since.
         let later = match &entry.job.action {

@@ -19,7 +19,7 @@ impl World {
         if !committed {
             self.violated("IntentBeforeEffect", format!("{}: its intent is not committed", job.action.name()));
         }
-        let entry = self.agents[agent].disk.entries.get(&job.token.intent);
+        let entry = self.agents[agent].disk.entry(job.token.intent);
         if entry.is_none_or(|entry| entry.progress.calls == 0) {
             self.violated("IntentBeforeEffect", format!("{}: the journal does not have the call", job.action.name()));
         }

@@ -3,9 +3,8 @@
 use std::fs;
 use std::sync::LazyLock;
 
-use mesh_agent::journal::book::Book;
 use mesh_agent::journal::frame::{self, Frame};
-use mesh_agent::journal::{Event, Journal, Record};
+use mesh_agent::journal::{Book, Event, Journal, Record, record};
 use mesh_agent::prober::watched::Watched;
 use mesh_core::ids::RegionId;
 use mesh_core::time::Timestamp;
@@ -54,7 +53,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let mut all = golden();
     let mut seeds = vec![list(&all)];
     // Ends in the middle: accepted, called, not acknowledged.
-    all.retain(|record| Record::decode(record).is_ok());
+    all.retain(|record| record::decode(record).is_ok());
     seeds.push(list(&all[..2]));
     seeds
 }
@@ -62,9 +61,9 @@ fn seeds() -> Vec<Vec<u8>> {
 fn check(input: &[u8]) -> bool {
     let (mut rest, mut book, mut accepted) = (input, Book::default(), false);
     while let Some(bytes) = super::apply::next(&mut rest) {
-        let Ok(record) = Record::decode(&bytes) else { continue };
-        let written = record.encode();
-        assert_eq!(Record::decode(&written), Ok(record.clone()), "what was accepted is another once it was stored");
+        let Ok(record) = record::decode(&bytes) else { continue };
+        let written = record::encode(&record);
+        assert_eq!(record::decode(&written), Ok(record.clone()), "what was accepted is another once it was stored");
         let framed = frame::encode(&written).expect("a record fits in a frame");
         assert_eq!(frame::decode(&framed), Frame::Whole { body: &written, rest: b"" });
         book.apply(record);
@@ -80,11 +79,11 @@ fn check(input: &[u8]) -> bool {
 static GOOD: LazyLock<(Vec<Vec<u8>>, Vec<u8>)> = LazyLock::new(|| {
     let dir = scratch::dir();
     let mut journal = Journal::open(dir.path(), Timestamp::default()).expect("a new journal opens");
-    let records = golden().into_iter().filter_map(|bytes| Record::decode(&bytes).ok());
+    let records = golden().into_iter().filter_map(|bytes| record::decode(&bytes).ok());
     let records: Vec<Record> = records.filter(|record| !matches!(record.event, Event::Named(_))).collect();
     records.iter().for_each(|record| journal.append(record.clone()).expect("it can be written"));
     let file = fs::read(dir.path().join("journal")).expect("it was written");
-    (records.iter().map(Record::encode).collect(), file)
+    (records.iter().map(record::encode).collect(), file)
 });
 
 fn damage_check(input: &[u8]) -> bool {
@@ -99,7 +98,7 @@ fn damage_check(input: &[u8]) -> bool {
         assert!(records.starts_with(&kept), "what stayed in its place is read in another order");
     }
     let mut book = Book::default();
-    kept.iter().filter_map(|body| Record::decode(body).ok()).for_each(|record| book.apply(record));
+    kept.iter().filter_map(|body| record::decode(body).ok()).for_each(|record| book.apply(record));
     assert_eq!(*journal.book(), book, "the book holds something else than the records");
     true
 }
@@ -109,7 +108,7 @@ fn bodies(file: &[u8]) -> Vec<Vec<u8>> {
     let mut rest = file.strip_prefix(MAGIC).expect("a journal that was opened begins as one");
     let mut bodies = Vec::new();
     while let Frame::Whole { body, rest: behind } = frame::decode(rest) {
-        if !Record::decode(body).is_ok_and(|record| matches!(record.event, Event::Named(_))) {
+        if !record::decode(body).is_ok_and(|record| matches!(record.event, Event::Named(_))) {
             bodies.push(body.to_vec());
         }
         rest = behind;

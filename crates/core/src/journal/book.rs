@@ -3,16 +3,15 @@
 use std::collections::btree_map::Entry::Vacant;
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::emergency::INTENTS_FROM;
-use mesh_core::execute::{CallResult, Job, Progress};
-use mesh_core::ids::{Generation, IntentSeq, RegionId, ServiceId};
-use mesh_core::lease;
-use mesh_core::lease::holder::Promise;
-use mesh_core::notice;
-use mesh_core::run::Outcome;
-use mesh_core::time::Timestamp;
-
-use super::record::{Event, IntentId, Ordered, Record};
+use super::{Event, IntentId, Ordered, Record};
+use crate::emergency::INTENTS_FROM;
+use crate::execute::{CallResult, Job, Progress};
+use crate::ids::{Generation, IntentSeq, RegionId, ServiceId};
+use crate::lease;
+use crate::lease::holder::Promise;
+use crate::notice;
+use crate::run::Outcome;
+use crate::time::Timestamp;
 
 /// Acknowledged intents that are remembered for each service, so that an offer that comes late is not run again. A
 /// leader offers only open intents, and a run has at most a few open at once.

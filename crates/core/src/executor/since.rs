@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::time::Timestamp;
-
-use crate::clock::Stamp;
+use crate::lease::Stamp;
+use crate::time::Timestamp;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Since {
