@@ -362,7 +362,7 @@ static POLICY: Record = record(&[
     default(
         "automatic",
         Kind::Word(&AUTOMATIC),
-        USUAL.automatic.name(),
+        const { USUAL.automatic.name() },
         "What happens when the active region is down. off: people are notified. notify: they also read what would be done. \
          fence: do what can be undone, then ask one person, or two if more may be lost than objectives.rpo. full: move the service. \
          All but off need a critical check.",
@@ -387,7 +387,7 @@ static POLICY: Record = record(&[
     default(
         "loss",
         Kind::Word(&words(&["block", "accept"])),
-        USUAL.loss.name(),
+        const { USUAL.loss.name() },
         "block: an expected loss above objectives.rpo, or one that was never measured, blocks an automatic promotion.",
     ),
     optional(
@@ -426,7 +426,7 @@ static POLICY: Record = record(&[
     default(
         "protect",
         Kind::Word(&words(&["manual", "automatic"])),
-        USUAL.protect.name(),
+        const { USUAL.protect.name() },
         "Who makes the region that the service has left its standby again. manual: a person, with `meshctl protect`. automatic: the \
          mesh, once that region is back and closed.",
     ),
