@@ -33,6 +33,7 @@ pub mod probe;
 mod promote;
 mod prospect;
 mod rejoin;
+mod silence;
 pub(crate) mod state;
 mod synchronous;
 #[cfg(test)]
@@ -60,6 +61,7 @@ pub struct PostgresConfig {
 pub(crate) struct Servers {
     sessions: Sessions,
     positions: positions::Positions,
+    silences: silence::Silences,
     rejoins: rejoin::Rejoins,
     resolver: Resolver,
 }
@@ -69,6 +71,7 @@ impl Servers {
         Self {
             sessions: Sessions::new(credentials_dir, resolver.clone()),
             positions: positions::Positions::default(),
+            silences: silence::Silences::default(),
             rejoins: rejoin::Rejoins::new(config),
             resolver,
         }

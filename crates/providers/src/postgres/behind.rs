@@ -76,7 +76,12 @@ impl Servers {
         let answer = tokio::time::timeout(PRIMARY_WITHIN, async {
             self.sessions.open(primary).await?.json::<Option<Flushed>>(&question).await
         });
-        match answer.await {
+        self.silences.record_question(primary, asked);
+        let answer = answer.await;
+        if answer.is_ok() {
+            self.silences.record_answer(primary);
+        }
+        match answer {
             Ok(Ok(Some(Flushed { origin, flushed }))) => {
                 let position = Position { asked, asked_at, timeline: origin.timeline, flushed };
                 self.positions.note(replica, position, origin);

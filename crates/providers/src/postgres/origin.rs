@@ -1,7 +1,7 @@
 //! What a replica's primary is, as it says itself. A replica of another server looks just as well as one of ours.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mesh_core::manifest::PostgresInstance;
 use serde::Deserialize;
@@ -10,8 +10,7 @@ use super::Servers;
 use super::logins::Login;
 use super::prospect::Follows;
 
-/// The primary may be the dead one: then what it said last has to do. One that was never asked gets the whole time of a
-/// question.
+/// The primary may be dead: after this time its last answer is used. One that never answered gets the whole time of a question.
 const ORIGIN_WITHIN: Duration = Duration::from_secs(1);
 
 /// A standby whose values are lower than its primary's pauses its replay (PostgreSQL, "Hot Standby", "Administrator's
@@ -39,6 +38,8 @@ impl Servers {
             return None;
         }
         match self.positions.origin(replica) {
+            // The measurement of the lag has waited for it already, and goes on asking.
+            Some(_) if self.silences.lasted(source, Instant::now()) >= ORIGIN_WITHIN => {}
             // A session that hangs is forgotten by whoever asks for longer.
             Some(_) => drop(tokio::time::timeout(ORIGIN_WITHIN, self.ask_primary(replica, source)).await),
             None => self.ask_primary(replica, source).await,

@@ -168,6 +168,12 @@ async fn a_scheduled_switchover_starts_at_its_time_and_a_cancelled_one_never() {
     assert_one_writer(&rig, WEST, EAST).await;
     rig.ctl(&["status"]).await.expect(0).says("switches over to us-east-1 at");
     rig.ctl(&["failback", "maip", "--at", "never"]).await.expect(0).says("cancelled");
+
+    let now = rig.ctl(&["--json", "status"]).await.expect(0).json()["now"].as_u64().expect("the mesh's time");
+    rig.ctl(&["failback", "maip", "--yes", "--at", &clock(now + 15_000)]).await.expect(0).says(&home_at);
+    let run = rig.until_settled(&begun(&rig).await).await;
+    assert_eq!(run.state, RunState::Done, "{}", describe(&run));
+    assert_one_writer(&rig, EAST, WEST).await;
 }
 
 /// The demo's world with a network for databases in a third region. The double knows a subnet group by an instance in it.
