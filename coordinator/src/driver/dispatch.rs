@@ -50,6 +50,10 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
         // Closed a moment ago, or the next intent of the same step: its own turn comes.
         let Some(job) = job.filter(|job| job.token.intent == open.intent.1) else { continue };
         info!(agent = %open.agent, run = %open.run, step = %open.step, intent = %open.intent.1, "intent offered");
+        // The agent asks for a lease first, and no region accepts writes meanwhile.
+        if job.action.lets_write() {
+            session.expect_ping();
+        }
         session.send(Message::Offer(v1::Job::from(&job)));
     }
     // Behind the offers: an agent gives up only what it knows.

@@ -215,6 +215,11 @@ impl Session {
         }
     }
 
+    /// As [`Session::nudge`], for a ping that the agent sends without being asked.
+    pub fn expect_ping(&self) {
+        self.lock().is_nudged = true;
+    }
+
     pub fn is_nudged(&self) -> bool {
         self.lock().is_nudged
     }
