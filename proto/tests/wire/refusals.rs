@@ -2,6 +2,7 @@
 
 use mesh_core::execute::{CallResult, Job};
 use mesh_core::fleet::{Command, EnrolledKey, Reply, Service};
+use mesh_core::lease::Fence;
 use mesh_core::manifest::{Manifest, Vantage};
 use mesh_core::plan::{Action, Plan};
 use mesh_core::run::{Approval, Outcome, Run};
@@ -214,4 +215,17 @@ fn a_survey_that_no_agent_of_this_version_could_have_made_is_refused() {
     };
     begins(&question(|e| e.manifest = None), "SurveyQuestion.examine.manifest: is missing");
     begins(&question(|e| e.depth = 0), "SurveyQuestion.examine.depth: is unspecified");
+}
+
+#[test]
+fn an_error_names_the_member_of_a_oneof_and_the_field_on_the_wire() {
+    let held = v1::Held { reason: String::new(), need: Some(v1::held::Need::Consent("/".to_owned())) };
+    let state = v1::RunState { state: Some(v1::run_state::State::Held(held)) };
+    begins(&run(|r| r.state = Some(state)), "Run.state.held.consent: ");
+    let fence = v1::Fence { fence: Some(v1::fence::Fence::LeaseEndpointMs(u64::MAX)) };
+    begins(&refused::<Fence, _>(fence, |_| {}), "Fence.lease_endpoint_ms: ");
+    begins(&manifest(|m| m.rpo_ms = u64::MAX), "Manifest.rpo_ms: ");
+    let note = v1::log_command::Command::NoteReplicas(v1::NoteReplicas { differing: vec![1, 1], ..Default::default() });
+    let command = refused::<(Timestamp, Command), _>(v1::LogCommand { at: 1, command: Some(note) }, |_| {});
+    begins(&command, "NoteReplicas.differing: holds a member twice");
 }
