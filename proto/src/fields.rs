@@ -1,10 +1,10 @@
-//! Decoding of single fields: every helper names the message and the field that it refuses.
+//! Decoding of single fields, for conversions that are written by hand. Every helper names the message and the field
+//! that it refuses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::ids::{Hash32, NameError};
-use mesh_core::time::Timestamp;
+use mesh_core::ids::NameError;
 
 use crate::bounds::{DURATION_MAX, LIST_LEN_MAX, TEXT_BYTES_MAX};
 use crate::error::DecodeError;
@@ -45,27 +45,6 @@ impl Fields {
 
     pub fn name<T: TryFrom<String, Error = NameError>>(self, field: &str, given: String) -> Decoded<T> {
         T::try_from(given).map_err(|e| self.refuse(field, e.to_string()))
-    }
-
-    pub fn name_optional<T: TryFrom<String, Error = NameError>>(
-        self,
-        field: &str,
-        given: Option<String>,
-    ) -> Decoded<Option<T>> {
-        given.map(|name| self.name(field, name)).transpose()
-    }
-
-    pub fn names<T: TryFrom<String, Error = NameError>>(self, field: &str, given: Vec<String>) -> Decoded<Vec<T>> {
-        self.len(field, given.len(), LIST_LEN_MAX)?;
-        given.into_iter().map(|name| self.name(field, name)).collect()
-    }
-
-    pub fn name_set<T: TryFrom<String, Error = NameError> + Ord>(
-        self,
-        field: &str,
-        given: Vec<String>,
-    ) -> Decoded<BTreeSet<T>> {
-        self.set(field, self.names(field, given)?)
     }
 
     fn set<T: Ord>(self, field: &str, given: Vec<T>) -> Decoded<BTreeSet<T>> {
@@ -138,11 +117,6 @@ impl Fields {
         self.map(field, given, |path, text| self.text(path, text))
     }
 
-    pub fn counts(self, field: &str, given: BTreeMap<String, u32>) -> Decoded<BTreeMap<String, u32>> {
-        self.len(field, given.len(), LIST_LEN_MAX)?;
-        given.into_iter().map(|(key, count)| Ok((self.text(field, key)?, count))).collect()
-    }
-
     /// An enum as it stands in a message; unspecified and unknown numbers are refused.
     pub fn enumeration<W, C>(self, field: &str, given: i32) -> Decoded<C>
     where
@@ -162,23 +136,10 @@ impl Fields {
         Ok(duration)
     }
 
-    pub fn hash(self, field: &str, given: &[u8]) -> Decoded<Hash32> {
-        Ok(Hash32(self.bytes(field, given)?))
-    }
-
-    pub fn bytes<const N: usize>(self, field: &str, given: &[u8]) -> Decoded<[u8; N]> {
-        let wrong = || self.refuse(field, format!("has {} bytes, {N} are needed", given.len()));
-        given.try_into().map_err(|_| wrong())
-    }
-
     pub fn status(self, field: &str, given: u32) -> Decoded<u16> {
         let wrong = || self.refuse(field, format!("{given} is no HTTP status (100 to 599)"));
         u16::try_from(given).ok().filter(|status| (100..=599).contains(status)).ok_or_else(wrong)
     }
-}
-
-pub(crate) fn timestamp(millis: u64) -> Timestamp {
-    Timestamp::from_millis(millis)
 }
 
 pub(crate) fn strings<'a, T: ToString + 'a>(names: impl IntoIterator<Item = &'a T>) -> Vec<String> {
