@@ -163,10 +163,11 @@ fn round(
     }
     let of_leases = leases::due(node, &view.all);
     for command in of_leases.commands {
-        match command {
+        if matches!(command, Command::ProveClosed { .. }) {
             // The grant follows it, and what the grant makes due.
-            proof @ Command::ProveClosed { .. } => proposals.propose_ahead(node, proof),
-            other => proposals.propose(&node.replica, other),
+            proposals.propose_ahead(node, command);
+        } else {
+            proposals.propose(&node.replica, command);
         }
     }
     for command in notices {
