@@ -7,7 +7,7 @@ use axum::body::{Body, Bytes};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use serde_json::Value;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::double::{Double, now_ms};
 use crate::error::ApiError;
@@ -20,6 +20,7 @@ use crate::wire::{Node, clock, json, reply};
 use crate::world::settings::Unreachable;
 use crate::{ecs, iam, route53, sqs};
 
+/// A receive call that waits looks this often for messages that have become visible again.
 const POLL: Duration = Duration::from_millis(20);
 
 enum Ending {
@@ -252,7 +253,8 @@ impl Attempt {
             if !empty || now_ms() >= wait_until {
                 break (result, accepting);
             }
-            sleep(POLL).await;
+            let arrival = self.double.world(|world| sqs::arrival(world, &call));
+            let _ = timeout(POLL, arrival.notified()).await;
         };
         match &result {
             Ok(_) => self.log(Outcome::Applied, None),

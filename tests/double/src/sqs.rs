@@ -1,6 +1,9 @@
 //! SQS, as far as a subscriber of notices needs it: standard and FIFO queues, visibility, deduplication.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::Notify;
 
 use crate::error::ApiError;
 use crate::sns::is_fifo;
@@ -53,6 +56,8 @@ pub struct Queue {
     messages: Vec<Message>,
     /// Every message that ever arrived, for whoever asks what was delivered.
     pub arrived: Vec<Message>,
+    /// Wakes one of the receive calls that wait.
+    arrival: Arc<Notify>,
     seen: BTreeMap<String, (u64, String, u64)>,
     sequence: u64,
 }
@@ -95,6 +100,7 @@ impl Sqs {
         let answer = (message.id.clone(), message.sequence);
         queue.arrived.push(message.clone());
         queue.messages.push(message);
+        queue.arrival.notify_one();
         Some(answer)
     }
 }
@@ -121,6 +127,12 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
 pub fn wait_ms(input: &Node) -> u64 {
     let seconds = input.int("WaitTimeSeconds").ok().flatten().unwrap_or(0).clamp(0, WAIT_SECONDS_MAX);
     u64::try_from(seconds).unwrap_or(0) * 1000
+}
+
+/// Tells a receive call that waits of a new message in its queue, as AWS does: at once.
+pub fn arrival(world: &World, call: &Call) -> Arc<Notify> {
+    let queue = queue_key(world, &call.region, &call.input).ok().and_then(|key| world.sqs.queues.get(&key));
+    queue.map(|queue| Arc::clone(&queue.arrival)).unwrap_or_default()
 }
 
 fn send(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
