@@ -6,7 +6,7 @@
 //! The first record is a random name. The mesh binds the agent's name to it, so that a journal that begins anew is not taken for
 //! the one before. After a crash, a call that started without an end may have happened: it is read back before anything else.
 //! A torn last record was never announced to anyone and is cut off. Damage before the last record is something else:
-//! promises are missing, so the agent does not start again under its name.
+//! promises are missing, so the agent does not start again under its name. Records that share a sync therefore share a frame.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -114,18 +114,30 @@ impl Journal {
 
     /// Returns when the record is on disk. After an error the journal is closed to further records.
     pub fn append(&mut self, record: Record) -> Result<(), JournalError> {
+        self.append_all(vec![record])
+    }
+
+    /// The same for several records, with one sync if they fit one frame.
+    pub fn append_all(&mut self, records: Vec<Record>) -> Result<(), JournalError> {
         if self.failed {
             return Err(JournalError::Failed);
         }
-        let body = record::encode(&record);
-        let frame = frame::encode(&body).ok_or(JournalError::TooLarge { bytes: body.len() })?;
+        let Some(at) = records.last().map(|record| record.at) else { return Ok(()) };
+        let body = record::encode_all(&records);
+        let Some(frame) = frame::encode(&body) else {
+            return match records.len() {
+                1 => Err(JournalError::TooLarge { bytes: body.len() }),
+                _ => records.into_iter().try_for_each(|record| self.append(record)),
+            };
+        };
         self.failed = true;
         let path = self.directory.join(FILE_NAME);
         self.file.write_all(&frame).map_err(io_error("appending to", &path))?;
         self.file.sync_data().map_err(io_error("syncing", &path))?;
         self.bytes = self.bytes.saturating_add(u64::try_from(frame.len()).unwrap_or(u64::MAX));
-        let at = record.at;
-        self.book.apply(record);
+        for record in records {
+            self.book.apply(record);
+        }
         if self.bytes > self.compact_bytes && self.bytes / 2 > self.compacted_bytes {
             (self.file, self.bytes) = write_compacted(&self.directory, self.id, &self.book, at)?;
             self.compacted_bytes = self.bytes;
@@ -170,11 +182,12 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
         match frame::decode(rest) {
             Frame::End => return Ok((id, book)),
             Frame::Whole { body, rest: behind } => {
-                let record = record::decode(body).map_err(|reason| damaged(offset, &reason))?;
-                if let Event::Named(named) = &record.event {
-                    id.get_or_insert(*named);
+                for record in record::decode_all(body).map_err(|reason| damaged(offset, &reason))? {
+                    if let Event::Named(named) = &record.event {
+                        id.get_or_insert(*named);
+                    }
+                    book.apply(record);
                 }
-                book.apply(record);
                 rest = behind;
             }
             Frame::Broken if frame::holds_a_frame(rest.get(1..).unwrap_or_default()) => {

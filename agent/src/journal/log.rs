@@ -1,17 +1,24 @@
-//! The journal as async tasks see it: appends wait for the disk on a thread of their own.
+//! The journal as async tasks see it: appends wait for the disk on a thread of their own. Records that come while the disk works
+//! share the next sync.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use mesh_core::notice;
 use mesh_runtime::blocking;
 use tokio::sync::watch;
 
-use super::{Book, Journal, JournalError, Record};
+use super::frame::BODY_MAX;
+use super::{Book, Event, Journal, JournalError, Record, record};
+
+/// With so many records waiting, a notice waits for the disk as everything else does.
+const UNSYNCED_MAX: usize = 64;
 
 /// Where the executor writes what it is about to do. A test's log can stop between any two records.
 #[async_trait]
 pub trait Log: Send + Sync {
-    /// Returns when the record is on disk.
+    /// Returns when the record is on disk. There is one exception: that a notice beside the runs was accepted is written with the
+    /// next record, at the latest with the start of its call. It promises nothing, and the leader offers it again after a crash.
     async fn append(&self, record: Record) -> Result<(), JournalError>;
 
     /// Shows what the records on disk add up to. `look` must be quick.
@@ -25,16 +32,32 @@ pub struct JournalLog {
 }
 
 struct Inner {
-    /// Locked while the disk works.
-    journal: Mutex<Journal>,
+    /// Locked while the disk works. Tasks get it in the order of their records, so none waits for the sync of a later one.
+    disk: Arc<tokio::sync::Mutex<Disk>>,
+    waiting: Mutex<Waiting>,
     /// A copy for readers, who must not wait for the disk.
     book: Mutex<Book>,
+}
+
+struct Disk {
+    journal: Journal,
+    /// Number of the last record that is on it.
+    written: u64,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// One for each task that waits, and up to [`UNSYNCED_MAX`] for which none does.
+    records: Vec<Record>,
+    /// Number of the last record that was added.
+    added: u64,
 }
 
 impl JournalLog {
     pub fn new(journal: Journal) -> Self {
         let book = Mutex::new(journal.book().clone());
-        let inner = Inner { journal: Mutex::new(journal), book };
+        let disk = Arc::new(tokio::sync::Mutex::new(Disk { journal, written: 0 }));
+        let inner = Inner { disk, waiting: Mutex::default(), book };
         Self { inner: Arc::new(inner), failed: watch::Sender::new(false) }
     }
 
@@ -45,10 +68,46 @@ impl JournalLog {
 }
 
 impl Inner {
-    fn append(&self, record: Record) -> Result<(), JournalError> {
-        let mut journal = lock(&self.journal);
-        journal.append(record.clone())?;
-        lock(&self.book).apply(record);
+    async fn append(self: Arc<Self>, record: Record) -> Result<(), JournalError> {
+        // Refused here, since it must not fail the records beside it.
+        let bytes = record::encode(&record).len();
+        if bytes > BODY_MAX {
+            return Err(JournalError::TooLarge { bytes });
+        }
+        let Some(number) = self.add(record) else { return Ok(()) };
+        let mut disk = Arc::clone(&self.disk).lock_owned().await;
+        if disk.written >= number {
+            return Ok(());
+        }
+        blocking::run(move || self.write(&mut disk)).await.unwrap_or(Err(JournalError::Failed))
+    }
+
+    /// The number of the record. None: nobody has to wait for it.
+    fn add(&self, record: Record) -> Option<u64> {
+        let mut waiting = lock(&self.waiting);
+        let is_notice = matches!(&record.event, Event::Accepted(job) if notice::is_beside_runs(job));
+        let may_wait = is_notice && waiting.records.len() < UNSYNCED_MAX;
+        if may_wait {
+            // It is applied again when it is written, which changes nothing.
+            lock(&self.book).apply(record.clone());
+        }
+        waiting.records.push(record);
+        waiting.added = waiting.added.saturating_add(1);
+        (!may_wait).then_some(waiting.added)
+    }
+
+    /// Writes all that waits. Once a write has failed every later one does, so no task takes a lost record for written.
+    fn write(&self, disk: &mut Disk) -> Result<(), JournalError> {
+        let (records, last) = {
+            let mut waiting = lock(&self.waiting);
+            (std::mem::take(&mut waiting.records), waiting.added)
+        };
+        disk.journal.append_all(records.clone())?;
+        disk.written = last;
+        let mut book = lock(&self.book);
+        for record in records {
+            book.apply(record);
+        }
         Ok(())
     }
 }
@@ -56,9 +115,7 @@ impl Inner {
 #[async_trait]
 impl Log for JournalLog {
     async fn append(&self, record: Record) -> Result<(), JournalError> {
-        let inner = Arc::clone(&self.inner);
-        let appended = blocking::run(move || inner.append(record)).await;
-        let result = appended.unwrap_or(Err(JournalError::Failed));
+        let result = Arc::clone(&self.inner).append(record).await;
         if let Err(error) = &result {
             tracing::error!(error = error as &dyn std::error::Error, "the journal took no record");
             let refused_only = matches!(error, JournalError::TooLarge { .. });

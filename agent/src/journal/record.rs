@@ -64,11 +64,33 @@ pub fn encode(record: &Record) -> Vec<u8> {
     v1::JournalRecord { at: record.at.as_millis(), record: Some(on_disk) }.encode_to_vec()
 }
 
+/// The body of one frame with all of `records`.
+pub fn encode_all(records: &[Record]) -> Vec<u8> {
+    if let [record] = records {
+        return encode(record);
+    }
+    let batch = v1::JournalBatch { records: records.iter().map(encode).collect() };
+    v1::JournalRecord { at: 0, record: Some(v1::journal_record::Record::Batch(batch)) }.encode_to_vec()
+}
+
+/// The records of one frame, in their order.
+pub fn decode_all(body: &[u8]) -> Result<Vec<Record>, String> {
+    let record = v1::JournalRecord::decode(body).map_err(|error| error.to_string())?;
+    if let Some(v1::journal_record::Record::Batch(batch)) = &record.record {
+        return batch.records.iter().map(|body| decode(body)).collect();
+    }
+    from_wire(record).map(|record| vec![record])
+}
+
 /// Errors say what is wrong with the record, for people.
 pub fn decode(body: &[u8]) -> Result<Record, String> {
+    from_wire(v1::JournalRecord::decode(body).map_err(|error| error.to_string())?)
+}
+
+fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
     use v1::journal_record::Record as On;
-    let record = v1::JournalRecord::decode(body).map_err(|error| error.to_string())?;
     let event = match record.record.ok_or("a record of a kind that this version does not know")? {
+        On::Batch(_) => return Err("a batch in the place of one record".to_owned()),
         On::Name(name) => {
             let id = name.id.as_slice().try_into().map_err(|_| "a journal's name has 16 bytes")?;
             Event::Named(JournalId(id))

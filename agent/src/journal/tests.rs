@@ -70,6 +70,56 @@ fn a_crash_between_any_two_records_loses_nothing_that_was_appended() {
 }
 
 #[test]
+fn records_of_one_sync_outlive_a_crash_together_or_not_at_all() {
+    let (directory, story) = (tempfile::tempdir().expect("a directory"), story());
+    let mut journal = open(directory.path()).expect("a new journal opens");
+    journal.append(story[0].clone()).expect("the disk takes it");
+    let before = std::fs::read(directory.path().join(FILE_NAME)).expect("it is there").len();
+    journal.append_all(story[1..].to_vec()).expect("the disk takes them");
+    drop(journal);
+    let mut bytes = std::fs::read(directory.path().join(FILE_NAME)).expect("it is there");
+    assert_eq!(open(directory.path()).expect("opens").book(), &book_of(&story));
+    // The disk wrote the end of the batch, and not its beginning.
+    bytes[before..before + 40].fill(0);
+    std::fs::write(directory.path().join(FILE_NAME), bytes).expect("written");
+    assert_eq!(open(directory.path()).expect("a torn end is no damage").book(), &book_of(&story[..1]));
+}
+
+/// How many records each frame of the file has, after the journal's name.
+fn frames(directory: &Path) -> Vec<usize> {
+    let bytes = std::fs::read(directory.join(FILE_NAME)).expect("it is there");
+    let (mut rest, mut frames) = (&bytes[MAGIC.len()..], Vec::new());
+    while let Frame::Whole { body, rest: behind } = frame::decode(rest) {
+        frames.push(record::decode_all(body).expect("records").len());
+        rest = behind;
+    }
+    frames.split_off(1)
+}
+
+#[tokio::test]
+async fn a_notice_needs_one_sync_before_its_call_and_a_step_of_a_run_two() {
+    for (job, expected) in [(notice(3, 7), vec![2]), (job(3, 7), vec![1, 1])] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let log = JournalLog::new(open(directory.path()).expect("a new journal opens"));
+        let intent = IntentId::from(&job);
+        log.append(record(1, Event::Accepted(Box::new(job)))).await.expect("taken");
+        log.read(&mut |book| assert!(book.entry(&intent).is_some()));
+        log.append(record(2, Event::CallStarted { intent, before: "{}".to_owned() })).await.expect("taken");
+        assert_eq!(frames(directory.path()), expected);
+    }
+}
+
+#[tokio::test]
+async fn records_that_come_at_once_are_each_written_once_and_in_order() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let log = JournalLog::new(open(directory.path()).expect("a new journal opens"));
+    let appended = futures::future::join_all(story().into_iter().map(|record| log.append(record))).await;
+    assert!(appended.iter().all(Result::is_ok));
+    assert_eq!(frames(directory.path()).iter().sum::<usize>(), story().len());
+    log.read(&mut |book| assert_eq!(book, &book_of(&story())));
+}
+
+#[test]
 fn a_journal_keeps_its_id_and_a_new_one_has_another() {
     let (directory, another) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("another"));
     let id = open(directory.path()).expect("a new journal").id();
