@@ -86,6 +86,8 @@ def test_every_channel_is_tried_and_each_result_is_shown(stand, receivers):
         schemas.slack(body)
     for body in teams.bodies():
         schemas.teams(body)
+    for body in pager.bodies():
+        schemas.pagerduty(body)
     for _, path, _, body in genie.seen:
         schemas.opsgenie(path, body)
 
@@ -118,3 +120,9 @@ def test_the_schemas_refuse_what_the_services_would():
         schemas.teams({"attachments": [{"content": card}]})
     with pytest.raises(ValueError):
         schemas.opsgenie("/v2/alerts", {"message": "x", "priority": "P6"})
+    trigger = {"routing_key": "x", "event_action": "trigger"}
+    payload = {"summary": "x", "source": "x", "severity": "info"}
+    schemas.pagerduty({**trigger, "payload": payload})
+    for event in (trigger, {**trigger, "event_action": "resolve"}, {**trigger, "payload": {**payload, "severity": "page"}}):
+        with pytest.raises(ValidationError):
+            schemas.pagerduty(event)
