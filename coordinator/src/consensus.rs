@@ -5,7 +5,7 @@
 //! read that must not be stale, a permission for an agent) waits for [`Consensus::read_index`] first: being leader by
 //! one's own account proves nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,6 +127,9 @@ pub struct Consensus {
     admission: Arc<Admission>,
     heard: Arc<Heard>,
     differing: Arc<watch::Sender<agreement::Differing>>,
+    /// The other voters that said at the last comparison that their renewal is overdue, and when each certificate ends.
+    overdue: watch::Sender<BTreeMap<u64, u64>>,
+    own_overdue: Overdue,
     leadership: watch::Sender<Leadership>,
     proposals: Semaphore,
     rounds: confirm::Rounds,
@@ -141,6 +144,9 @@ pub struct Consensus {
 /// This node's wall clock.
 pub type Wall = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
+/// When this node's certificate ends, if its renewal is overdue.
+pub type Overdue = Arc<dyn Fn() -> Option<Timestamp> + Send + Sync>;
+
 /// What consensus takes from the machine that it runs on. A test or a simulation has its own.
 #[derive(Clone)]
 pub struct Surroundings {
@@ -148,6 +154,7 @@ pub struct Surroundings {
     /// What happens when the disk fails.
     pub fatal: Fatal,
     pub wall: Wall,
+    pub overdue: Overdue,
     /// When the log is synced; `None` leaves that to threads.
     pub disk: Option<Arc<dyn Disk>>,
     /// What this node's version can apply. A test or a simulation has other versions beside this one.
@@ -158,7 +165,8 @@ pub struct Surroundings {
 
 impl Surroundings {
     pub fn new(dial: Dial, fatal: Fatal) -> Self {
-        Self { dial, fatal, wall: Arc::new(unix_now), disk: None, level: LEVEL, level_of: Command::level }
+        let overdue: Overdue = Arc::new(|| None);
+        Self { dial, fatal, wall: Arc::new(unix_now), overdue, disk: None, level: LEVEL, level_of: Command::level }
     }
 }
 
@@ -168,17 +176,15 @@ pub type RaftService = v1::raft_server::RaftServer<service::RaftHandler>;
 impl Consensus {
     /// Opens what is on disk and takes part. A failing disk ends the process.
     pub async fn start(config: ConsensusConfig, identities: Arc<Identities>) -> Result<Arc<Self>, ConsensusError> {
+        let own = Arc::clone(&identities);
+        let overdue: Overdue = Arc::new(move || own.overdue_until(unix_now()));
         let dial: Dial = Arc::new(move |address| grpc::connect(address, &identities).map_err(|e| e.to_string()));
-        Self::start_with(config, dial, Fatal::exit_process()).await
+        Self::start_in(config, Surroundings { overdue, ..Surroundings::new(dial, Fatal::exit_process()) }).await
     }
 
-    /// As [`Consensus::start`], with another way to the other nodes and something else to do when the disk fails.
-    pub async fn start_with(config: ConsensusConfig, dial: Dial, fatal: Fatal) -> Result<Arc<Self>, ConsensusError> {
-        Self::start_in(config, Surroundings::new(dial, fatal)).await
-    }
-
+    /// As [`Consensus::start`], in other surroundings.
     pub async fn start_in(config: ConsensusConfig, surroundings: Surroundings) -> Result<Arc<Self>, ConsensusError> {
-        let Surroundings { dial, fatal, wall, disk, level, level_of } = surroundings;
+        let Surroundings { dial, fatal, wall, overdue, disk, level, level_of } = surroundings;
         let raft_config = Arc::new(raft_config(&config)?);
         let opened = {
             let (config, fatal) = (config.clone(), fatal.clone());
@@ -209,6 +215,8 @@ impl Consensus {
         let consensus = Arc::new(Self {
             leadership: watch::Sender::new(Leadership::default()),
             differing: Arc::new(watch::Sender::new(agreement::Differing::default())),
+            overdue: watch::Sender::default(),
+            own_overdue: overdue,
             proposals: Semaphore::new(PROPOSALS_MAX),
             rounds: confirm::Rounds::default(),
             time,
@@ -259,6 +267,7 @@ impl Consensus {
             Arc::clone(&self.admission),
             service::Leader { heard: Arc::clone(&self.heard), time: Arc::clone(&self.time) },
             Arc::clone(&self.differing),
+            Arc::clone(&self.own_overdue),
         );
         let server = v1::raft_server::RaftServer::new(handler);
         server.max_decoding_message_size(grpc::MESSAGE_MAX).max_encoding_message_size(grpc::MESSAGE_MAX)

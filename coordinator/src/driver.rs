@@ -25,7 +25,7 @@ use crate::node::Node;
 use crate::view;
 
 pub mod automatic;
-mod certificate;
+pub mod certificate;
 pub mod dispatch;
 mod drills;
 pub mod late_calls;

@@ -35,10 +35,9 @@ impl Peers {
         self.identities.not_after()
     }
 
-    /// The same, but only if its renewal is overdue. A certificate is renewed with a third of its lifetime left.
+    /// The same, but only if its renewal is overdue.
     pub fn overdue_until(&self, now: Timestamp) -> Option<Timestamp> {
-        let subject = &self.identities.current().subject;
-        (subject.not_after.since(now) < subject.lifetime() / 6).then_some(subject.not_after)
+        self.identities.overdue_until(now)
     }
 
     pub fn authority_until(&self) -> Timestamp {

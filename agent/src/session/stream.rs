@@ -284,7 +284,13 @@ impl Conversation<'_> {
     fn ping(&self) {
         let nonce = self.link.gate.ping();
         let self_report = Some(self.link.self_report());
-        self.say(Say::Ping(v1::Ping { nonce, self_report, standings: self.link.leases.standings() }));
+        let overdue = self.link.identities.overdue_until(self.link.clock.stamp().unix());
+        self.say(Say::Ping(v1::Ping {
+            nonce,
+            self_report,
+            standings: self.link.leases.standings(),
+            overdue_certificate_until: overdue.map(Timestamp::as_millis),
+        }));
     }
 
     fn hear_pong(&mut self, pong: v1::Pong) -> Result<(), String> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::Manifest;
 use mesh_core::survey::Finding;
+use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 
 /// With one alone, its restart leaves its region without hands.
@@ -17,6 +18,7 @@ pub fn agents<'a>(status: &v1::GetStatusResponse, manifests: impl Iterator<Item 
     }
     let mut findings: Vec<Finding> = status.agents.iter().filter(|agent| !agent.connected).map(gone).collect();
     findings.extend(status.agents.iter().filter_map(passed_on));
+    findings.extend(status.agents.iter().filter_map(certificate));
     let connected = by_region(status);
     for region in wanted.iter().map(String::as_str).chain(connected.keys().copied()).collect::<BTreeSet<_>>() {
         let here = connected.get(region).map_or(0, |agents| agents.len());
@@ -69,6 +71,16 @@ fn passed_on(agent: &v1::AgentStatus) -> Option<Finding> {
             "repair the network from {} to the leader's region: with one more failure, its leases end",
             agent.region
         ),
+    ))
+}
+
+fn certificate(agent: &v1::AgentStatus) -> Option<Finding> {
+    let until = Timestamp::from_millis(agent.overdue_certificate_until?);
+    Some(Finding::warning(
+        format!("{} agent {}", agent.region, agent.agent),
+        format!("its certificate ends at {} and was not renewed", crate::render::text::time(until)),
+        "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
+         meshctl pki issue --role agent",
     ))
 }
 
@@ -125,8 +137,18 @@ mod tests {
             last_heard_ms_ago: Some(100),
             open_intents: 0,
             via: None,
+            overdue_certificate_until: None,
         };
         v1::GetStatusResponse { agents: agents.iter().map(agent).collect(), ..v1::GetStatusResponse::default() }
+    }
+
+    #[test]
+    fn an_agent_that_has_not_renewed_its_certificate_is_named() {
+        let mut status = status(&[("a", "r", true), ("b", "r", true)]);
+        status.agents[1].overdue_certificate_until = Some(1);
+        let findings = agents(&status, std::iter::empty());
+        let overdue = findings.iter().filter(|finding| finding.text.contains("was not renewed"));
+        assert_eq!(overdue.map(|finding| finding.subject.as_str()).collect::<Vec<_>>(), ["r agent b"]);
     }
 
     #[test]

@@ -46,7 +46,7 @@ fn one(seen: &Seen) -> Vec<Finding> {
             let node = format!("node {} answers, state {}", status.answered_by, status.applied_index);
             let more = [
                 clock(&subject, seen, status),
-                certificate(&subject, seen, status),
+                certificate(&subject, status),
                 authority(&subject, seen.heard, status),
                 version(&subject, status),
             ];
@@ -70,13 +70,9 @@ fn clock(subject: &str, seen: &Seen, status: &v1::GetStatusResponse) -> Option<F
     }
 }
 
-/// A coordinator's certificate lives for a day and is renewed with eight hours left: one with less than this was not.
-const RENEWED_BEFORE: Duration = Duration::from_secs(4 * 60 * 60);
-
-fn certificate(subject: &str, seen: &Seen, status: &v1::GetStatusResponse) -> Option<Finding> {
+fn certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding> {
     let until = Timestamp::from_millis(status.certificate_until);
-    // An older coordinator does not say.
-    (status.certificate_until > 0 && until.since(seen.heard) < RENEWED_BEFORE).then(|| {
+    status.certificate_overdue.then(|| {
         let text = format!("its certificate ends at {} and was not renewed", text::time(until));
         let mend = "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new \
                     certificate: meshctl pki issue --role coordinator";
@@ -252,6 +248,7 @@ mod tests {
             state_differs: false,
             state_unclear: false,
             certificates: Vec::new(),
+            overdue_certificate_until: None,
         };
         v1::GetStatusResponse {
             now,
@@ -307,13 +304,11 @@ mod tests {
         );
         assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.version = "0.0.1".to_owned()), Level::Warning);
         assert_eq!(
-            of(&|status: &mut v1::GetStatusResponse| status.certificate_until = 1_000_010 + 24 * 3_600_000),
-            Level::Ok
-        );
-        assert_eq!(
             of(&|status: &mut v1::GetStatusResponse| status.certificate_until = 1_000_010 + 3_600_000),
-            Level::Warning
+            Level::Ok,
+            "a short certificate that is renewed on time"
         );
+        assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.certificate_overdue = true), Level::Warning);
         let days = |days: u64| 1_000_010 + days * 24 * 3_600_000;
         assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.authority_until = days(90)), Level::Ok);
         assert_eq!(of(&|status: &mut v1::GetStatusResponse| status.authority_until = days(30)), Level::Warning);

@@ -12,6 +12,7 @@ use mesh_core::fleet::{Command, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, JournalId, RegionId, RunId, ServiceId};
 use mesh_core::run::StallKind;
 use mesh_core::signal::Signal;
+use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use mesh_runtime::identity;
 use mesh_runtime::seldom::Seldom;
@@ -315,6 +316,7 @@ fn hear(node: &Node, session: &Arc<Session>, message: Heard) -> Result<(), Statu
             if let Some(report) = ping.self_report.filter(|_| is_present(node, session)) {
                 node.signals.note_self(&session.agent, report.into());
             }
+            session.note_overdue_until(ping.overdue_certificate_until.map(Timestamp::from_millis));
             leases::record(node, session, ping.standings);
             node.pongs.ask(session, ping.nonce);
         }

@@ -132,6 +132,7 @@ impl Admission {
             now: self.time.running().map(|now| now.as_millis()),
             clock: self.time.wall().as_millis(),
             level: self.level,
+            overdue_certificate_until: None,
             mark: at.and_then(|at| self.store.with_machine(|machine| machine.mark_at(at))).map(agreement::mark_to),
         }
     }

@@ -169,9 +169,14 @@ async fn compare(consensus: &Consensus) -> Option<(Mark, Vec<u64>, Verdict)> {
     let asked = voters.iter().filter(|voter| voter.id != id).map(|voter| async {
         let request = v1::StandingRequest { admit: None, at: Some(own.index), differs: None };
         let standing = ask_member(ASK_WITHIN, &consensus.peers, voter, request).await.ok()?;
-        Some((voter.id, mark_from(standing.mark?)?))
+        Some((voter.id, standing))
     });
-    let others: Vec<(u64, Mark)> = join_all(asked).await.into_iter().flatten().collect();
+    let standings: Vec<(u64, v1::StandingResponse)> = join_all(asked).await.into_iter().flatten().collect();
+    // The answers also tell the leader whose certificate people should hear of.
+    let overdue = standings.iter().filter_map(|(id, standing)| Some((*id, standing.overdue_certificate_until?)));
+    consensus.overdue.send_replace(overdue.collect());
+    let marks = standings.into_iter().filter_map(|(id, standing)| Some((id, mark_from(standing.mark?)?)));
+    let others: Vec<(u64, Mark)> = marks.collect();
     let votes = voters.iter().any(|voter| voter.id == id);
     let answered = others.iter().map(|(id, _)| *id).collect();
     Some((own, answered, judge(&own, votes, &others, voters.len())))

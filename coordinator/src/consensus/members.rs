@@ -41,6 +41,7 @@ impl Consensus {
             state_differs: differing.get(*id).is_some(),
             state_unclear: differing.get(*id).is_some_and(|difference| difference.is_unclear),
             certificates: Vec::new(),
+            overdue_certificate_until: self.overdue.borrow().get(id).copied(),
         };
         v1::Membership {
             leader: metrics.current_leader.unwrap_or_default(),

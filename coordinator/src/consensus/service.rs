@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::Overdue;
 use super::admission::Admission;
 use super::agreement::Differing;
 use super::convert::{self, WireError};
@@ -32,6 +33,7 @@ pub struct RaftHandler {
     admission: Arc<Admission>,
     leader: Leader,
     differing: Arc<watch::Sender<Differing>>,
+    overdue: Overdue,
     /// One snapshot at a time: a second stream could only be a repetition of the first.
     receiving: Arc<Semaphore>,
 }
@@ -51,8 +53,9 @@ impl RaftHandler {
         admission: Arc<Admission>,
         leader: Leader,
         differing: Arc<watch::Sender<Differing>>,
+        overdue: Overdue,
     ) -> Self {
-        Self { own_id, raft, store, admission, leader, differing, receiving: Arc::new(Semaphore::new(1)) }
+        Self { own_id, raft, store, admission, leader, differing, overdue, receiving: Arc::new(Semaphore::new(1)) }
     }
 
     fn is_member(&self, node: u64) -> bool {
@@ -236,7 +239,8 @@ impl v1::raft_server::Raft for RaftHandler {
         if let Some(node) = asked.differs.filter(|node| is_of_own_group && self.is_member(*node)) {
             self.differing.send_modify(|differing| differing.note_word_of(node));
         }
-        Ok(Response::new(self.admission.standing(asked.at)))
+        let overdue_certificate_until = (self.overdue)().map(Timestamp::as_millis);
+        Ok(Response::new(v1::StandingResponse { overdue_certificate_until, ..self.admission.standing(asked.at) }))
     }
 
     async fn segment(&self, request: Request<v1::SegmentRequest>) -> Result<Response<Self::SegmentStream>, Status> {

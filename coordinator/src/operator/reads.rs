@@ -64,6 +64,8 @@ pub fn status(node: &Node, stale: bool) -> v1::GetStatusResponse {
         agent.via = present.via;
         agent.last_heard_ms_ago = Some(duration_millis(present.heard.elapsed()));
         let session = AgentId::new(agent.agent.as_str()).ok().and_then(|id| node.sessions.of(&id));
+        let overdue = session.as_ref().and_then(|session| session.overdue_until());
+        agent.overdue_certificate_until = overdue.map(|until| until.as_millis());
         agent.version = session.map(|session| session.version.clone()).unwrap_or_default();
     }
     let (signals, left_out) = node.signals.shown(SIGNALS_SHOWN_MAX);
@@ -81,6 +83,7 @@ pub fn status(node: &Node, stale: bool) -> v1::GetStatusResponse {
         signals_left_out: u32::try_from(left_out).unwrap_or(u32::MAX),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         certificate_until: node.peers.certificate_until().as_millis(),
+        certificate_overdue: node.peers.overdue_until(mesh_runtime::clock::unix_now()).is_some(),
         authority_until: node.peers.authority_until().as_millis(),
         freeze,
         attention: attention.iter().take(ITEMS_SHOWN_MAX).map(Into::into).collect(),

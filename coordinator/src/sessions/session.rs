@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId};
 use mesh_core::run::StallKind;
+use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -65,6 +66,8 @@ struct State {
     withdrawn: BTreeSet<(ServiceId, IntentSeq)>,
     /// None until it has reported: what an earlier session said may still hold.
     stalls: Option<Stalls>,
+    /// When its certificate ends, if the renewal is overdue.
+    overdue_until: Option<Timestamp>,
     /// The names that it was last told to answer.
     served: Option<v1::ServedNames>,
     /// It was sent `PingNow`, and no pong since.
@@ -94,6 +97,7 @@ impl Session {
             offered: BTreeSet::new(),
             withdrawn: BTreeSet::new(),
             stalls: None,
+            overdue_until: None,
             served: None,
             is_nudged: false,
             told: BTreeSet::new(),
@@ -252,6 +256,15 @@ impl Session {
         let mut state = self.lock();
         state.withdrawn.retain(|withdrawn| open.contains(withdrawn));
         state.withdrawn.insert(intent.clone())
+    }
+
+    pub fn note_overdue_until(&self, until: Option<Timestamp>) {
+        self.lock().overdue_until = until;
+    }
+
+    /// When the agent's certificate ends, if its last ping said that the renewal is overdue.
+    pub fn overdue_until(&self) -> Option<Timestamp> {
+        self.lock().overdue_until
     }
 
     /// True if another kind of intent stalls now, or none any more.

@@ -70,7 +70,7 @@ pub enum Kind {
     Recovered,
     /// A coordinator held another state than the others. It concerns no service: `status` shows it with the coordinators.
     Replica,
-    /// The authority that issues the mesh's certificates ends soon, or the leader's certificate was not renewed. It concerns no
+    /// The authority that issues the mesh's certificates ends soon, or a program's certificate was not renewed. It concerns no
     /// service: `doctor` shows it.
     Certificate,
     /// AWS Health has an event. People are notified; nobody has to act.

@@ -556,9 +556,12 @@ pub enum Command {
         /// No majority holds the same state.
         unclear: bool,
     },
-    /// Leader: the authority that issues the mesh's certificates ends soon, or the leader's own does. None: it was renewed.
+    /// Leader: the authority that issues the mesh's certificates ends soon, or programs have not renewed theirs.
     NoteCertificate {
+        /// When the first one ends. None: the trouble is over.
         until: Option<Timestamp>,
+        /// For people. Empty: it is the authority.
+        programs: Vec<String>,
     },
     /// Leader: an agent has heard of an event of AWS Health.
     NoteAwsEvent {

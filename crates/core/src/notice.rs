@@ -625,7 +625,7 @@ fn subject(kind: Kind, service: &ServiceId, episode: &Episode) -> String {
         Kind::Certificate if episode.subject.is_empty() => {
             "mesh: certificates can soon no longer be renewed".to_owned()
         }
-        Kind::Certificate => "mesh: a certificate was not renewed, and ends within hours".to_owned(),
+        Kind::Certificate => "mesh: a certificate was not renewed, and ends soon".to_owned(),
         Kind::Replica => format!("mesh: coordinator {} had a different state than the others", episode.subject),
         Kind::Moved => format!("{service} now runs in {}", episode.to),
         Kind::RolledBack => format!("{service} was not moved to {}", episode.to),

@@ -156,10 +156,17 @@ fn finish_interrupted(files: &TlsFiles, pending: &std::path::Path) -> Result<(),
     Ok(())
 }
 
+/// Should people hear that the certificate was not renewed? Renewal begins with a third of the lifetime left, and half of that
+/// has passed. The log, the notice and `doctor` all follow this rule.
+pub fn is_overdue(subject: &Subject, now: Timestamp) -> bool {
+    subject.not_after.since(now) < lifetime(subject) / 6
+}
+
 fn report(subject: &Subject, err: &RenewError, retry_in: Duration) {
-    let left = subject.not_after.since(unix_now());
+    let now = unix_now();
+    let left = subject.not_after.since(now);
     let (identity, left_s, retry_ms) = (&subject.identity, left.as_secs(), retry_in.as_millis());
-    if left < lifetime(subject) / 6 {
+    if is_overdue(subject, now) {
         tracing::warn!(%identity, left_s, retry_ms, error = %err, "certificate ends soon and cannot be renewed");
     } else {
         tracing::info!(%identity, left_s, retry_ms, error = %err, "certificate not renewed yet");
@@ -184,5 +191,28 @@ async fn pause(duration: Duration, shutdown: &CancellationToken) -> bool {
     tokio::select! {
         () = shutdown.cancelled() => true,
         () = tokio::time::sleep(duration) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_is_overdue_with_a_sixth_of_the_lifetime_left_however_long_that_is() {
+        let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
+        let made = Timestamp::from_millis(1_700_000_000_000);
+        for lifetime in [6, 60, 24 * 60, 30 * 24 * 60].map(minutes) {
+            let subject = Subject {
+                identity: "spiffe://demo/region/us-east-1/agent/use1-a".parse().expect("an identity"),
+                names: Vec::new(),
+                not_before: made.minus(BACKDATE),
+                not_after: made.plus(lifetime),
+            };
+            let last = made.plus(lifetime * 5 / 6);
+            assert!(!is_overdue(&subject, due(&subject)) && !is_overdue(&subject, last), "{lifetime:?}");
+            assert!(is_overdue(&subject, last.plus(Duration::from_secs(1))), "{lifetime:?}");
+            assert!(is_overdue(&subject, subject.not_after.plus(lifetime)), "{lifetime:?}");
+        }
     }
 }

@@ -131,6 +131,12 @@ impl Identities {
         self.current().subject.not_after
     }
 
+    /// When the certificate ends, if its renewal is overdue.
+    pub fn overdue_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let subject = &self.current().subject;
+        crate::renew::is_overdue(subject, now).then_some(subject.not_after)
+    }
+
     pub fn authority_not_after(&self) -> Timestamp {
         self.current().authority_not_after
     }

@@ -51,7 +51,7 @@ oneofs! {
         AskNotice { service, kind, event, step, at, topic, agent },
         TestNotices { service, by },
         AcknowledgeNotices { service, by },
-        NoteCertificate { until },
+        NoteCertificate { until, programs },
         CloseNotice { service, seq, outcome },
         Reconcile { run, note, by } in ReconcileOrder,
         Rollout { service, order, by, text: COMPOSED } in RolloutCommand,

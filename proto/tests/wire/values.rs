@@ -1479,7 +1479,10 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("test-notices", Command::TestNotices { service: id("maip"), by: by.clone() }),
         ("acknowledge-notices", Command::AcknowledgeNotices { service: id("maip"), by: by.clone() }),
-        ("note-certificate", Command::NoteCertificate { until: Some(at(12)) }),
+        (
+            "note-certificate",
+            Command::NoteCertificate { until: Some(at(12)), programs: vec!["agent usw2-a".to_owned()] },
+        ),
         (
             "close-notice",
             Command::CloseNotice {

@@ -1,6 +1,9 @@
 //! Members come and go, and leadership is handed over.
 
-use mesh_coordinator::consensus::{ConsensusError, MembershipChange};
+use std::sync::Arc;
+
+use mesh_coordinator::consensus::{ConsensusError, MembershipChange, Overdue, Surroundings};
+use mesh_core::time::Timestamp;
 
 use super::cluster::{Cluster, address, wait_for};
 
@@ -141,4 +144,17 @@ async fn no_change_leaves_a_group_without_a_living_majority() {
     cluster.node(leader).remove(lost).await.expect("this is the one that is lost");
     cluster.register("after").await;
     cluster.assert_agreement().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_others_hear_of_a_member_whose_certificate_was_not_renewed() {
+    let mut cluster = Cluster::started(3, SNAPSHOT_EVERY).await;
+    cluster.stop(3).await;
+    let overdue: Overdue = Arc::new(|| Some(Timestamp::from_millis(7_000)));
+    cluster.try_start_in(3, |usual| Surroundings { overdue, ..usual }).await.expect("it starts again");
+    wait_for("node 1 to hear of it", || async {
+        let members = cluster.node(1).membership().members;
+        members.iter().map(|member| member.overdue_certificate_until).eq([None, None, Some(7_000)])
+    })
+    .await;
 }

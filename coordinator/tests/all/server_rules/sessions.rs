@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use mesh_coordinator::driver::certificate;
 use mesh_coordinator::evidence::Snapshot;
 use mesh_core::access::Role;
 use mesh_core::detect::Doubt;
@@ -34,6 +35,18 @@ async fn a_session_that_does_not_begin_with_hello_is_refused() {
     let mut agent = world.connect(1, EAST, "use1-a").await;
     agent.say(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;
     assert_eq!(agent.ending().await.code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn the_leader_knows_of_an_overdue_certificate_until_its_agent_has_renewed_it() {
+    let world = World::start(1).await;
+    let (mut agent, node) = (world.agent(1, EAST, "use1-a").await, &world.nodes[0].node);
+    for (nonce, overdue_certificate_until) in [(1, Some(7_000)), (2, None)] {
+        agent.say(Say::Ping(v1::Ping { nonce, overdue_certificate_until, ..Default::default() })).await;
+        agent.until("a pong", |message| matches!(message, Hear::Pong(_)).then_some(())).await;
+        let known = certificate::overdue(node, node.now()).remove("agent use1-a");
+        assert_eq!(known, overdue_certificate_until.map(Timestamp::from_millis));
+    }
 }
 
 #[tokio::test]

@@ -197,7 +197,7 @@ impl Fleet {
             }
             Command::EndEpisode { service, kind } => self.end_episode(service, *kind),
             Command::NoteReplicas { differing, unclear } => self.note_replicas(differing, *unclear),
-            Command::NoteCertificate { until } => self.note_certificate(*until),
+            Command::NoteCertificate { until, programs } => self.note_certificate(*until, programs),
             Command::NoteAwsEvent { id, region, facts, sent_by } => {
                 self.note_aws_event(id, region, facts, sent_by.as_deref())
             }

@@ -151,7 +151,7 @@ impl<'a> Session<'a> {
                     let now = Instant::now();
                     pinged.insert(nonce, now);
                     let self_report = Some(v1::SelfReport { timer_slip_ms: 0, peers: 2, peers_dead: 0 });
-                    self.say(Say::Ping(v1::Ping { nonce, self_report, standings: Vec::new() })).await?;
+                    self.say(Say::Ping(v1::Ping { nonce, self_report, ..Default::default() })).await?;
                     row = lock(&scene.failing).map(|_| row.unwrap_or(now));
                     self.say(Say::Signals(self.signals(row.map(|since| now.saturating_duration_since(since))))).await?;
                     scene.note(self.agent, row, now);

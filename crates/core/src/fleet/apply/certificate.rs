@@ -1,6 +1,7 @@
-//! The authority that issues the mesh's certificates ends soon, or the leader's certificate was not renewed: people are notified
-//! once. The time that is left tells the two apart.
+//! The authority that issues the mesh's certificates ends soon, or programs have not renewed their certificates: people are
+//! notified once of each. Programs that join the latter while it lasts are the same trouble.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::replicas::{carriers, changed, open};
@@ -13,23 +14,36 @@ use crate::time::Timestamp;
 /// Time enough to find who keeps the root's key.
 const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// A program's certificate lives for a day, and is renewed with eight hours left.
-const NOT_RENEWED: Duration = Duration::from_secs(4 * 3600);
+/// The subject of an episode about programs; that of the authority is empty.
+const NOT_RENEWED: &str = "not renewed";
+/// Programs that a notice names.
+const NAMED_MAX: usize = 5;
 
-/// What the leader proposes if its issuing authority ends at `authority`, and its own certificate at `own`; zero: not known.
-pub fn certificate_due(fleet: &Fleet, authority: Timestamp, own: Timestamp, now: Timestamp) -> Option<Command> {
-    let within =
-        |until: Timestamp, left: Duration| (until > Timestamp::default() && until.since(now) < left).then_some(until);
-    let until = within(own, NOT_RENEWED).or_else(|| within(authority, SOON));
+/// What the leader proposes if its issuing authority ends at `authority` (zero: not known). `overdue`: the programs that should
+/// have renewed their certificates by now, like `agent use1-a`, and when each certificate ends.
+pub fn certificate_due(
+    fleet: &Fleet,
+    authority: Timestamp,
+    overdue: &BTreeMap<String, Timestamp>,
+    now: Timestamp,
+) -> Option<Command> {
+    let mut soonest: Vec<_> = overdue.iter().map(|(program, until)| (*until, program)).collect();
+    soonest.sort();
+    let mut programs: Vec<String> = soonest.iter().take(NAMED_MAX).map(|(_, program)| (*program).clone()).collect();
+    if overdue.len() > NAMED_MAX {
+        programs.push(format!("{} more", overdue.len().saturating_sub(NAMED_MAX)));
+    }
+    let of_authority = (authority > Timestamp::default() && authority.since(now) < SOON).then_some(authority);
+    let until = soonest.first().map(|(until, _)| *until).or(of_authority);
     let due = match until {
-        Some(until) => !is_noted(fleet, until, now) && !carriers(fleet, Kind::Certificate).is_empty(),
+        Some(_) => !is_noted(fleet, &programs) && !carriers(fleet, Kind::Certificate).is_empty(),
         None => !open(fleet, Kind::Certificate).is_empty(),
     };
-    due.then_some(Command::NoteCertificate { until })
+    due.then_some(Command::NoteCertificate { until, programs })
 }
 
 impl Fleet {
-    pub(super) fn note_certificate(&mut self, until: Option<Timestamp>) -> Outcome {
+    pub(super) fn note_certificate(&mut self, until: Option<Timestamp>, programs: &[String]) -> Outcome {
         let (now, noted) = (self.now, open(self, Kind::Certificate));
         let Some(until) = until else {
             if noted.is_empty() {
@@ -41,17 +55,17 @@ impl Fleet {
                     episode.ended = Some(now);
                 }
             }
-            return changed(noted, "the certificate that was about to end was renewed".to_owned());
+            return changed(noted, "no certificate is about to end any more".to_owned());
         };
-        if is_noted(self, until, now) {
+        if is_noted(self, programs) {
             return Err(conflict("people were notified of the certificate already"));
         }
-        let text = text(&self.mesh, until, now);
+        let text = text(&self.mesh, until, programs);
         let carriers = carriers(self, Kind::Certificate);
         for (id, steps) in &carriers {
             let Some(service) = self.services.get_mut(id) else { continue };
             let (to, manifest) = (service.active.clone(), &service.manifest);
-            let mut episode = Episode::new(Kind::Certificate, now, subject(until, now), &to, &text, manifest);
+            let mut episode = Episode::new(Kind::Certificate, now, subject(programs), &to, &text, manifest);
             episode.told.retain(|step, _| steps.contains(step));
             notice::begin(service, Kind::Certificate, episode);
         }
@@ -59,26 +73,26 @@ impl Fleet {
     }
 }
 
-fn is_noted(fleet: &Fleet, until: Timestamp, now: Timestamp) -> bool {
+fn is_noted(fleet: &Fleet, programs: &[String]) -> bool {
     let mut episodes = fleet.services.values().filter_map(|service| service.episodes.get(&Kind::Certificate));
-    episodes.any(|episode| episode.ended.is_none() && episode.is_about(subject(until, now)))
+    episodes.any(|episode| episode.ended.is_none() && episode.is_about(subject(programs)))
 }
 
-/// Empty for the authority. In its last hours the leader's certificate ends with it.
-fn subject(until: Timestamp, now: Timestamp) -> &'static str {
-    if until.since(now) < NOT_RENEWED { "leader" } else { "" }
+fn subject(programs: &[String]) -> &'static str {
+    if programs.is_empty() { "" } else { NOT_RENEWED }
 }
 
-fn text(mesh: &str, until: Timestamp, now: Timestamp) -> String {
-    match subject(until, now).is_empty() {
+fn text(mesh: &str, until: Timestamp, programs: &[String]) -> String {
+    match programs.is_empty() {
         true => format!(
             "The authority that issues the certificates of mesh {mesh} ends at {until}. One day later the programs of the \
              mesh can no longer connect to each other, and no failover is possible."
         ),
         false => format!(
-            "The certificate of the leading coordinator of mesh {mesh} ends at {until} and was not renewed. Its log says \
-             why. If no certificate can be renewed, all programs of the mesh lose their connections within a day, and no \
-             failover is possible."
+            "These programs of mesh {mesh} have not renewed their certificates: {}. The first certificate ends at {until}. \
+             After that the program cannot connect to the others, which can prevent a failover. Its log says why it could \
+             not renew.",
+            programs.join(", ")
         ),
     }
 }

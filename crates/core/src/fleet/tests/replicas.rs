@@ -1,6 +1,6 @@
 //! People hear once of a coordinator whose state differed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{accepted, refused};
 use crate::attention::{self, Kind};
@@ -123,12 +123,12 @@ fn without_topics_nothing_is_committed() {
 fn people_are_notified_once_before_the_issuing_authority_ends() {
     const DAY: u64 = 24 * 3600;
     let (mut fleet, until) = (fleet(), at(90 * DAY));
-    assert_eq!(certificate_due(&fleet, at(0), at(0), at(10)), None, "it is not known");
-    assert_eq!(certificate_due(&fleet, until, at(0), at(59 * DAY)), None);
-    let due = certificate_due(&fleet, until, at(0), at(61 * DAY)).expect("it ends in 29 days");
+    assert_eq!(certificate_due(&fleet, at(0), &BTreeMap::new(), at(10)), None, "it is not known");
+    assert_eq!(certificate_due(&fleet, until, &BTreeMap::new(), at(59 * DAY)), None);
+    let due = certificate_due(&fleet, until, &BTreeMap::new(), at(61 * DAY)).expect("it ends in 29 days");
     accepted(&mut fleet, at(61 * DAY), &due);
     assert_eq!(refused(&mut fleet, at(61 * DAY), &due), RefusalCode::Conflict);
-    assert_eq!(certificate_due(&fleet, until, at(0), at(70 * DAY)), None);
+    assert_eq!(certificate_due(&fleet, until, &BTreeMap::new(), at(70 * DAY)), None);
     notice::due(&fleet, &view(&fleet, at(61 * DAY + 1), &[])).iter().for_each(|ask| {
         accepted(&mut fleet, at(61 * DAY + 1), ask);
     });
@@ -136,25 +136,30 @@ fn people_are_notified_once_before_the_issuing_authority_ends() {
     let said = format!("{:?}", job.action);
     assert!(said.contains("ends at 1970-04-01") && said.contains("meshctl doctor"), "{said}");
     assert_eq!(attention::items(&fleet, at(61 * DAY)), [], "it concerns no service");
-    let renewed = certificate_due(&fleet, at(400 * DAY), at(0), at(71 * DAY)).expect("it was renewed");
+    let renewed = certificate_due(&fleet, at(400 * DAY), &BTreeMap::new(), at(71 * DAY)).expect("it was renewed");
     accepted(&mut fleet, at(71 * DAY), &renewed);
-    assert_eq!(certificate_due(&fleet, at(400 * DAY), at(0), at(72 * DAY)), None);
+    assert_eq!(certificate_due(&fleet, at(400 * DAY), &BTreeMap::new(), at(72 * DAY)), None);
 }
 
 #[test]
-fn people_are_notified_once_of_a_leader_whose_certificate_was_not_renewed() {
+fn people_are_notified_once_of_programs_whose_certificates_were_not_renewed() {
     const HOUR: u64 = 3600;
     // People know already that the authority ends in some weeks.
-    let (mut fleet, authority, own) = (fleet(), at(500 * HOUR), at(24 * HOUR));
-    let of_authority = certificate_due(&fleet, authority, own, at(HOUR)).expect("it ends in three weeks");
+    let (mut fleet, authority, mut overdue) = (fleet(), at(500 * HOUR), BTreeMap::new());
+    let of_authority = certificate_due(&fleet, authority, &overdue, at(HOUR)).expect("it ends in three weeks");
     accepted(&mut fleet, at(HOUR), &of_authority);
-    assert_eq!(certificate_due(&fleet, authority, own, at(17 * HOUR)), None, "it is being renewed");
-    let due = certificate_due(&fleet, authority, own, at(21 * HOUR)).expect("it ends in three hours");
+    assert_eq!(certificate_due(&fleet, authority, &overdue, at(17 * HOUR)), None);
+    overdue.insert("coordinator 2".to_owned(), at(24 * HOUR));
+    overdue.extend((1..=6).map(|nth| (format!("agent a{nth}"), at((24 + nth) * HOUR))));
+    let due = certificate_due(&fleet, authority, &overdue, at(21 * HOUR)).expect("they are overdue");
     accepted(&mut fleet, at(21 * HOUR), &due);
-    assert_eq!(certificate_due(&fleet, authority, own, at(22 * HOUR)), None);
+    overdue.insert("coordinator 1".to_owned(), at(26 * HOUR));
+    assert_eq!(certificate_due(&fleet, authority, &overdue, at(22 * HOUR)), None, "it is the same trouble");
     let episode = &fleet.services[&service("maip")].episodes[&Kind::Certificate];
-    assert!(episode.text.contains("ends at 1970-01-02 00:00:00Z and was not renewed"), "{}", episode.text);
+    let named =
+        "coordinator 2, agent a1, agent a2, agent a3, agent a4, 2 more. The first certificate ends at 1970-01-02 00:";
+    assert!(episode.text.contains(named), "{}", episode.text);
     assert!(!episode.told.is_empty());
-    let renewed = certificate_due(&fleet, at(9_000 * HOUR), at(46 * HOUR), at(22 * HOUR));
-    assert_eq!(renewed, Some(Command::NoteCertificate { until: None }));
+    let renewed = certificate_due(&fleet, at(9_000 * HOUR), &BTreeMap::new(), at(22 * HOUR));
+    assert_eq!(renewed, Some(Command::NoteCertificate { until: None, programs: Vec::new() }));
 }
