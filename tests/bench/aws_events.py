@@ -6,10 +6,13 @@
 One JSON line a rate, and one with the computed monthly cost. Each event is put into the queues of both regions. The peer is the function of
 multi-region-notifications-checklist.md: a conditional write to the table, then a publication, in Python with boto3. It is always
 warm here and takes its events from a queue, with ten workers a region; Lambda's starts would come on top. Both use the same
-topics of one AWS double, and its clock. Needs MESH_BINARIES, MESH_DOUBLE, and what tests/moto/requirements.txt names.
+topics of one AWS double, and its clock. Each gets a few events first that are not counted: they open its connections.
+`stages` says where the mesh's time goes, by the logs of its programs.
+Needs MESH_BINARIES, MESH_DOUBLE, and what tests/moto/requirements.txt names.
 """
 
 import argparse
+import datetime
 import json
 import math
 import pathlib
@@ -29,6 +32,7 @@ from stand import NEW, OLD, wait_for  # noqa: E402
 
 MESH, PEER, ON_CALL = "mesh-aws-health", "checklist", "maip-prod-oncall.fifo"
 WORKERS = 10
+WARM_UP = 20
 COST_MAX = 15
 SETTLED_WITHIN = 300
 
@@ -42,10 +46,18 @@ class Site(Doubled):
         """When each event first arrived there, in milliseconds."""
         first = {}
         for message in self.double.control("GET", f"queues/{queue}"):
-            found = re.search(r"bench-[a-z]+-\d+-\d+", message["body"])
+            found = re.search(r"bench-[a-z0-9]+-\d+-\d+", message["body"])
             if found:
                 first[found[0]] = min(message["at_ms"], first.get(found[0], math.inf))
         return first
+
+    def logged(self, message):
+        """The programs' log lines with this message, each with its time in milliseconds."""
+        for path in self.dir.glob("*.log"):
+            for text in path.read_text(errors="replace").split("\n")[:-1]:
+                if f'"message":"{message}"' in text:
+                    line = json.loads(text)
+                    yield datetime.datetime.fromisoformat(line["timestamp"].replace("Z", "+00:00")).timestamp() * 1000, line
 
 
 class Function:
@@ -53,12 +65,12 @@ class Function:
 
     def __init__(self, site, region):
         self.stopped = False
-        self.threads = [threading.Thread(target=self.work, args=(site, region), daemon=True) for _ in range(WORKERS)]
+        clients = [[site.client(service, region) for service in ("sqs", "sns", "dynamodb")] for _ in range(WORKERS)]
+        self.threads = [threading.Thread(target=self.work, args=(region, *own), daemon=True) for own in clients]
         for thread in self.threads:
             thread.start()
 
-    def work(self, site, region):
-        sqs, sns, table = (site.client(service, region) for service in ("sqs", "sns", "dynamodb"))
+    def work(self, region, sqs, sns, table):
         url = sqs.get_queue_url(QueueName=PEER)["QueueUrl"]
         while not self.stopped:
             for message in sqs.receive_message(QueueUrl=url, WaitTimeSeconds=1).get("Messages", []):
@@ -105,12 +117,13 @@ def event(name):
 
 
 def load(site, queue, who, rate, seconds):
-    """Milliseconds that each event took, sorted."""
+    """When each event was in a queue, and when its notice was."""
     names = [f"bench-{who}-{rate}-{nth}" for nth in range(rate * seconds)]
+    clients = {region: site.client("sqs", region) for region in (OLD, NEW)}
     began = time.monotonic()
 
     def send(region):
-        sqs = site.client("sqs", region)
+        sqs = clients[region]
         url = sqs.get_queue_url(QueueName=queue)["QueueUrl"]
         for nth, name in enumerate(names):
             time.sleep(max(0, began + nth / rate - time.monotonic()))
@@ -129,7 +142,30 @@ def load(site, queue, who, rate, seconds):
 
     wait_for(f"{len(names)} notices", all_shown, SETTLED_WITHIN)
     sent, shown = site.arrived(queue), site.arrived(ON_CALL)
-    return sorted(shown[name] - sent[name] for name in names)
+    return {name: (sent[name], shown[name]) for name in names}
+
+
+def measure(site, queue, who, rate, seconds):
+    load(site, queue, f"warm{who}{rate}", WARM_UP, 1)
+    return load(site, queue, who, rate, seconds)
+
+
+def took(times):
+    return sorted(shown - sent for sent, shown in times.values())
+
+
+def stages(site, times):
+    """p50 and p99 of each part of the mesh's way, in milliseconds."""
+    reports, offers = {}, {}
+    for at, line in sorted(site.logged("AWS event reported"), key=lambda one: one[0]):
+        reports.setdefault(line["event"], (at - line["commit_ms"], at))
+    calls = {line["intent"].rsplit(".", 1)[-1]: at for at, line in site.logged("calling")}
+    for at, line in site.logged("notice offered"):
+        offers.setdefault(line.get("key", "").rsplit("/", 1)[-1], (at, calls.get(line["intent"], at)))
+    ways = [(sent, *reports[name], *offers[name], shown) for name, (sent, shown) in times.items() if name in reports and name in offers]
+    names = ["queue_to_leader", "commit", "until_offered", "look_and_journal", "publish"] if ways else []
+    parts = {name: sorted(way[nth + 1] - way[nth] for way in ways) for nth, name in enumerate(names)}
+    return {name: [round(at_percent(part, percent), 1) for percent in (50, 99)] for name, part in parts.items()}
 
 
 def at_percent(values, percent):
@@ -157,9 +193,10 @@ notices:
             path.write_text(manifest)
             site.ctl("apply", "-f", path, "--yes")
             for rate in map(int, arguments.rates.split(",")):
-                own = load(site, MESH, "mesh", rate, arguments.seconds)
+                times = measure(site, MESH, "mesh", rate, arguments.seconds)
+                own = took(times)
                 functions = [Function(site, region) for region in (OLD, NEW)]
-                peer = load(site, PEER, "peer", rate, arguments.seconds)
+                peer = took(measure(site, PEER, "peer", rate, arguments.seconds))
                 for function in functions:
                     function.stop()
                 value, peer_value = at_percent(own, 99), at_percent(peer, 99)
@@ -168,6 +205,7 @@ notices:
                     "peer": "the runbook's function: a conditional write, then a publication", "peer_value": peer_value,
                     "ratio": round(value / peer_value, 3) if peer_value else None, "goal": 0.5,
                     "p50": at_percent(own, 50), "peer_p50": at_percent(peer, 50), "events": len(own),
+                    "stages": stages(site, times),
                 }), flush=True)
             cost = site.ctl("events", "setup", OLD, NEW, "--table", MESH, json_output=True)["usd_a_month"]
             print(json.dumps({
