@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use mesh_core::aws_event::intake::ALONE_AFTER;
-use mesh_core::aws_event::intake::{ABANDONED_AFTER, Act, Ages, Heard, Intake, Memory};
+use mesh_core::aws_event::intake::{ABANDONED_AFTER, Act, Ages, FILL_EVERY, Heard, Intake, Memory};
 use mesh_core::aws_event::{self, AwsFacts};
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{AgentId, RegionId};
@@ -126,7 +126,7 @@ impl Drop for Forget<'_> {
     }
 }
 
-/// What this process knows of events that the mesh could not take.
+/// What this process knows of events that the mesh or the table could not take.
 #[derive(Default)]
 pub struct Alone {
     /// It is notifying people of them itself. With a channel that hangs this can last until the message comes again.
@@ -135,12 +135,14 @@ pub struct Alone {
     sent: BTreeMap<String, String>,
     /// When it found that another agent had claimed them.
     claimed: BTreeMap<String, Instant>,
+    /// The mesh has committed them, and the table did not answer then. True: the table has the event by now.
+    committed: BTreeMap<String, bool>,
 }
 
 impl Alone {
     fn of(&self, id: &str) -> Memory {
         let claimed = self.claimed.get(id).is_some_and(|at| at.elapsed() >= ABANDONED_AFTER);
-        Memory { sent_by: self.sent.get(id).cloned(), claimed }
+        Memory { sent_by: self.sent.get(id).cloned(), claimed, is_committed: self.committed.contains_key(id) }
     }
 
     fn note_sent(&mut self, id: &str, sent_by: &str) {
@@ -148,6 +150,20 @@ impl Alone {
             self.sent.clear();
         }
         self.sent.insert(id.to_owned(), sent_by.to_owned());
+    }
+
+    fn note_entry(&mut self, id: &str, is_entered: bool) {
+        if is_entered && !self.committed.contains_key(id) {
+            return;
+        }
+        if self.committed.len() >= REMEMBERED_MAX {
+            self.committed.clear();
+        }
+        *self.committed.entry(id.to_owned()).or_default() |= is_entered;
+    }
+
+    fn next_to_enter(&self) -> Option<String> {
+        self.committed.iter().find(|(_, is_entered)| !**is_entered).map(|(id, _)| id.clone())
     }
 
     fn note_claim(&mut self, id: &str) {
@@ -183,6 +199,13 @@ pub async fn run(events: Arc<Events>, stop: CancellationToken) {
     let room = Arc::new(Semaphore::new(OPEN_MAX));
     let mut backoff = Backoff::seeded_by_os(PAUSE_MIN, PAUSE_MAX);
     let mut open = JoinSet::new();
+    let filling = Arc::clone(&events);
+    open.spawn(async move {
+        loop {
+            sleep(FILL_EVERY).await;
+            filling.fill_table().await;
+        }
+    });
     loop {
         while open.try_join_next().is_some() {}
         let received = tokio::select! {
@@ -239,7 +262,7 @@ impl Events {
                     let facts = if repeated { facts.repeated() } else { facts.clone() };
                     self.report(&id, &facts, sent_by, deadline).await
                 }
-                Act::Enter => Heard::Entered(of_table(&id, self.inbox.enter(&id).await).is_some()),
+                Act::Enter => Heard::Entered(self.enter(&id).await),
                 Act::Claim => Heard::Claimed(of_table(&id, self.inbox.claim(&id, self.agent.as_str()).await)),
                 Act::Notify { repeated } => Heard::Notified(self.notify_alone(&id, &facts, repeated).await),
                 Act::Confirm { sent_by } => {
@@ -259,6 +282,24 @@ impl Events {
                 }
             };
             act = intake.next(heard, ages());
+        }
+    }
+
+    /// False: the table did not answer.
+    async fn enter(&self, id: &str) -> bool {
+        let is_entered = of_table(id, self.inbox.enter(id).await).is_some();
+        self.alone().note_entry(id, is_entered);
+        is_entered
+    }
+
+    /// Enters the events that the table missed, until it does not answer. Their messages come again all the same.
+    async fn fill_table(&self) {
+        loop {
+            let Some(id) = self.alone().next_to_enter() else { return };
+            if self.inbox.enter(&id).await.is_err() {
+                return;
+            }
+            self.alone().note_entry(&id, true);
         }
     }
 

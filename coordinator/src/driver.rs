@@ -96,9 +96,9 @@ async fn lead(node: &Arc<Node>, term: &Leadership, calls: &LateCalls) {
         sessions.mark_unchanged();
         let began = Instant::now();
         let pause = round(node, led_since, calls, &mut proposals, &mut lost);
-        // Events of AWS Health come in bursts, and each needs two rounds before it is sent.
+        // Events of AWS Health come in bursts, and each needs a round before it is sent.
         let now = node.now();
-        let sends = |fleet: &Fleet| fleet.events.values().any(|event| event.is_recent(now));
+        let sends = |fleet: &Fleet| fleet.events.has_recent(now);
         let moves = node.replica.with_fleet(|fleet| fleet.live_runs().next().is_some() || sends(fleet));
         if let Some(rest) = rest_after(began.elapsed(), moves) {
             let resting = sleep(rest);

@@ -128,7 +128,7 @@ def test_a_throttled_table_keeps_nobody_from_hearing_of_an_event_and_is_filled_i
     assert [one["fired"] > 0 for one in stand.double.control("GET", "faults")] == [True]
     assert left(stand, OLD) == 1, "it stays in the queue until the table has it"
     stand.double.release(fault)
-    assert noted(stand, OLD) == {}
+    wait_for("the table is filled in", lambda: "throttled" in noted(stand, OLD))
 
     # While that message is hidden: a receiver takes an event, and answers too late.
     chat.answers = ["late"]
@@ -137,8 +137,7 @@ def test_a_throttled_table_keeps_nobody_from_hearing_of_an_event_and_is_filled_i
     first, second = [body["message"] for body in chat.bodies() if body["key"].endswith("/late")]
     assert MARK not in first and MARK in second
 
-    wait_for("the table is filled in", lambda: "throttled" in noted(stand, OLD), within=240)
-    wait_for("the queue is empty", lambda: left(stand, OLD) == 0)
+    wait_for("the queue is empty", lambda: left(stand, OLD) == 0, within=240)
     assert keys(chat) == ["late", "throttled"], "nobody is notified again"
 
 

@@ -346,6 +346,20 @@ async fn a_table_that_does_not_answer_keeps_the_event_in_the_queue_and_notifies_
 }
 
 #[tokio::test]
+async fn an_event_that_the_mesh_has_and_the_table_missed_is_not_sent_again_when_the_quorum_is_lost() {
+    let (table, heard) = (Arc::new(Table::default()), Said::default());
+    table.down.store(true, Ordering::SeqCst);
+    let (first, other) = (agent("use1-a", "us-east-1", &table, &heard), agent("use1-b", "us-east-1", &table, &heard));
+    answered(&first, "first").await;
+    take_without_leader(&first, 120).await;
+    first.fill_table().await;
+    table.down.store(false, Ordering::SeqCst);
+    first.fill_table().await;
+    take_without_leader(&other, 240).await;
+    assert!(heard.lock().expect("no test panics while it holds this").is_empty());
+}
+
+#[tokio::test]
 async fn of_two_messages_of_one_event_the_newer_waits_for_the_mesh() {
     let reports = Reports::default();
     let report = v1::AwsEventReport { id: "c-1".to_owned(), facts: None, sent_by: None };

@@ -1,16 +1,19 @@
-//! An agent has heard of an event of AWS Health: it is committed once, and then acknowledged.
+//! An agent has heard of an event of AWS Health: it is committed once, together with who sends its notices, and then acknowledged.
 
-use mesh_core::aws_event::{self, AwsFacts};
-use mesh_core::fleet::{Command, Fleet, RefusalCode, Reply};
-use mesh_core::ids::RegionId;
+use mesh_core::aws_event::AwsFacts;
+use mesh_core::fleet::apply::report_of_aws_event;
+use mesh_core::fleet::{RefusalCode, Reply};
+use mesh_core::time::duration_millis;
 use mesh_proto::v1;
 use mesh_runtime::seldom::Seldom;
+use tokio::time::Instant;
 use tonic::Status;
 use tracing::{info, warn};
 
 use crate::node::Node;
 use crate::refusal;
 use crate::sessions::session::Session;
+use crate::view;
 
 static FULL: Seldom = Seldom::new();
 
@@ -23,8 +26,12 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
     // What is in the state of a leader is committed. A refusal would be an entry of the audit for each repeat.
     let now = node.now();
     let (known, heard, has_room) = node.replica.with_fleet(|fleet| {
-        let has_room = aws_event::has_room(&fleet.events, now);
-        (fleet.events.contains_key(&id), is_heard(fleet, &id, &region), has_room)
+        let known = fleet.events.get(&id);
+        (
+            known.is_some(),
+            known.is_some_and(|known| !known.is_news(&region, sent_by.as_deref())),
+            fleet.events.has_room(now),
+        )
     });
     if heard {
         return Ok(v1::AwsEventNoted { id, duplicate: true, later: false });
@@ -35,7 +42,9 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
         }
         return Ok(v1::AwsEventNoted { id, duplicate: false, later: true });
     }
-    let command = Command::NoteAwsEvent { id: id.clone(), region, facts, sent_by };
+    let (began, view) = (Instant::now(), view::of(node, now).connected);
+    let command =
+        node.replica.with_fleet(|fleet| report_of_aws_event(fleet, &view, region, (id.clone(), facts), sent_by));
     let reply = node.replica.propose(command).await.map_err(|error| refusal::of_consensus(&error))?;
     let duplicate = match reply {
         Reply::Refused(refused) if refused.code == RefusalCode::Precondition => {
@@ -49,10 +58,7 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
         }
         Reply::Ok | Reply::ManifestApplied { .. } | Reply::RunStarted { .. } | Reply::IntentOpened { .. } => known,
     };
-    info!(agent = %session.agent, region = %session.region, event = %id, duplicate, "AWS event reported");
+    let commit_ms = duration_millis(began.elapsed());
+    info!(agent = %session.agent, region = %session.region, event = %id, duplicate, commit_ms, "AWS event reported");
     Ok(v1::AwsEventNoted { id, duplicate, later: false })
-}
-
-fn is_heard(fleet: &Fleet, id: &str, region: &RegionId) -> bool {
-    fleet.events.get(id).is_some_and(|event| event.heard_in.contains(region))
 }

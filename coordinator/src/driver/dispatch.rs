@@ -31,7 +31,8 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
     for (agent, job) in notices {
         let Some(session) = node.sessions.of(&agent) else { continue };
         if session.first_offer(&(job.service.clone(), job.token.intent), &known) {
-            info!(%agent, service = %job.service, step = %job.step, intent = %job.token.intent, "notice offered");
+            let (service, step, intent) = (&job.service, &job.step, job.token.intent);
+            info!(%agent, %service, %step, %intent, key = job.key, "notice offered");
             session.send(Message::Offer(v1::Job::from(&job)));
         }
     }

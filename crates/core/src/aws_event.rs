@@ -12,14 +12,17 @@ use serde::{Deserialize, Serialize};
 use crate::attention::Kind;
 use crate::execute::Job;
 use crate::fleet::Service;
-use crate::ids::{Generation, IntentSeq, RegionId, ServiceId, StepId, Token};
+use crate::ids::{AgentId, Generation, IntentSeq, RegionId, ServiceId, StepId, Token};
 use crate::manifest::{Channel, Manifest, Notice};
-use crate::notice::{self, Episode, NOT_TO};
+use crate::notice::{self, Episode, NOT_TO, Telling};
 use crate::plan::{Action, Alert, Retry};
 use crate::run::Direction;
 use crate::time::Timestamp;
 
+mod events;
 pub mod intake;
+
+pub use events::Events;
 
 /// Longest `communicationId`, and longest word of the other facts.
 pub const ID_LEN_MAX: usize = 256;
@@ -38,8 +41,6 @@ pub const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 pub const EVENTS_MAX: usize = 2_000;
 /// By then the second region has reported it, too, or does not hear of events.
 const HEARD_TWICE_WITHIN: Duration = Duration::from_secs(3600);
-/// Several times as long as a notice takes to a receiver that works.
-const RECENT: Duration = Duration::from_secs(10);
 /// Services that one event is sent by, each with the channels that no other has: more do not fit its record.
 pub const CARRIERS_MAX: usize = 200;
 /// For so long an event that AWS has not closed explains what is seen.
@@ -58,6 +59,15 @@ pub struct AwsEvent {
     pub sent_by: Option<String>,
     /// By the service whose channels carry it.
     pub notes: BTreeMap<ServiceId, Episode>,
+}
+
+/// Who may send one notice of a new event. It is committed with the event, so that the notice needs no commit of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ask {
+    pub service: ServiceId,
+    pub step: StepId,
+    pub topic: String,
+    pub agent: AgentId,
 }
 
 /// What AWS says of it.
@@ -115,22 +125,31 @@ impl AwsFacts {
     }
 }
 
-/// Would a new event be taken now?
-pub fn has_room(events: &BTreeMap<String, AwsEvent>, now: Timestamp) -> bool {
-    events.len() < EVENTS_MAX || events.values().any(|event| event.may_leave(now))
-}
-
 impl AwsEvent {
-    /// Its notices are probably still on their way, and more events may follow.
-    pub fn is_recent(&self, now: Timestamp) -> bool {
-        now.since(self.at) < RECENT
+    /// Does a further report of the event say anything new?
+    pub fn is_news(&self, region: &RegionId, sent_by: Option<&str>) -> bool {
+        !self.heard_in.contains(region) || (self.sent_by.is_none() && sent_by.is_some())
+    }
+
+    /// The first report did not know that an agent had notified people. What that agent delivered is not sent any more, unless
+    /// another agent is sending it already.
+    pub(crate) fn record_sent_by(&mut self, sent_by: &str) {
+        self.sent_by = Some(sent_by.to_owned());
+        for (service, episode) in &mut self.notes {
+            let waits = |telling: &Telling| matches!(telling, Telling::Due | Telling::Refused { .. });
+            episode.told.retain(|step, telling| !waits(telling) || has_missed(sent_by, service, step));
+        }
+    }
+
+    /// Is nothing left to send?
+    fn is_settled(&self) -> bool {
+        self.notes.values().flat_map(|episode| episode.told.values()).all(notice::is_settled)
     }
 
     /// People have heard of it, and it does not come again as a new one.
-    pub(crate) fn may_leave(&self, now: Timestamp) -> bool {
+    fn may_leave(&self, now: Timestamp) -> bool {
         let age = now.since(self.at);
-        let is_told = || self.notes.values().flat_map(|episode| episode.told.values()).all(notice::is_settled);
-        age >= KEPT || ((self.heard_in.len() > 1 || age >= HEARD_TWICE_WITHIN) && is_told())
+        age >= KEPT || ((self.heard_in.len() > 1 || age >= HEARD_TWICE_WITHIN) && self.is_settled())
     }
 
     /// May it explain what was seen of the service then?

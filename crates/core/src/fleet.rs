@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::denied::{Denied, Holder};
 use crate::attention::Kind;
 use crate::audit::AuditNote;
-use crate::aws_event::{AwsEvent, AwsFacts};
+use crate::aws_event::{Ask, AwsFacts, Events};
 use crate::decide::RuleRecord;
 use crate::drill::{self, Drill};
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId};
@@ -50,8 +50,8 @@ pub struct Fleet {
     pub denied: Denied,
     /// Names in the certificates of each member of the coordinators' group, by node id.
     pub coordinators: BTreeMap<u64, BTreeSet<String>>,
-    /// Events of AWS Health, by their `communicationId`.
-    pub events: BTreeMap<String, AwsEvent>,
+    /// Events of AWS Health.
+    pub events: Events,
     /// Holds back the whole mesh.
     pub freeze: Option<Freeze>,
     /// The numbers of a service that is new to the mesh begin here.
@@ -571,6 +571,8 @@ pub enum Command {
         facts: AwsFacts,
         /// The agent that notified people of it already, while there was no quorum.
         sent_by: Option<String>,
+        /// One that is not possible when this is applied is left out: its notice stays due.
+        asks: Vec<Ask>,
     },
     /// Leader: an agent may publish this notice.
     AskNotice {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::attention::{self, Item, Kind};
-use crate::aws_event::{self, AwsEvent};
+use crate::aws_event::{self, Ask, AwsEvent};
 use crate::decide::loss::words;
 use crate::engine::{AgentPresence, View};
 use crate::execute::Job;
@@ -55,6 +55,11 @@ const AGENTS_MAX: usize = 4;
 const IN_HAND_MAX: usize = 32;
 /// The same, of one channel: a receiver that hangs holds up no other channel.
 const OF_CHANNEL_MAX: usize = 4;
+/// A topic gets more than that while the agent has fewer notices than this in all: SNS takes bursts, and a notice keeps its place
+/// for two commits.
+const BURST_MAX: usize = IN_HAND_MAX / 2;
+/// Notices that are asked for in the commit of their event. Others get commits of their own.
+const FIRST_ASKS_MAX: usize = 16;
 /// Alerts of earlier episodes of the same kind that are still to be closed; the oldest are left to people.
 const UNCLOSED_MAX: usize = 8;
 /// Reminders of one notice. Who has not answered so many does not read the channel.
@@ -447,6 +452,11 @@ pub fn is_beside_runs(job: &Job) -> bool {
     run_name(&job.service).is_some_and(|name| name == job.run)
 }
 
+/// Is it a notice of an event of AWS Health?
+pub fn is_of_event(job: &Job) -> bool {
+    is_beside_runs(job) && job.key.split('/').nth(1) == Some(Kind::Health.name())
+}
+
 /// An episode with the service whose channels it is sent by.
 #[derive(Clone, Copy)]
 pub struct Noted<'f> {
@@ -459,13 +469,24 @@ pub struct Noted<'f> {
 
 /// Every episode of the mesh.
 pub fn noted(fleet: &Fleet) -> impl Iterator<Item = Noted<'_>> {
-    let of_events = fleet.events.iter().flat_map(move |(name, event)| {
+    fleet.services.values().flat_map(own).chain(of_events(fleet, fleet.events.iter()))
+}
+
+/// Every episode that may still have something to send. An event has no reminders and no end.
+fn unsettled(fleet: &Fleet) -> impl Iterator<Item = Noted<'_>> {
+    fleet.services.values().flat_map(own).chain(of_events(fleet, fleet.events.open()))
+}
+
+fn of_events<'f>(
+    fleet: &'f Fleet,
+    events: impl Iterator<Item = (&'f String, &'f AwsEvent)>,
+) -> impl Iterator<Item = Noted<'f>> {
+    events.flat_map(move |(name, event)| {
         event.notes.iter().filter_map(move |(id, episode)| {
             let service = fleet.services.get(id)?;
             Some(Noted { service, kind: Kind::Health, event: Some((name.as_str(), event)), episode })
         })
-    });
-    fleet.services.values().flat_map(own).chain(of_events)
+    })
 }
 
 /// The episodes that are about the service itself.
@@ -473,25 +494,12 @@ fn own(service: &Service) -> impl Iterator<Item = Noted<'_>> {
     service.episodes.iter().map(move |(kind, episode)| Noted { service, kind: *kind, event: None, episode })
 }
 
-/// Those that are sent by the channels of one service.
-pub fn noted_of<'f>(fleet: &'f Fleet, id: &ServiceId) -> impl Iterator<Item = Noted<'f>> + use<'f> {
-    let service = fleet.services.get(id);
-    let own = service.into_iter().flat_map(own);
-    let id = id.clone();
-    let events = service.into_iter().flat_map(move |service| {
-        let id = id.clone();
-        fleet.events.iter().filter_map(move |(name, event)| {
-            let episode = event.notes.get(&id)?;
-            Some(Noted { service, kind: Kind::Health, event: Some((name.as_str(), event)), episode })
-        })
-    });
-    own.chain(events)
-}
-
 /// The notice that an agent has under this number.
 pub fn asked<'f>(fleet: &'f Fleet, id: &ServiceId, number: IntentSeq) -> Option<(Noted<'f>, &'f StepId, &'f Telling)> {
     let is_asked = |telling: &Telling| matches!(telling, Telling::Asked { seq, .. } if *seq == number);
-    noted_of(fleet, id).find_map(|noted| {
+    let service = fleet.services.get(id)?;
+    let events = of_events(fleet, fleet.events.open()).filter(|noted| noted.service.manifest.service == *id);
+    own(service).chain(events).find_map(|noted| {
         let (step, telling) = noted.episode.told.iter().find(|(_, telling)| is_asked(telling))?;
         Some((noted, step, telling))
     })
@@ -503,7 +511,7 @@ pub fn jobs(fleet: &Fleet, now: Timestamp) -> Vec<(AgentId, Job)> {
         let open = noted.episode.told.iter().filter_map(|(step, telling)| job(fleet, noted, step, telling, now));
         open.collect::<Vec<_>>()
     };
-    noted(fleet).flat_map(of_episode).collect()
+    unsettled(fleet).flat_map(of_episode).collect()
 }
 
 fn job(fleet: &Fleet, noted: Noted<'_>, step: &StepId, telling: &Telling, now: Timestamp) -> Option<(AgentId, Job)> {
@@ -641,7 +649,7 @@ struct InHand(BTreeMap<AgentId, BTreeMap<String, usize>>);
 impl InHand {
     fn count(fleet: &Fleet) -> Self {
         let mut in_hand = Self::default();
-        for Noted { service, episode, .. } in noted(fleet) {
+        for Noted { service, episode, .. } in unsettled(fleet) {
             for (step, telling) in &episode.told {
                 if let Telling::Asked { agent, topic, .. } = telling {
                     in_hand.add(agent, channel(sent_as(&service.manifest, step), topic));
@@ -664,6 +672,10 @@ impl InHand {
         let of_channel = self.0.get(agent).and_then(|channels| channels.get(channel)).copied().unwrap_or_default();
         of_channel < OF_CHANNEL_MAX && self.all(agent) < IN_HAND_MAX
     }
+
+    fn has_room_for_topic(&self, agent: &AgentId, topic: &str) -> bool {
+        self.all(agent) < BURST_MAX || self.has_room(agent, topic)
+    }
 }
 
 /// What may hang as one. Channels of several services can have one name, and each its own receiver.
@@ -674,25 +686,62 @@ fn channel(notice: Option<&Notice>, topic: &str) -> String {
 
 /// What the leader proposes: to ask an agent, or to give one up. What no agent has room for stays due.
 pub fn due(fleet: &Fleet, view: &View) -> Vec<Command> {
-    let (mut commands, mut in_hand) = (Vec::new(), InHand::count(fleet));
-    for noted in noted(fleet) {
+    due_with(fleet, view, &mut InHand::count(fleet))
+}
+
+/// Who is asked to send the notices of an event that is not committed yet. Notices that are due already get room first.
+pub(crate) fn first_asks(fleet: &Fleet, view: &View, notes: &BTreeMap<ServiceId, Episode>) -> Vec<Ask> {
+    let mut in_hand = InHand::count(fleet);
+    due_with(fleet, view, &mut in_hand);
+    let notices = notes.iter().flat_map(|(id, episode)| episode.told.keys().map(move |step| (id, episode, step)));
+    let asks = notices.filter_map(|(id, episode, step)| {
+        let (topic, agent) = choose(fleet.services.get(id)?, episode, step, view, &mut in_hand)?;
+        Some(Ask { service: id.clone(), step: step.clone(), topic, agent })
+    });
+    asks.take(FIRST_ASKS_MAX).collect()
+}
+
+/// Those of `asks` whose agents have room. Events that are reported together choose their agents without knowing of each other.
+pub(crate) fn with_room<'a>(fleet: &Fleet, asks: &'a [Ask]) -> Vec<&'a Ask> {
+    if asks.is_empty() {
+        return Vec::new();
+    }
+    let mut in_hand = InHand::count(fleet);
+    let fits = |Ask { service, step, topic, agent }: &&Ask| {
+        let notice = fleet.services.get(service).and_then(|service| sent_as(&service.manifest, step));
+        let channel = channel(notice, topic);
+        let has_room = match notice.and_then(Notice::topics) {
+            Some(_) => in_hand.has_room_for_topic(agent, &channel),
+            None => in_hand.has_room(agent, &channel),
+        };
+        if has_room {
+            in_hand.add(agent, channel);
+        }
+        has_room
+    };
+    asks.iter().filter(fits).collect()
+}
+
+fn due_with(fleet: &Fleet, view: &View, in_hand: &mut InHand) -> Vec<Command> {
+    let mut commands = Vec::new();
+    for noted in unsettled(fleet) {
         let Noted { service, episode, .. } = noted;
         for (step, telling) in &episode.told {
             match telling {
-                Telling::Due | Telling::Refused { .. } => commands.extend(ask(noted, step, view, &mut in_hand)),
+                Telling::Due | Telling::Refused { .. } => commands.extend(ask(noted, step, view, in_hand)),
                 Telling::Asked { agent, seq, at, .. } if is_given_up(noted, step, (agent, *at), view) => {
                     let reason = format!("{agent} had it and did not report the result: it may have been sent");
                     let outcome = in_doubt(service, step, &reason);
                     let service = service.manifest.service.clone();
                     commands.push(Command::CloseNotice { service, seq: *seq, outcome });
                 }
-                Telling::Asked { .. } => commands.extend(hand_on(noted, step, telling, view, &mut in_hand)),
+                Telling::Asked { .. } => commands.extend(hand_on(noted, step, telling, view, in_hand)),
                 Telling::Published { .. } | Telling::Failed { .. } => {}
             }
         }
         let closing = episode.closing_due(&service.manifest, view.now);
         let more = closing.chain(episode.reminders_due(noted.kind, &service.manifest, view.now));
-        commands.extend(more.filter_map(|step| ask(noted, &step, view, &mut in_hand)));
+        commands.extend(more.filter_map(|step| ask(noted, &step, view, in_hand)));
     }
     commands
 }
@@ -713,7 +762,6 @@ fn is_lost(view: &View, agent: &AgentId) -> bool {
     view.agents.get(agent).is_none_or(|seen| view.now.since(seen.last_heard) >= view.agent_silence)
 }
 
-/// An agent of the region that the service goes to, else of another; of the one that is being left, last.
 fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Option<Command> {
     let Noted { service, kind, episode, .. } = noted;
     // What a person has settled before anybody was notified wakes nobody. An automatic run may end as soon.
@@ -735,13 +783,25 @@ fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Op
     if was_refused && times_passed(due_at, ROUND, view.now) >= rounds && !episode.is_in_round(view.now) {
         return None;
     }
+    let (topic, agent) = choose(service, episode, step, view, in_hand)?;
+    Some(asks(noted, step, topic, agent))
+}
+
+/// Topic and agent: of the region that the service goes to, else of another; of the one that is being left, last.
+fn choose(
+    service: &Service,
+    episode: &Episode,
+    step: &StepId,
+    view: &View,
+    in_hand: &mut InHand,
+) -> Option<(String, AgentId)> {
     let notice = sent_as(&service.manifest, step)?;
     let (topic, agent) = match notice.topics() {
         Some(topics) => by_topic(topics, service, episode, view, in_hand)?,
         None => (notice.label(), by_any_region(service, episode, (step, notice), view, in_hand)?),
     };
     in_hand.add(&agent, channel(Some(notice), &topic));
-    Some(asks(noted, step, topic, agent))
+    Some((topic, agent))
 }
 
 fn asks(noted: Noted<'_>, step: &StepId, topic: String, agent: AgentId) -> Command {
@@ -780,7 +840,7 @@ fn present<'v>(view: &'v View, region: &'v RegionId) -> impl Iterator<Item = (&'
 
 /// The agent of the region that publishes to its topic.
 fn least_busy(region: &RegionId, topic: &str, view: &View, in_hand: &InHand) -> Option<AgentId> {
-    let free = present(view, region).filter(|(agent, _)| in_hand.has_room(agent, topic));
+    let free = present(view, region).filter(|(agent, _)| in_hand.has_room_for_topic(agent, topic));
     free.min_by_key(|(agent, seen)| (seen.load, in_hand.all(agent), *agent)).map(|(agent, _)| agent.clone())
 }
 
@@ -828,7 +888,7 @@ fn by_any_region(
 
 /// When `due` may have more, though nothing has happened.
 pub fn next_wakeup(fleet: &Fleet, now: Timestamp) -> Option<Timestamp> {
-    let times = noted(fleet).flat_map(|Noted { service, kind, episode, .. }| {
+    let times = unsettled(fleet).flat_map(|Noted { service, kind, episode, .. }| {
         let asked = episode.told.values().filter_map(|telling| match telling {
             Telling::Asked { at, .. } => Some(at.plus(ANSWER_WITHIN)),
             Telling::Due | Telling::Published { .. } | Telling::Refused { .. } | Telling::Failed { .. } => None,

@@ -3,23 +3,28 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use mesh_core::aws_event::REPEATED;
 use mesh_core::execute::{CallResult, Job, NOTICE_LOSS, Observation, repeat};
 use mesh_core::ids::RegionId;
+use mesh_core::notice;
 use mesh_core::plan::Action;
 use mesh_core::time::Timestamp;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use crate::aws::error::ReadError;
 use crate::aws::sns::{Publication, Sns};
 
-/// Publications without an answer that are remembered.
+/// Publications that are remembered. Those that SNS has confirmed make room for new ones.
 const SENT_MAX: usize = 1024;
 /// From here on the executor has long been told the outcome, and a successor judges by `maybe_sent_since`.
 const SENT_KEPT: Duration = Duration::from_secs(3600);
+/// For so long after a topic took a message, events of AWS Health are published to it without a look. The look keeps a notice from
+/// being in doubt while SNS is down; an event that is in doubt is sent again.
+const WORKS_FOR: Duration = Duration::from_secs(5);
 /// SNS, "Publish": a subject has at most 100 ASCII characters.
 const SUBJECT_MAX: usize = 100;
 /// SNS, "Publish": a deduplication or group id has at most 128.
@@ -28,13 +33,24 @@ const ID_MAX: usize = 128;
 pub(crate) struct Notices {
     sns: Sns,
     region: RegionId,
-    /// When the first publication with a key was sent, unless it certainly came to nothing.
-    sent: Mutex<BTreeMap<String, Instant>>,
+    sent: Mutex<Sent>,
+    /// The topics whose last publication was accepted, within [`WORKS_FOR`], and when.
+    working: Mutex<BTreeMap<String, Instant>>,
+}
+
+/// When the first publication with a key was sent, unless it certainly came to nothing.
+#[derive(Default)]
+struct Sent(BTreeMap<String, FirstSent>);
+
+struct FirstSent {
+    at: Instant,
+    /// SNS has accepted a publication with this key.
+    is_confirmed: bool,
 }
 
 impl Notices {
     pub(crate) fn new(sns: Sns, region: RegionId) -> Self {
-        Self { sns, region, sent: Mutex::new(BTreeMap::new()) }
+        Self { sns, region, sent: Mutex::default(), working: Mutex::default() }
     }
 
     pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>, now: Timestamp) -> Observation {
@@ -48,9 +64,9 @@ impl Notices {
             return Observation::Blocked { reason };
         }
         // A notice that says that it may be a repeat is sent whatever earlier intents of this process did.
-        let sent_ago = self.age(&job.key).filter(|_| !message.contains(REPEATED));
+        let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !message.contains(REPEATED));
         match may_publish(is_fifo(topic_arn), job, sent_ago, now) {
-            Ok(repeat) => match self.sns.check_topic(topic_arn).await {
+            Ok(repeat) => match self.check_topic(job, topic_arn).await {
                 Ok(()) => Observation::Ready { before: json!({ "repeat": repeat }).to_string() },
                 Err(error) => error.into(),
             },
@@ -62,7 +78,7 @@ impl Notices {
         let Action::SnsNotify { topic_arn, subject, message } = &job.action else {
             return CallResult::Rejected { reason: format!("{} is no notice", job.action.name()) };
         };
-        let Some(first) = self.remember(&job.key) else {
+        let Some(first) = lock(&self.sent).remember(&job.key) else {
             return CallResult::NotApplied { reason: format!("{SENT_MAX} notices are without an answer already") };
         };
         let fifo = is_fifo(topic_arn).then(|| (fit_id(job.service.as_str()), fit_id(&job.key)));
@@ -76,11 +92,18 @@ impl Notices {
                 fifo,
             })
             .await;
-        let nothing_sent = matches!(result, CallResult::NotApplied { .. } | CallResult::Rejected { .. });
-        if first && nothing_sent {
-            self.sent.lock().unwrap_or_else(PoisonError::into_inner).remove(&job.key);
+        lock(&self.sent).record(&job.key, first, &result);
+        let mut working = lock(&self.working);
+        working.retain(|topic, at| topic != topic_arn && at.elapsed() < WORKS_FOR);
+        if matches!(result, CallResult::Accepted { .. }) {
+            working.insert(topic_arn.clone(), Instant::now());
         }
         result
+    }
+
+    async fn check_topic(&self, job: &Job, topic_arn: &str) -> Result<(), ReadError> {
+        let works = lock(&self.working).get(topic_arn).is_some_and(|at| at.elapsed() < WORKS_FOR);
+        if works && notice::is_of_event(job) { Ok(()) } else { self.sns.check_topic(topic_arn).await }
     }
 
     /// A topic is published to in its own region, by that region's agents.
@@ -91,26 +114,45 @@ impl Notices {
             None => Some(format!("{topic_arn} is no topic ARN")),
         }
     }
+}
 
+impl Sent {
     fn age(&self, key: &str) -> Option<Duration> {
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner).get(key).map(Instant::elapsed)
+        self.0.get(key).map(|first| first.at.elapsed())
     }
 
     /// Is this the first publication with this key? `None`: there is no room to remember it.
-    fn remember(&self, key: &str) -> Option<bool> {
-        let mut sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
-        if sent.contains_key(key) {
+    fn remember(&mut self, key: &str) -> Option<bool> {
+        if self.0.contains_key(key) {
             return Some(false);
         }
-        if sent.len() >= SENT_MAX {
-            sent.retain(|_, at| at.elapsed() < SENT_KEPT);
+        if self.0.len() >= SENT_MAX {
+            self.0.retain(|_, first| !first.is_confirmed && first.at.elapsed() < SENT_KEPT);
         }
-        if sent.len() >= SENT_MAX {
+        if self.0.len() >= SENT_MAX {
             return None;
         }
-        sent.insert(key.to_owned(), Instant::now());
+        self.0.insert(key.to_owned(), FirstSent { at: Instant::now(), is_confirmed: false });
         Some(true)
     }
+
+    fn record(&mut self, key: &str, is_first: bool, result: &CallResult) {
+        match result {
+            CallResult::Accepted { .. } => {
+                if let Some(first) = self.0.get_mut(key) {
+                    first.is_confirmed = true;
+                }
+            }
+            CallResult::NotApplied { .. } | CallResult::Rejected { .. } if is_first => {
+                self.0.remove(key);
+            }
+            CallResult::NotApplied { .. } | CallResult::Rejected { .. } | CallResult::Unknown { .. } => {}
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// `Ok`: is it a repeat? `Err`: why it must not be sent.
@@ -184,6 +226,18 @@ mod tests {
         let job = notice();
         assert!(may_publish(false, &job, Some(Duration::from_secs(1)), NOW).is_err());
         assert_eq!(may_publish(true, &job, Some(Duration::from_secs(1)), NOW).ok(), Some(true));
+    }
+
+    #[test]
+    fn confirmed_notices_make_room_for_new_ones_and_those_in_doubt_do_not() {
+        let mut sent = Sent::default();
+        sent.remember("doubtful");
+        sent.record("doubtful", true, &CallResult::Unknown { reason: String::new() });
+        for key in (0..3 * SENT_MAX).map(|nth| nth.to_string()) {
+            assert_eq!(sent.remember(&key), Some(true), "{key}");
+            sent.record(&key, true, &CallResult::Accepted { reference: String::new() });
+        }
+        assert_eq!(sent.remember("doubtful"), Some(false));
     }
 
     #[test]

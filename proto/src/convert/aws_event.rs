@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::attention::Kind;
-use mesh_core::aws_event::{AwsEvent, AwsFacts};
+use mesh_core::aws_event::{Ask, AwsEvent, AwsFacts};
 use mesh_core::ids::ServiceId;
 use mesh_core::notice::Episode;
 
@@ -20,5 +20,6 @@ const NOTES: Custom<BTreeMap<ServiceId, Episode>, BTreeMap<String, v1::Episode>>
 
 messages! {
     AwsFacts => AwsFacts { region, service, code, category, status, text, arn };
+    Ask => AwsEventAsk { service, step, topic, agent };
     AwsEvent => AwsEventEntity { at, heard_in, facts, sent_by, notes: NOTES };
 }

@@ -47,7 +47,7 @@ oneofs! {
         NoteUnprotected { service, to, since, cause, text: COMPOSED },
         EndEpisode { service, kind },
         NoteStall { run, step, direction, seq, stall },
-        NoteAwsEvent { id, region, facts, sent_by },
+        NoteAwsEvent { id, region, facts, sent_by, asks },
         AskNotice { service, kind, event, step, at, topic, agent },
         TestNotices { service, by },
         AcknowledgeNotices { service, by },

@@ -1475,6 +1475,12 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 region: region("us-west-2"),
                 facts: aws_event().facts,
                 sent_by: Some("usw2-a".to_owned()),
+                asks: vec![mesh_core::aws_event::Ask {
+                    service: id("maip"),
+                    step: id("notify-chat"),
+                    topic: "chat (slack)".to_owned(),
+                    agent: id("usw2-a"),
+                }],
             },
         ),
         ("test-notices", Command::TestNotices { service: id("maip"), by: by.clone() }),

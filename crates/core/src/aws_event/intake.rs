@@ -14,6 +14,9 @@ use std::time::Duration;
 pub const ALONE_AFTER: Duration = Duration::from_secs(45);
 /// Longer than an agent takes to notify people without the mesh.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(110);
+/// How often an agent tries to enter the events that the mesh has and the table lacks. Until they are in the table, a loss of the
+/// quorum makes other agents send them again.
+pub const FILL_EVERY: Duration = Duration::from_secs(5);
 /// No agent has sent a younger event without the mesh. The rest of [`ALONE_AFTER`] allows for a clock that is behind.
 const YOUNG: Duration = Duration::from_secs(20);
 /// A leader may take events for this long after an agent last heard one: the agent needs some seconds to find a new leader.
@@ -27,6 +30,8 @@ pub struct Intake {
     sent_by: Option<String>,
     /// The agent that claimed the event was lost before it confirmed anything.
     is_abandoned: bool,
+    /// The mesh has committed the event, as far as this agent knows.
+    is_committed: bool,
     /// This agent has claimed the event for this message.
     has_claimed: bool,
     /// It has waited for a leader. Other agents may still wait, and be about to claim the event.
@@ -49,6 +54,8 @@ pub struct Memory {
     pub sent_by: Option<String>,
     /// Another agent had claimed the event long enough ago to have confirmed it since.
     pub claimed: bool,
+    /// The mesh has committed the event, and the table did not answer then.
+    pub is_committed: bool,
 }
 
 /// What the table says of who notified people without the mesh.
@@ -109,8 +116,9 @@ pub enum Heard {
 
 impl Intake {
     pub fn begin(has_table: bool, memory: Memory, ages: Ages) -> (Self, Act) {
-        let Memory { sent_by, claimed } = memory;
-        let intake = Self { has_table, sent_by, is_abandoned: claimed, has_claimed: false, has_waited: false };
+        let Memory { sent_by, claimed, is_committed } = memory;
+        let intake =
+            Self { has_table, sent_by, is_abandoned: claimed, is_committed, has_claimed: false, has_waited: false };
         let act = intake.look(ages);
         (intake, act)
     }
@@ -130,6 +138,8 @@ impl Intake {
             }
             Heard::Committed if self.has_table => Act::Enter,
             Heard::Committed | Heard::Entered(true) => Act::Delete,
+            // The mesh has notified people, or will.
+            Heard::Silence { .. } if self.is_committed => Act::Enter,
             Heard::Silence { knows_channels } => self.alone(knows_channels),
             Heard::Claimed(Some(true)) => {
                 self.has_claimed = true;

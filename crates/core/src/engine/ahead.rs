@@ -105,7 +105,7 @@ fn only(fleet: &Fleet, id: &ServiceId, view: &View) -> Fleet {
         keys: fleet.keys.clone(),
         denied: BTreeMap::new(),
         coordinators: BTreeMap::new(),
-        events: BTreeMap::new(),
+        events: crate::aws_event::Events::default(),
         freeze: fleet.freeze.clone(),
         removed: fleet.removed,
         level: fleet.level,

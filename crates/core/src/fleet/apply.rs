@@ -38,6 +38,7 @@ mod target;
 mod tests;
 mod yields;
 
+pub use aws_events::report_of_aws_event;
 pub use certificate::certificate_due;
 pub use erasure::ERASED_AT_ONCE;
 pub use identities::{DENIED_MAX, coordinators_due};
@@ -198,8 +199,8 @@ impl Fleet {
             Command::EndEpisode { service, kind } => self.end_episode(service, *kind),
             Command::NoteReplicas { differing, unclear } => self.note_replicas(differing, *unclear),
             Command::NoteCertificate { until, programs } => self.note_certificate(*until, programs),
-            Command::NoteAwsEvent { id, region, facts, sent_by } => {
-                self.note_aws_event(id, region, facts, sent_by.as_deref())
+            Command::NoteAwsEvent { id, region, facts, sent_by, asks } => {
+                self.note_aws_event(id, region, facts, sent_by.as_deref(), asks)
             }
             Command::AskNotice { service, kind, event, step, at, topic, agent } => {
                 self.ask_notice(service, (*kind, event.as_deref(), step), *at, topic, agent)

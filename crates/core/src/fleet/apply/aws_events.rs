@@ -1,14 +1,33 @@
 //! An event of AWS Health: the first report notifies people, every other one is a duplicate.
 
+use std::collections::BTreeMap;
+
 use super::replicas::carriers;
 use super::{Change, Outcome, conflict, invalid, precondition};
 use crate::attention::Kind;
 use crate::aws_event::{
-    self, AwsEvent, AwsFacts, CARRIERS_MAX, EVENTS_MAX, ID_LEN_MAX, KEPT, TEXT_LEN_MAX, WORD_LEN_MAX,
+    self, Ask, AwsEvent, AwsFacts, CARRIERS_MAX, EVENTS_MAX, ID_LEN_MAX, TEXT_LEN_MAX, WORD_LEN_MAX,
 };
-use crate::fleet::{Entity, Fleet, Refusal, Reply};
-use crate::ids::RegionId;
-use crate::notice::Episode;
+use crate::engine::View;
+use crate::fleet::{Command, Entity, Fleet, Refusal, Reply};
+use crate::ids::{RegionId, ServiceId};
+use crate::notice::{self, Episode};
+use crate::time::Timestamp;
+
+/// What the leader proposes when an agent of `region` reports an event.
+pub fn report_of_aws_event(
+    fleet: &Fleet,
+    view: &View,
+    region: RegionId,
+    (id, facts): (String, AwsFacts),
+    sent_by: Option<String>,
+) -> Command {
+    let asks = match fleet.events.contains_key(&id) {
+        true => Vec::new(),
+        false => notice::first_asks(fleet, view, &notes(fleet, &id, sent_by.as_deref(), view.now)),
+    };
+    Command::NoteAwsEvent { id, region, facts, sent_by, asks }
+}
 
 impl Fleet {
     pub(super) fn note_aws_event(
@@ -17,46 +36,48 @@ impl Fleet {
         region: &RegionId,
         facts: &AwsFacts,
         sent_by: Option<&str>,
+        asks: &[Ask],
     ) -> Outcome {
         let now = self.now;
         check(id, facts)?;
-        if let Some(known) = self.events.get_mut(id) {
-            if !known.heard_in.insert(region.clone()) {
+        if let Some(known) = self.events.get(id) {
+            if !known.is_news(region, sent_by) {
                 return Err(conflict(format!("{region} has reported the AWS event {id} already")));
             }
+            self.events.change(id, |known| {
+                known.heard_in.insert(region.clone());
+                if let Some(sent_by) = sent_by.filter(|_| known.sent_by.is_none()) {
+                    known.record_sent_by(sent_by);
+                }
+            });
             let text = format!("{region} also received the AWS event {id}: nobody is notified again");
             return Ok(changed(vec![id.to_owned()], text));
         }
         let mut touched = self.make_room()?;
-        let mut event = AwsEvent {
+        let event = AwsEvent {
             at: now,
             heard_in: [region.clone()].into(),
             facts: facts.clone(),
             sent_by: sent_by.map(str::to_owned),
-            notes: Default::default(),
+            notes: notes(self, id, sent_by, now),
         };
-        // Every channel hears of it once, however many services share it.
-        for (carrier, mut steps) in carriers(self, Kind::Health).into_iter().take(CARRIERS_MAX) {
-            steps.retain(|step| sent_by.is_none_or(|sent_by| aws_event::has_missed(sent_by, &carrier, step)));
-            let Some(service) = self.services.get(&carrier).filter(|_| !steps.is_empty()) else { continue };
-            let mut episode = Episode::new(Kind::Health, now, id, &service.active, "", &service.manifest);
-            episode.told.retain(|step, _| steps.contains(step));
-            event.notes.insert(carrier, episode);
-        }
         self.events.insert(id.to_owned(), event);
         touched.push(id.to_owned());
-        Ok(changed(touched, format!("{region} reports: {}", facts.subject())))
+        let mut change = changed(touched, format!("{region} reports: {}", facts.subject()));
+        for Ask { service, step, topic, agent } in notice::with_room(self, asks) {
+            if let Ok(asked) = self.ask_notice(service, (Kind::Health, Some(id), step), now, topic, agent) {
+                change.touched.extend(asked.touched);
+                change.text = format!("{}; {}", change.text, asked.text);
+            }
+        }
+        Ok(change)
     }
 
     /// Takes out what is too old to come again; if there is no room then, the oldest of which people have heard.
     fn make_room(&mut self) -> Result<Vec<String>, Refusal> {
-        let now = self.now;
-        let old = self.events.iter().filter(|(_, event)| now.since(event.at) >= KEPT);
-        let mut leaving: Vec<String> = old.map(|(id, _)| id.clone()).collect();
+        let mut leaving = self.events.expired(self.now);
         if leaving.is_empty() && self.events.len() >= EVENTS_MAX {
-            let done = self.events.iter().filter(|(_, event)| event.may_leave(now));
-            let oldest = done.min_by_key(|(id, event)| (event.at, *id)).map(|(id, _)| id.clone());
-            leaving.push(oldest.ok_or_else(|| {
+            leaving.push(self.events.first_to_leave(self.now).cloned().ok_or_else(|| {
                 precondition(format!("{EVENTS_MAX} other AWS events are still to be notified: this one has to wait"))
             })?);
         }
@@ -65,6 +86,19 @@ impl Fleet {
         }
         Ok(leaving)
     }
+}
+
+/// The notices of a new event. Every channel gets one, however many services share it.
+fn notes(fleet: &Fleet, id: &str, sent_by: Option<&str>, now: Timestamp) -> BTreeMap<ServiceId, Episode> {
+    let mut notes = BTreeMap::new();
+    for (carrier, mut steps) in carriers(fleet, Kind::Health).into_iter().take(CARRIERS_MAX) {
+        steps.retain(|step| sent_by.is_none_or(|sent_by| aws_event::has_missed(sent_by, &carrier, step)));
+        let Some(service) = fleet.services.get(&carrier).filter(|_| !steps.is_empty()) else { continue };
+        let mut episode = Episode::new(Kind::Health, now, id, &service.active, "", &service.manifest);
+        episode.told.retain(|step, _| steps.contains(step));
+        notes.insert(carrier, episode);
+    }
+    notes
 }
 
 fn check(id: &str, facts: &AwsFacts) -> Result<(), Refusal> {

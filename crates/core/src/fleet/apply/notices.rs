@@ -186,14 +186,17 @@ impl Fleet {
             return Err(invalid(format!("{id} has no topic {topic}")));
         }
         let (seq, manifest) = (IntentSeq(service.intent.0.saturating_add(1)), service.manifest.clone());
-        let episode = self.episode(id, kind, event).filter(|episode| episode.at == of);
-        let telling = episode.and_then(|episode| episode.due(kind, (step, topic), agent, &manifest, now));
-        let Some(telling) = telling else { return Err(conflict(format!("{step} of {id} is not due"))) };
-        let first_at = match telling {
-            Telling::Asked { at, first_at, .. } => Some(first_at.unwrap_or(*at)),
-            Telling::Due | Telling::Published { .. } | Telling::Refused { .. } | Telling::Failed { .. } => None,
-        };
-        *telling = Telling::Asked { agent: agent.clone(), seq, topic: topic.to_owned(), at: now, first_at };
+        let asked = self.change_episode(id, kind, event, |episode| {
+            let episode = Some(episode).filter(|episode| episode.at == of)?;
+            let telling = episode.due(kind, (step, topic), agent, &manifest, now)?;
+            let first_at = match telling {
+                Telling::Asked { at, first_at, .. } => Some(first_at.unwrap_or(*at)),
+                Telling::Due | Telling::Published { .. } | Telling::Refused { .. } | Telling::Failed { .. } => None,
+            };
+            *telling = Telling::Asked { agent: agent.clone(), seq, topic: topic.to_owned(), at: now, first_at };
+            Some(())
+        });
+        asked.flatten().ok_or_else(|| conflict(format!("{step} of {id} is not due")))?;
         self.noting(id)?.intent = seq;
         Ok(of_event(changed(id, format!("{agent} is asked to publish a notice about {id} to {topic}")), event))
     }
@@ -218,7 +221,7 @@ impl Fleet {
             Telling::Due | Telling::Asked { .. } => return Err(invalid("that is no outcome of a notice")),
         };
         let by_topic = notice::sent_as(&service.manifest, &step).is_none_or(|notice| notice.topics().is_some());
-        if let Some(episode) = self.episode(id, kind, event.as_deref()) {
+        self.change_episode(id, kind, event.as_deref(), |episode| {
             let outcome = if let Telling::Failed { reason } = outcome
                 && event.is_some()
                 && episode.repeat_with_mark(&step, &asked)
@@ -232,14 +235,21 @@ impl Fleet {
                 episode.note_refusal(&place, now);
             }
             episode.told.insert(step, outcome);
-        }
+        });
         Ok(of_event(changed(id, text), event.as_deref()))
     }
 
-    fn episode(&mut self, id: &ServiceId, kind: Kind, event: Option<&str>) -> Option<&mut Episode> {
+    /// What `change` returns. None: there is no such episode.
+    fn change_episode<T>(
+        &mut self,
+        id: &ServiceId,
+        kind: Kind,
+        event: Option<&str>,
+        change: impl FnOnce(&mut Episode) -> T,
+    ) -> Option<T> {
         match event {
-            Some(event) => self.events.get_mut(event)?.notes.get_mut(id),
-            None => self.services.get_mut(id)?.episodes.get_mut(&kind),
+            Some(event) => self.events.change(event, |event| event.notes.get_mut(id).map(change))?,
+            None => self.services.get_mut(id)?.episodes.get_mut(&kind).map(change),
         }
     }
 

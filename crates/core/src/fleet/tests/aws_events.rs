@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::{accepted, refused};
 use crate::attention;
-use crate::aws_event::{self, AwsFacts, EVENTS_MAX, KEPT};
+use crate::aws_event::{self, AwsFacts, EVENTS_MAX, Events, KEPT};
 use crate::fixtures::{EAST, WEST, at, fleet, region, service, view};
-use crate::fleet::{Command, Fleet, RefusalCode};
+use crate::fleet::apply::report_of_aws_event;
+use crate::fleet::{Command, Entity, Fleet, RefusalCode};
 use crate::notice::{self, Telling};
 
 fn facts(region: &str) -> AwsFacts {
@@ -23,7 +24,16 @@ fn facts(region: &str) -> AwsFacts {
 }
 
 fn heard(id: &str, place: &str) -> Command {
-    Command::NoteAwsEvent { id: id.to_owned(), region: region(place), facts: facts(EAST), sent_by: None }
+    report(id, place, facts(EAST), None)
+}
+
+fn report(id: &str, place: &str, facts: AwsFacts, sent_by: Option<String>) -> Command {
+    Command::NoteAwsEvent { id: id.to_owned(), region: region(place), facts, sent_by, asks: Vec::new() }
+}
+
+/// As the leader proposes it: with the agents that are to send it.
+fn proposed(fleet: &Fleet, id: &str, place: &str) -> Command {
+    report_of_aws_event(fleet, &view(fleet, at(10), &[]), region(place), (id.to_owned(), facts(EAST)), None)
 }
 
 /// Keys of the notices that an agent has now.
@@ -50,6 +60,46 @@ fn the_first_report_notifies_people_and_the_second_region_is_a_duplicate() {
 }
 
 #[test]
+fn one_commit_lets_an_agent_send_an_event_and_a_report_that_raced_it_asks_nobody() {
+    let mut fleet = fleet();
+    let (first, second) = (proposed(&fleet, "c-1", WEST), proposed(&fleet, "c-1", EAST));
+    let applied = fleet.apply(at(10), &first);
+    assert!(applied.touched.contains(&Entity::Service(service("maip"))), "the intent's number must be stored");
+    let jobs = notice::jobs(&fleet, at(10));
+    assert_eq!(jobs.len(), 1);
+    accepted(&mut fleet, at(10), &second);
+    assert_eq!(notice::jobs(&fleet, at(10)), jobs);
+    assert_eq!(notice::due(&fleet, &view(&fleet, at(10), &[])), []);
+}
+
+#[test]
+fn events_that_are_reported_together_do_not_overfill_an_agent_and_newer_ones_wait_their_turn() {
+    let mut fleet = fleet();
+    let reports: Vec<Command> = (0..100).map(|nth| proposed(&fleet, &format!("c-{nth:02}"), EAST)).collect();
+    for report in &reports {
+        accepted(&mut fleet, at(10), report);
+    }
+    assert_eq!(notice::jobs(&fleet, at(10)).len(), 16, "all of them chose the same agent");
+    let late = proposed(&fleet, "late", EAST);
+    accepted(&mut fleet, at(10), &late);
+    assert_eq!(notice::jobs(&fleet, at(10)).len(), 16, "the other agent's room is for older events");
+}
+
+#[test]
+fn an_event_is_looked_at_only_until_its_notices_are_settled_also_after_a_restart() {
+    let mut fleet = fleet();
+    for id in ["c-1", "c-2"] {
+        let report = proposed(&fleet, id, EAST);
+        accepted(&mut fleet, at(10), &report);
+    }
+    let (agent, job) = notice::jobs(&fleet, at(10)).remove(0);
+    let outcome = Telling::Published { agent, topic: job.action.resource(&job.region) };
+    accepted(&mut fleet, at(11), &Command::CloseNotice { service: job.service, seq: job.token.intent, outcome });
+    assert_eq!(fleet.events.open().map(|(id, _)| id).collect::<Vec<_>>(), ["c-2"]);
+    assert_eq!(Events::from(BTreeMap::clone(&fleet.events)), fleet.events);
+}
+
+#[test]
 fn a_hundred_events_at_once_are_a_hundred_notices_and_leave_agents_room_for_a_failover() {
     let mut fleet = fleet();
     for nth in 0..100 {
@@ -70,7 +120,7 @@ fn a_hundred_events_at_once_are_a_hundred_notices_and_leave_agents_room_for_a_fa
                 &Command::CloseNotice { service: job.service, seq: job.token.intent, outcome },
             );
         }
-        assert!(in_hand.values().all(|count| *count <= 4), "one channel, at {second}: {in_hand:?}");
+        assert!(in_hand.values().all(|count| *count <= 16), "half of its room, at {second}: {in_hand:?}");
     }
     assert_eq!(keys.len(), 100, "what had to wait was sent later");
 }
@@ -79,9 +129,7 @@ fn a_hundred_events_at_once_are_a_hundred_notices_and_leave_agents_room_for_a_fa
 fn an_event_that_aws_has_closed_since_explains_only_what_was_seen_before() {
     let mut fleet = fleet();
     accepted(&mut fleet, at(10), &heard("c-1", EAST));
-    let Command::NoteAwsEvent { region, facts, .. } = heard("c-2", EAST) else { panic!("a report") };
-    let facts = AwsFacts { status: "closed".to_owned(), ..facts };
-    let closed = Command::NoteAwsEvent { id: "c-2".to_owned(), region, facts, sent_by: None };
+    let closed = report("c-2", EAST, AwsFacts { status: "closed".to_owned(), ..facts(EAST) }, None);
     accepted(&mut fleet, at(100), &closed);
     let events: Vec<_> = fleet.events.values().collect();
     let explaining = |second| aws_event::explaining(&events, &fleet.services[&service("maip")], at(second));
@@ -92,10 +140,22 @@ fn an_event_that_aws_has_closed_since_explains_only_what_was_seen_before() {
 #[test]
 fn what_an_agent_sent_without_a_quorum_is_not_sent_again() {
     let mut fleet = fleet();
-    let Command::NoteAwsEvent { id, region, facts, .. } = heard("c-1", EAST) else { panic!("a report") };
-    let sent = Command::NoteAwsEvent { id, region, facts, sent_by: Some("east-a".to_owned()) };
+    let event = ("c-1".to_owned(), facts(EAST));
+    let sent = report_of_aws_event(&fleet, &view(&fleet, at(10), &[]), region(EAST), event, Some("east-a".to_owned()));
     accepted(&mut fleet, at(10), &sent);
     assert_eq!(asked(&mut fleet, 11), [""; 0]);
+}
+
+#[test]
+fn a_later_report_that_an_agent_sent_the_event_withdraws_the_notices_that_it_delivered() {
+    for (sent_by, left) in [("east-a", 0), ("east-a; not to maip/sns-notify-oncall", 1)] {
+        let mut fleet = fleet();
+        accepted(&mut fleet, at(10), &heard("c-1", EAST));
+        let later = report("c-1", EAST, facts(EAST), Some(sent_by.to_owned()));
+        accepted(&mut fleet, at(11), &later);
+        assert_eq!(refused(&mut fleet, at(11), &later), RefusalCode::Conflict);
+        assert_eq!(asked(&mut fleet, 12).len(), left, "{sent_by}");
+    }
 }
 
 #[test]
@@ -104,8 +164,7 @@ fn a_channel_that_an_agent_missed_without_a_quorum_gets_the_event_from_the_mesh(
     let manifests = fleet.services.values().map(|service| &service.manifest);
     let sent_by = Some(aws_event::sent_by("east-a", manifests, &[]));
     assert_eq!(sent_by.as_deref(), Some("east-a; not to maip/sns-notify-oncall"));
-    let report = Command::NoteAwsEvent { id: "c-1".to_owned(), region: region(EAST), facts: facts(EAST), sent_by };
-    accepted(&mut fleet, at(10), &report);
+    accepted(&mut fleet, at(10), &report("c-1", EAST, facts(EAST), sent_by));
     assert_eq!(asked(&mut fleet, 11), ["maip/health/sns-notify-oncall/c-1"]);
 }
 
@@ -143,7 +202,7 @@ fn events_are_forgotten_when_they_cannot_come_again_and_not_before_people_have_h
     }
     assert_eq!(fleet.events.len(), EVENTS_MAX);
     let hours_later = later.plus(Duration::from_secs(24 * 3600));
-    assert!(!aws_event::has_room(&fleet.events, hours_later));
+    assert!(!fleet.events.has_room(hours_later));
     assert_eq!(refused(&mut fleet, hours_later, &heard("one-more", EAST)), RefusalCode::Precondition);
 }
 
@@ -166,7 +225,7 @@ fn ten_thousand_events_at_once_wait_for_room_and_are_a_notice_each() {
             let (taken, mut is_full) = (queue.len().min(TAKEN), false);
             for nth in queue.drain(..taken).collect::<Vec<_>>() {
                 let id = format!("c-{nth}");
-                is_full = is_full || !aws_event::has_room(&fleet.events, at(second));
+                is_full = is_full || !fleet.events.has_room(at(second));
                 if is_full && !fleet.events.contains_key(&id) {
                     queue.push_back(nth);
                 } else {

@@ -4,8 +4,10 @@
 //! table and receivers are played here from a seed, a second a step. The table is one for both regions, as a global table is after
 //! a second. One queue is behind the FIFO topics of both regions.
 //!
-//! PagerDuty shows each event exactly once. So does the queue behind the topics, unless nobody could record the first notice within
-//! the five minutes for which it drops repeats. Chat shows it once, unless a notice was not recorded. In every channel at most one
+//! PagerDuty shows each event exactly once. So does the queue behind the topics, unless all of this happens: the record of the
+//! first notice is missing (the table missed the event, or the sender or its answer was lost), the quorum is lost after that notice,
+//! and the repeat comes after the five minutes for which the queue drops it.
+//! Chat shows it once, unless a notice was not recorded. In every channel at most one
 //! notice of an event has no mark, and one that is missing is shown as UNKNOWN.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +16,10 @@ use std::time::Duration;
 use super::walk::Dice;
 use crate::aws_event::intake::{self, Act, Ages, Heard, Intake, Known, Memory};
 use crate::aws_event::{self, AwsFacts};
+use crate::engine::{AgentPresence, View};
 use crate::execute::{self, CallResult, Job, Next, Observation, Progress, repeat};
 use crate::fixtures::{EAST, WEST, agent, at, fleet, region, service};
+use crate::fleet::apply::report_of_aws_event;
 use crate::fleet::{Command, Fleet};
 use crate::ids::{AgentId, IntentSeq, RegionId};
 use crate::manifest::{Channel, Manifest, Notice, Outlet, Payload, Severity};
@@ -84,6 +88,8 @@ struct Agent {
     knows_channels: bool,
     sent: BTreeMap<String, String>,
     claimed: BTreeMap<String, u64>,
+    /// Events that the mesh has and the table missed. True: the agent has entered the event since.
+    committed: BTreeMap<String, bool>,
     walks: Vec<Walk>,
     /// On its disk.
     journal: BTreeMap<IntentSeq, Work>,
@@ -137,6 +143,8 @@ struct Storm {
     sent_alone: BTreeSet<String>,
     /// Events and channels with a notice whose answer was lost, or whose agent was lost before it recorded the answer.
     unrecorded: BTreeSet<(String, String)>,
+    /// What happened to each event, for the message of a failure.
+    stories: BTreeMap<String, Vec<String>>,
     faults: BTreeMap<&'static str, u32>,
 }
 
@@ -186,6 +194,7 @@ impl Storm {
                     knows_channels: true,
                     sent,
                     claimed,
+                    committed: BTreeMap::new(),
                     walks,
                     journal,
                 },
@@ -209,6 +218,7 @@ impl Storm {
             table_missed: BTreeSet::new(),
             sent_alone: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
+            stories: BTreeMap::new(),
             faults: BTreeMap::new(),
         }
     }
@@ -216,6 +226,10 @@ impl Storm {
     fn fault(&mut self, name: &'static str) {
         let count = self.faults.entry(name).or_default();
         *count += 1;
+    }
+
+    fn record(&mut self, event: &str, what: &str) {
+        self.stories.entry(event.to_owned()).or_default().push(format!("{} {what}", self.now));
     }
 
     fn has_quorum(&self) -> bool {
@@ -301,6 +315,7 @@ impl Storm {
         agent.knows_channels = false;
         agent.sent.clear();
         agent.claimed.clear();
+        agent.committed.clear();
     }
 
     fn note_lost(&mut self, walk: &Walk) {
@@ -325,7 +340,8 @@ impl Storm {
                 continue;
             }
             let claimed = agent.claimed.get(event).is_some_and(|at| now - at >= ABANDONED_AFTER);
-            let memory = Memory { sent_by: agent.sent.get(event).cloned(), claimed };
+            let is_committed = agent.committed.contains_key(event);
+            let memory = Memory { sent_by: agent.sent.get(event).cloned(), claimed, is_committed };
             let (intake, act) = Intake::begin(true, memory, ages(now, self.published[event], agent));
             let deadline = now + ALONE_AFTER + if place.as_str() == WEST { 5 } else { 0 };
             let (sending, accepted, event) = (Vec::new(), Vec::new(), event.clone());
@@ -345,6 +361,12 @@ impl Storm {
     fn act(&mut self, name: &AgentId, agent: &mut Agent) {
         if self.has_quorum() {
             (agent.heard_at, agent.knows_channels) = (self.now, true);
+        }
+        if self.table_answers() && self.now.is_multiple_of(intake::FILL_EVERY.as_secs()) {
+            for (event, is_entered) in agent.committed.iter_mut().filter(|(_, is_entered)| !**is_entered) {
+                self.table.entry(event.clone()).or_insert((Known::Nobody, self.now));
+                *is_entered = true;
+            }
         }
         for mut walk in std::mem::take(&mut agent.walks) {
             if self.now >= agent.down_until && self.go_on(agent, &mut walk) {
@@ -388,13 +410,16 @@ impl Storm {
                 Act::Report { .. } if std::mem::take(&mut walk.waits) => Heard::Outdated,
                 Act::Report { sent_by, repeated } => {
                     let facts = if repeated { facts().repeated() } else { facts() };
-                    let (id, region) = (event, agent.region.clone());
-                    self.fleet.apply(at(self.now), &Command::NoteAwsEvent { id, region, facts, sent_by });
+                    let region = agent.region.clone();
+                    let report = report_of_aws_event(&self.fleet, &self.view(), region, (event, facts), sent_by);
+                    self.fleet.apply(at(self.now), &report);
                     Heard::Committed
                 }
                 Act::Enter => {
                     if table {
                         self.table.entry(event).or_insert((Known::Nobody, self.now));
+                    } else {
+                        agent.committed.entry(event).or_default();
                     }
                     Heard::Entered(table)
                 }
@@ -437,6 +462,7 @@ impl Storm {
             if self.planted == Planted::TrustsItsClaim {
                 ages.leader_silence = Duration::MAX;
             }
+            self.record(&walk.event, &format!("{}: {heard:?}", agent.region));
             walk.act = walk.intake.next(heard, ages);
         }
     }
@@ -483,6 +509,12 @@ impl Storm {
 
     /// None: the agent is lost before it hears of the outcome.
     fn deliver(&mut self, agent: &mut Agent, job: &Job) -> Option<CallResult> {
+        let ((event, channel), result) = (about(job), self.attempt(agent, job));
+        self.record(&event, &format!("{} sends intent {} to {channel}: {result:?}", agent.region, job.token.intent));
+        result
+    }
+
+    fn attempt(&mut self, agent: &mut Agent, job: &Job) -> Option<CallResult> {
         let (_, channel) = about(job);
         let (reason, reference) = ("it broke".to_owned(), "ok".to_owned());
         if self.channel_back_at.get(&channel).is_some_and(|back| self.now < *back) {
@@ -585,24 +617,28 @@ impl Storm {
             OutcomeResult::Refused { .. } => Telling::Refused { reason: outcome.detail.clone() },
             OutcomeResult::Unknown => notice::in_doubt(&self.fleet.services[id], &work.job.step, &outcome.detail),
         };
+        self.record(&about(&work.job).0, &format!("{name} closes intent {seq}: {outcome:?}"));
         self.fleet.apply(at(self.now), &Command::CloseNotice { service: id.clone(), seq, outcome });
         true
     }
 
-    fn lead(&mut self) {
-        let now = at(self.now);
+    /// Without the agent that is acting at the moment.
+    fn view(&self) -> View {
         let seen = self.agents.iter().map(|(name, agent)| {
-            let last_heard = at(agent.heard_at);
-            (name.clone(), crate::engine::AgentPresence { region: agent.region.clone(), last_heard, load: 0 })
+            (name.clone(), AgentPresence { region: agent.region.clone(), last_heard: at(agent.heard_at), load: 0 })
         });
-        let view = crate::engine::View {
-            now,
+        View {
+            now: at(self.now),
             agents: seen.collect(),
             agent_silence: Duration::from_secs(6),
             led_since: at(self.quorum_back_at),
             active: BTreeMap::new(),
-        };
-        for command in notice::due(&self.fleet, &view) {
+        }
+    }
+
+    fn lead(&mut self) {
+        let now = at(self.now);
+        for command in notice::due(&self.fleet, &self.view()) {
             self.fleet.apply(now, &command);
         }
         for (name, job) in notice::jobs(&self.fleet, now) {
@@ -645,7 +681,8 @@ impl Storm {
                 // With a quorum the mesh repeats a notice in time.
                 (FIFO, 2..) if is_unrecorded && is_marked && self.lacked_quorum(seen[0].0, seen[seen.len() - 1].0) => counts.marked += 1,
                 (_, count) => tally.wrong.push(format!(
-                    "{event} was seen {count} times in {channel}: {seen:?}; unrecorded: {is_unrecorded}, alone: {is_alone}"
+                    "{event} was seen {count} times in {channel}: {seen:?}; unrecorded: {is_unrecorded}, alone: {is_alone}: {:?}",
+                    self.stories.get(&event)
                 )),
             }
         }
@@ -688,7 +725,7 @@ fn ten_thousand_events_are_each_notified_once_while_everything_fails() {
     }
     // Each of them has its reason, and they stay as rare as docs/notifications.md says.
     assert!(
-        channels[FIFO].marked <= 20 && channels[CHAT].marked <= 1_000 && channels[CHAT].unknown <= 15,
+        channels[FIFO].marked <= 10 && channels[CHAT].marked <= 1_000 && channels[CHAT].unknown <= 15,
         "{channels:?}"
     );
 }

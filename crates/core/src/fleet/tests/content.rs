@@ -92,7 +92,8 @@ fn cause(fleet: &mut Fleet, kind: Kind) {
                 status: "upcoming".to_owned(),
                 ..AwsFacts::default()
             };
-            let report = Command::NoteAwsEvent { id: "c-1".to_owned(), region: region(EAST), facts, sent_by: None };
+            let (id, asks) = ("c-1".to_owned(), Vec::new());
+            let report = Command::NoteAwsEvent { id, region: region(EAST), facts, sent_by: None, asks };
             accepted(fleet, at(NOW), &report);
         }
         _ => {

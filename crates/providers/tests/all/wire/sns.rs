@@ -1,6 +1,7 @@
 //! SNS as it answers.
 
-use mesh_core::execute::{CallResult, Observation};
+use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::notice;
 use mesh_providers::Provider;
 
 use super::jobs;
@@ -73,4 +74,23 @@ async fn a_notice_that_was_certainly_not_sent_may_be_sent_again() {
     let result = providers.call(&job, "{}").await;
     assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");
     assert!(matches!(providers.observe(&job, None).await, Observation::Ready { .. }));
+}
+
+#[tokio::test]
+async fn only_an_event_is_published_without_a_look_and_only_while_the_topic_works() {
+    let hangs_up = |request: &Request| request.body.contains("lost");
+    let stub = Stub::start(move |request| match is_publish(request) {
+        true if hangs_up(request) => Reply::Close,
+        true => published(),
+        false => topic(),
+    })
+    .await;
+    let providers = stub.providers().await;
+    for (key, looks) in [("health/a", 1), ("health/b", 1), ("began/c", 2), ("health/lost", 2), ("health/d", 3)] {
+        let step = jobs::notify("ops.fifo");
+        let job = Job { run: notice::run_name(&step.service).expect("a name"), key: format!("maip/{key}"), ..step };
+        assert!(matches!(providers.observe(&job, None).await, Observation::Ready { .. }));
+        providers.call(&job, "{}").await;
+        assert_eq!(stub.seen_with("Action=GetTopicAttributes").len(), looks, "{key}");
+    }
 }
