@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mesh_core::execute::Job;
 use mesh_core::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
-use mesh_core::plan::{Action, Retry};
+use mesh_core::plan::{Action, RdsStep, Retry};
 use mesh_core::run::Direction;
 use mesh_core::time::Timestamp;
 
@@ -27,7 +27,7 @@ pub fn job(generation: u64, seq: u64) -> Job {
         token: Token { generation: Generation(generation), intent: IntentSeq(seq) },
         key: format!("{run}/rds-reboot-{seq}"),
         region: RegionId::new("us-east-1").expect("a name"),
-        action: Action::RdsReboot { instance: "db".to_owned() },
+        action: Action::Rds(RdsStep::Reboot { instance: "db".to_owned() }),
         time_left: Duration::from_secs(300),
         retry: Retry { attempts_max: 5, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
         maybe_sent_since: None,

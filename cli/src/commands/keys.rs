@@ -236,12 +236,10 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
         return Err(Failure::refused(format!("{} is {}: it does not wait for {id}", run.id, run.state.name()))
             .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
     };
-    let afterwards = match &step.action {
-        Action::Route53Replace { record, .. } | Action::DnsReplace { record, .. } => format!(
-            "Clients of {record} stay where they are until you run: meshctl traffic repair {}",
-            run.plan.service
-        ),
-        _ => "Nobody else does what this step would have done.".to_owned(),
+    let afterwards = if let Action::Route53Replace { record, .. } | Action::DnsReplace { record, .. } = &step.action {
+        format!("Clients of {record} stay where they are until you run: meshctl traffic repair {}", run.plan.service)
+    } else {
+        "Nobody else does what this step would have done.".to_owned()
     };
     Ok(format!(
         "You are about to skip a step: the run continues as if it were done.\n  run            {}\n  service        \
@@ -331,12 +329,10 @@ fn what_is_approved(run: &Run) -> Result<String, Failure> {
 
 /// Names that nobody could look at, since Route 53 or their server was lost with the region.
 fn names_left(run: &Run) -> String {
-    let unseen = run.plan.steps.iter().filter_map(|step| match &step.action {
-        Action::Route53Check { record, .. } | Action::DnsCheck { record, .. } => {
-            let state = &run.steps.get(&step.id)?.forward.state;
-            matches!(state, WorkState::Skipped { .. }).then_some(record.as_str())
-        }
-        _ => None,
+    let unseen = run.plan.steps.iter().filter_map(|step| {
+        let (Action::Route53Check { record, .. } | Action::DnsCheck { record, .. }) = &step.action else { return None };
+        let state = &run.steps.get(&step.id)?.forward.state;
+        matches!(state, WorkState::Skipped { .. }).then_some(record.as_str())
     });
     match unseen.collect::<Vec<&str>>().join(", ") {
         names if names.is_empty() => names,

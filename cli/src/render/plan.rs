@@ -146,40 +146,9 @@ fn details(step: &Step, paint: Paint) -> String {
 /// What an action does, with its parameters.
 pub fn action(action: &Action) -> String {
     match action {
-        Action::RdsSetSecurityGroups { instance, security_groups, .. } => {
-            let groups: Vec<&str> = security_groups.iter().map(String::as_str).collect();
-            format!("security groups of {instance} become {}", groups.join(", "))
-        }
-        Action::RdsReboot { instance } => format!("reboot {instance}, which ends its sessions"),
-        Action::RdsCheckReplica { instance, source_instance, source_region, .. } => {
-            format!(
-                "see that {instance} is available and replicates from {source_instance} of {source_region}; changes nothing"
-            )
-        }
-        Action::RdsAwaitCaughtUp { instance } => format!("wait until {instance} has caught up with the fenced primary"),
+        Action::Rds(step) => step.details(text::duration),
+        Action::Postgres(step) => step.details(text::duration),
         Action::Grant => "commit the write authority of the target".to_owned(),
-        Action::RdsPromote { instance, backup_retention_days } => {
-            format!("promote {instance}, backups kept {backup_retention_days} days")
-        }
-        Action::RdsSnapshot { instance, snapshot } => format!("snapshot {snapshot} of {instance}"),
-        Action::RdsAwaitLag { instance, lag_max } => {
-            format!("wait until {instance} replicates and is at most {} behind", text::duration(*lag_max))
-        }
-        Action::RdsCheckFormer { former } => format!(
-            "see that {} takes no writes, or is set aside as {} already; changes nothing",
-            former.instance, former.aside
-        ),
-        Action::RdsSetAside { former } => {
-            format!("{} becomes {}, and its name is free", former.instance, former.aside)
-        }
-        Action::RdsCreateReplica { former } => format!(
-            "create {}, a replica of {} of {}, with the settings of {}",
-            former.instance, former.source_instance, former.source_region, former.aside
-        ),
-        Action::RdsSetParameterGroup { former } => {
-            format!("{} gets the parameter group of {}, and a reboot if that is needed", former.instance, former.aside)
-        }
-        Action::RdsSetBackupRetention { instance, days } => format!("backups of {instance} kept {days} days"),
         Action::Route53Replace { zone_id, record, sets } => {
             let sets: Vec<String> = sets.iter().map(record_set).collect();
             format!("{record} in zone {zone_id} becomes {}", sets.join("; "))
@@ -217,32 +186,6 @@ pub fn action(action: &Action) -> String {
                  call to an AWS control plane"
             )
         }
-        Action::PostgresCheckReplica { instance, source, .. } => format!(
-            "see that {} is a replica of {} that can be promoted; changes nothing",
-            instance.address(),
-            source.address()
-        ),
-        Action::PostgresFence { instance, .. } => format!(
-            "{}: connection limit 0 on every database, new transactions read-only, open sessions ended",
-            instance.address()
-        ),
-        Action::PostgresUnfence { instance } => {
-            format!("{}: the limits and settings that the fence noted", instance.address())
-        }
-        Action::PostgresAwaitCaughtUp { instance } => {
-            format!("wait until {} has replayed the last WAL of the fenced primary", instance.address())
-        }
-        Action::PostgresAwaitLag { instance, source, lag_max } => format!(
-            "wait until {} is at most {} behind {}",
-            instance.address(),
-            text::duration(*lag_max),
-            source.address()
-        ),
-        Action::PostgresClients { instance, source, percent } => format!(
-            "wait until {percent} % of the sessions of {} belong to applications that are at {}",
-            source.address(),
-            instance.address()
-        ),
         Action::ResolversAnswer { names } => {
             format!(
                 "wait until the resolvers answer {} as changed",
@@ -252,14 +195,6 @@ pub fn action(action: &Action) -> String {
         Action::ClientsLeave { from, balancers, percent } => format!(
             "wait until {percent} % of the requests to {} in {from} are gone",
             balancers.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
-        ),
-        Action::PostgresPromote { instance } => {
-            format!("promote {} to a newer timeline and admit sessions there", instance.address())
-        }
-        Action::PostgresRejoin { instance, source } => format!(
-            "make {} a replica of {}, by pg_rewind or else by a base backup",
-            instance.address(),
-            source.address()
         ),
         Action::RunProgram { program } => own_command(program),
         Action::Wait { lasting, gates } if gates.is_empty() => {

@@ -1,6 +1,6 @@
 //! A failover as it would go now: what each step would meet.
 
-use mesh_core::plan::{Action, Plan, Step};
+use mesh_core::plan::{Action, Plan, Role, Step};
 use mesh_proto::v1::CheckVerdict;
 use serde_json::Value;
 
@@ -35,7 +35,7 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
     // A replica of a lost primary cannot catch up, and nobody waits for that once the region is given up.
     let moot = |check: &StepCheck| {
         let action = step(check).map(|step| &step.action);
-        let waits = matches!(action, Some(Action::RdsAwaitCaughtUp { .. } | Action::PostgresAwaitCaughtUp { .. }));
+        let waits = action.is_some_and(|action| action.role() == Role::CatchUp);
         is_silent && waits && check.verdict == CheckVerdict::Blocked
     };
     // Route 53's control plane, or a zone's server, may be lost with the region: its records follow.

@@ -86,11 +86,9 @@ fn needed(fleet: &Fleet, run: &mesh_core::ids::RunId, subject: &str) -> usize {
 
 /// How many people answer this question of a procedure.
 fn people_asked(run: &Run, subject: &str) -> usize {
-    let people = run.plan.steps.iter().find_map(|step| match &step.action {
-        Action::Approve { question } if step_subject(&run.id, &step.id, &run.plan_hash) == subject => {
-            usize::try_from(question.people).ok()
-        }
-        _ => None,
+    let people = run.plan.steps.iter().find_map(|step| {
+        let Action::Approve { question } = &step.action else { return None };
+        usize::try_from(question.people).ok().filter(|_| step_subject(&run.id, &step.id, &run.plan_hash) == subject)
     });
     people.unwrap_or(1)
 }

@@ -10,7 +10,7 @@ use mesh_core::execute::Job;
 use mesh_core::fleet::Service;
 use mesh_core::fleet::apply::run_id;
 use mesh_core::ids::{IntentSeq, RegionId, StepId, Token};
-use mesh_core::plan::{Action, Plan, PlanKind, Role, Step};
+use mesh_core::plan::{Action, Plan, PlanKind, Role, Step, System};
 use mesh_core::run::{Direction, effect_key};
 use mesh_proto::v1;
 use tokio::time::Instant;
@@ -50,15 +50,20 @@ pub async fn check_plan(
 pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::StepCheck> {
     settle(node, SETTLED_WITHIN).await;
     let asked = plan.steps.iter().enumerate().map(|(position, step)| async move {
-        match &step.action {
-            Action::Grant => check_grant(plan, step, service),
-            Action::Wait { .. } => answer(step, Verdict::Ready, "time will pass".to_owned(), String::new()),
-            Action::Approve { .. } => answer(step, Verdict::Ready, "a person will be asked".to_owned(), String::new()),
-            Action::OtherRun { .. } => {
-                answer(step, Verdict::Ready, "it is planned when its turn comes".to_owned(), String::new())
-            }
-            _ => ask(node, plan, step, position).await,
+        if step.action.system() != System::Mesh {
+            return ask(node, plan, step, position).await;
         }
+        if step.action == Action::Grant {
+            return check_grant(plan, step, service);
+        }
+        let text = if matches!(step.action, Action::Wait { .. }) {
+            "time will pass"
+        } else if matches!(step.action, Action::Approve { .. }) {
+            "a person will be asked"
+        } else {
+            "it is planned when its turn comes"
+        };
+        answer(step, Verdict::Ready, text.to_owned(), String::new())
     });
     join_all(asked).await
 }

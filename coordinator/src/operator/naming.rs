@@ -6,7 +6,7 @@ use futures::future::join_all;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::WriterMode;
-use mesh_core::plan::{Action, Plan, Role, Step};
+use mesh_core::plan::{Plan, Step};
 use mesh_core::planner::plan_closing;
 use mesh_proto::v1;
 use serde::Deserialize;
@@ -42,7 +42,7 @@ pub async fn check_named(node: &Node, id: &ServiceId, writer: &RegionId) -> Resu
     let plans: Vec<Plan> =
         service.manifest.regions.keys().filter_map(|region| plan_closing(&service, region)).collect();
     let fences = plans.iter().flat_map(|plan| plan.steps.iter().map(move |step| (plan, step)));
-    let looks: Vec<(&Plan, &Step)> = fences.filter(|(_, step)| shows_writer(&step.action)).collect();
+    let looks: Vec<(&Plan, &Step)> = fences.filter(|(_, step)| step.action.shows_writer()).collect();
     let looked =
         looks.into_iter().map(|(plan, step)| async move { (step, seen(&check::ask(node, plan, step, 0).await)) });
     let problems: Vec<String> =
@@ -56,13 +56,6 @@ pub async fn check_named(node: &Node, id: &ServiceId, writer: &RegionId) -> Resu
          the others as soon as it reaches them, and the writes that only they have will be missing in {writer}",
         problems.join("; ")
     )))
-}
-
-/// Does a look at this step tell whether the database accepts writes?
-const fn shows_writer(action: &Action) -> bool {
-    let is_of_database =
-        matches!(action, Action::RdsSetSecurityGroups { .. } | Action::PostgresFence { .. } | Action::Kind { .. });
-    is_of_database && matches!(action.role(), Role::Fence)
 }
 
 fn seen(looked: &v1::StepCheck) -> Seen {

@@ -322,16 +322,14 @@ fn due_step(
     if action.lets_write() && !service.lets_write(&step.region, generation) {
         return None;
     }
-    match &step.action {
-        // The leader asks its checks, and says when it is over.
-        Action::Wait { gates, .. } if !gates.is_empty() => return None,
-        Action::Wait { lasting, .. } => {
-            let over = ready_at(run, step, direction, work).plus(*lasting) <= view.now;
-            return over.then(|| Command::FinishWait { run: run.id.clone(), step: step.id.clone() });
-        }
-        // The commit that made it due holds the run. Another run is begun by the leader, too.
-        Action::Approve { .. } | Action::OtherRun { .. } => return None,
-        _ => {}
+    if let Action::Wait { lasting, gates } = &step.action {
+        // With checks, the leader asks them, and says when it is over.
+        let over = gates.is_empty() && ready_at(run, step, direction, work).plus(*lasting) <= view.now;
+        return over.then(|| Command::FinishWait { run: run.id.clone(), step: step.id.clone() });
+    }
+    // The commit that made a question due holds the run. Another run is begun by the leader, too.
+    if step.action.role() == Role::Pause {
+        return None;
     }
     let fail =
         |reason: String| Some(Command::FailStep { run: run.id.clone(), step: step.id.clone(), direction, reason });

@@ -3,6 +3,8 @@
 //! A module declares the resource with [`keys!`] and its steps as an enum `Does` with [`Facts`] for each. Everything else
 //! follows: the planner orders steps by their role, the wire carries the keys, `meshctl` prints the wording. A new kind is a
 //! module here, a module in `mesh-providers`, and one line in each of the two lists (docs/adding-a-resource.md).
+//!
+//! [`rds`] and [`postgres`] have steps with parameters of their own. They give them to the planner through the trait `Writer`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,6 +16,10 @@ use crate::manifest::check::Problems;
 use crate::manifest::keys::{Field, Kind, Record, Written, optional};
 use crate::manifest::{Manifest, ResourceKind};
 use crate::plan::Role;
+
+pub mod postgres;
+pub mod rds;
+pub(crate) mod writer;
 
 /// What a plan, and people who read it, need to know of one step of a kind. In the texts `{target}` and `{source}` stand for
 /// the resource in the region that the service goes to and comes from, `{to}` and `{from}` for these regions, `{all}` for what
@@ -485,6 +491,16 @@ impl Manifest {
             ResourceKind::Rds { .. } | ResourceKind::Postgresql { .. } => None,
         })
     }
+}
+
+/// The databases of a service that goes from one region to another, in the order of their steps. `Err`: one of them has nothing in
+/// one of the two regions.
+pub(crate) fn writers<'m>(
+    manifest: &'m Manifest,
+    from: &'m RegionId,
+    to: &'m RegionId,
+) -> impl Iterator<Item = writer::Found<'m>> {
+    rds::writers(manifest, from, to).chain(postgres::writers(manifest, from, to))
 }
 
 /// The table of one kind's keys.

@@ -34,9 +34,9 @@ mod probe;
 pub use probe::{
     Alarm, Check, Decimal, DecimalError, DnsRecord, Metric, Missing, PostgresqlRole, Probe, Threshold, Vantage,
 };
-pub mod postgres;
 
-pub use postgres::PostgresInstance;
+pub use crate::kinds::postgres::PostgresInstance;
+pub use crate::kinds::rds::{Placement, RdsInstance};
 
 /// One service. `service` is its identity; a later `apply` with the same name is its next version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,27 +144,6 @@ pub enum ResourceKind {
     Postgresql { instances: BTreeMap<RegionId, PostgresInstance> },
     /// Of a kind that has a module of its own.
     Declared(Declared),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RdsInstance {
-    /// DB instance identifier.
-    pub instance: String,
-    /// The security groups of an instance that may be written: what un-fence restores.
-    pub security_groups: BTreeSet<String>,
-    /// A security group without ingress rules: what fence puts in their place.
-    pub closed_security_group: String,
-    pub placement: Placement,
-}
-
-/// What a new replica needs in its region, where there is no older instance that it could be taken from. A source in another
-/// region does not pass it on.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Placement {
-    pub subnet_group: Option<String>,
-    /// ARN or id. An encrypted replica needs one.
-    pub kms_key: Option<String>,
-    pub parameter_group: Option<String>,
 }
 
 /// One DNS name and what it answers while each region is active.

@@ -113,10 +113,8 @@ pub fn earliest(run: &Run, now: Timestamp) -> BTreeMap<StepId, Timestamp> {
 }
 
 fn lasting(step: &Step) -> Option<Duration> {
-    match &step.action {
-        Action::Wait { lasting, .. } => Some(*lasting),
-        _ => None,
-    }
+    let Action::Wait { lasting, .. } = &step.action else { return None };
+    Some(*lasting)
 }
 
 /// The last run of a step that is a run of its own.

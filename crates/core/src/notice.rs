@@ -396,11 +396,8 @@ pub(crate) fn attempt(step: &StepId, agent: &AgentId) -> String {
 
 /// Does the receiver know a repeat of this notice by its key?
 pub fn drops_repeats(action: &Action) -> bool {
-    match action {
-        Action::SnsNotify { topic_arn, .. } => is_fifo(topic_arn),
-        Action::Notify { outlet, .. } => outlet.knows_keys(),
-        _ => false,
-    }
+    matches!(action, Action::SnsNotify { topic_arn, .. } if is_fifo(topic_arn))
+        || matches!(action, Action::Notify { outlet, .. } if outlet.knows_keys())
 }
 
 fn is_fifo(topic: &str) -> bool {

@@ -10,12 +10,15 @@ use crate::ids::{Generation, RegionId, ServiceId, StepId};
 use crate::kinds::Act;
 use crate::lease::Throttle;
 use crate::manifest::steps::{OnFailure, Question};
-use crate::manifest::{Outlet, Placement, PostgresInstance, RecordSet};
+use crate::manifest::{Outlet, RecordSet};
 use crate::shift::Shares;
 use crate::time::Timestamp;
 
+mod database;
 mod role;
 
+pub use crate::kinds::postgres::PostgresStep;
+pub use crate::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 pub use role::{KINDS, Role, System};
 
 /// Most steps a plan may have: a bound on the log entry that carries it.
@@ -182,42 +185,8 @@ impl fmt::Display for Reversibility {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "type")]
 pub enum Action {
-    /// Looks whether the target can take over, before anything is touched: an available replica of `source_instance` in
-    /// `source_region` (or, with `standalone_ok`, one that an agent saw replicate from it before somebody promoted it), and
-    /// not fenced itself.
-    RdsCheckReplica {
-        instance: String,
-        source_instance: String,
-        source_region: RegionId,
-        closed_security_group: String,
-        standalone_ok: bool,
-    },
-    /// ModifyDBInstance: exactly these security groups, applied at once. Fence and un-fence are both this.
-    RdsSetSecurityGroups { instance: String, security_groups: BTreeSet<String>, purpose: SecurityGroupPurpose },
-    /// RebootDBInstance: ends the sessions that outlived a fence.
-    RdsReboot { instance: String },
-    /// Waits until the replica reports no lag, measured after the fence.
-    RdsAwaitCaughtUp { instance: String },
     /// Committed by the coordinators: `to` gets write authority once every older region is closed.
     Grant,
-    /// PromoteReadReplica, until the instance is available and has no source.
-    RdsPromote { instance: String, backup_retention_days: u32 },
-    /// ModifyDBInstance: automated backups on, as failback needs.
-    RdsSetBackupRetention { instance: String, days: u32 },
-    /// CreateDBSnapshot: keeps what the instance accepted and its successor lacks, until the snapshot is available.
-    RdsSnapshot { instance: String, snapshot: String },
-    /// Waits until the replica is available, replicates, and is at most `lag_max` behind its source.
-    RdsAwaitLag { instance: String, lag_max: Duration },
-    /// Looks at what stands where a replica is to be: a closed former primary, a replica of another source, or what was set
-    /// aside already.
-    RdsCheckFormer { former: FormerInstance },
-    /// ModifyDBInstance with a new identifier: the name is free for the replica, the data is kept.
-    RdsSetAside { former: FormerInstance },
-    /// CreateDBInstanceReadReplica under the name that became free, with the settings of the instance that had it.
-    RdsCreateReplica { former: FormerInstance },
-    /// ModifyDBInstance and RebootDBInstance: the parameter group of the instance that was set aside. RDS takes none for a
-    /// new replica of PostgreSQL.
-    RdsSetParameterGroup { former: FormerInstance },
     /// Looks whether Route 53 can be asked, and would take these record sets for the name.
     Route53Check { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Replaces all record sets of a name in one batch that also moves the fencing token.
@@ -246,22 +215,6 @@ pub enum Action {
     MeshDnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
     /// Its committed intent changes what agents answer. Waits until each of the zone's name servers that answers shows it.
     MeshDnsAnswer { zone: String, record: String, sets: Vec<RecordSet> },
-    /// Looks whether the target can take over: in recovery, a replica of `source`, and how far it is (or, with `promoted_ok`,
-    /// promoted already).
-    PostgresCheckReplica { instance: PostgresInstance, source: PostgresInstance, promoted_ok: bool },
-    /// No database takes sessions any more but a superuser's, new transactions are read-only, open sessions are ended.
-    /// With `replica_ok`, a server that has become a replica counts as closed.
-    PostgresFence { instance: PostgresInstance, replica_ok: bool },
-    /// What the fence noted before it changed it, exactly.
-    PostgresUnfence { instance: PostgresInstance },
-    /// Waits until the replica has replayed the last WAL of the fenced primary.
-    PostgresAwaitCaughtUp { instance: PostgresInstance },
-    /// Waits until the replica streams from `source` and is at most `lag_max` behind it.
-    PostgresAwaitLag { instance: PostgresInstance, source: PostgresInstance, lag_max: Duration },
-    /// pg_promote on the timeline that the look saw, until the server can be written on a newer one.
-    PostgresPromote { instance: PostgresInstance },
-    /// Makes a former primary a replica of `source`, by pg_rewind or a base backup, on its own host.
-    PostgresRejoin { instance: PostgresInstance, source: PostgresInstance },
     /// The operator's own command on the agent's host that closes the region, by its name in the agent's configuration.
     HookFence { hook: String },
     /// The command that opens it again.
@@ -276,9 +229,6 @@ pub enum Action {
     SnsNotify { topic_arn: String, subject: String, message: String },
     /// Waits until `percent` of the requests that the load balancers of `from` had are gone from them.
     ClientsLeave { from: RegionId, balancers: BTreeSet<String>, percent: u32 },
-    /// Waits until no client is at `source`, and `percent` of the sessions that its fence ended belong to applications that are
-    /// connected to `instance` now.
-    PostgresClients { instance: PostgresInstance, source: PostgresInstance, percent: u32 },
     /// Waits until the resolvers of the step's region answer each name with one of these record sets, for each of their types.
     ResolversAnswer { names: BTreeMap<String, Vec<RecordSet>> },
     /// A command of the team's own, or the wait until its check passes.
@@ -294,6 +244,12 @@ pub enum Action {
     Kind { act: Act },
     /// One request to a webhook, or one e-mail. No plan has it: it is sent beside runs.
     Notify { outlet: Outlet, alert: Alert },
+    /// A step on a DB instance. In JSON it has its own `type`, as the variants above do.
+    #[serde(untagged)]
+    Rds(RdsStep),
+    /// A step on a PostgreSQL server, or on its host.
+    #[serde(untagged)]
+    Postgres(PostgresStep),
 }
 
 /// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::words).
@@ -344,43 +300,11 @@ pub struct Alert {
     pub pages: bool,
 }
 
-/// What an identifier ends in under which an old instance is kept; a generation follows.
-pub const ASIDE: &str = "-left-at-g";
-
-/// A DB instance of a region that was left, and the replica that takes its place.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FormerInstance {
-    /// The identifier that the replica gets.
-    pub instance: String,
-    /// The identifier under which the old instance is kept.
-    pub aside: String,
-    pub closed_security_group: String,
-    /// Those of the replica.
-    pub security_groups: BTreeSet<String>,
-    pub source_instance: String,
-    pub source_region: RegionId,
-    /// The database's instance in each region of the service: a replica of anything else is somebody else's, and stays.
-    pub instances: BTreeMap<RegionId, String>,
-    /// Where a replica is created if there is no old instance.
-    pub placement: Placement,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum SecurityGroupPurpose {
-    Fence,
-    /// Fences it unless it is a replica, which accepts no writes and may be left to its readers.
-    FencePrimary,
-    Unfence,
-}
-
 impl Step {
     /// Is it run again and again, until another step is done?
     pub fn again(&self) -> Option<&Again> {
-        match &self.action {
-            Action::RunProgram { program } => program.again.as_ref(),
-            _ => None,
-        }
+        let Action::RunProgram { program } = &self.action else { return None };
+        program.again.as_ref()
     }
 }
 
@@ -388,23 +312,9 @@ impl Action {
     /// Stable name of the action's type, as used in logs, JSON and the audit.
     pub const fn name(&self) -> &'static str {
         match self {
-            Self::RdsSetSecurityGroups {
-                purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
-                ..
-            } => "rds-fence",
-            Self::RdsSetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => "rds-unfence",
-            Self::RdsCheckReplica { .. } => "rds-check-replica",
-            Self::RdsReboot { .. } => "rds-reboot",
-            Self::RdsAwaitCaughtUp { .. } => "rds-await-caught-up",
+            Self::Rds(step) => step.name(),
+            Self::Postgres(step) => step.name(),
             Self::Grant => "grant",
-            Self::RdsPromote { .. } => "rds-promote",
-            Self::RdsSetBackupRetention { .. } => "rds-backup-retention",
-            Self::RdsSnapshot { .. } => "rds-snapshot",
-            Self::RdsAwaitLag { .. } => "rds-await-lag",
-            Self::RdsCheckFormer { .. } => "rds-check-former",
-            Self::RdsSetAside { .. } => "rds-set-aside",
-            Self::RdsCreateReplica { .. } => "rds-create-replica",
-            Self::RdsSetParameterGroup { .. } => "rds-parameter-group",
             Self::Route53Check { .. } => "route53-check",
             Self::Route53Replace { .. } => "route53-replace",
             Self::Route53CreateToken { .. } => "route53-create-token",
@@ -417,13 +327,6 @@ impl Action {
             Self::DnsCreateToken { .. } => "dns-create-token",
             Self::MeshDnsCheck { .. } => "mesh-dns-check",
             Self::MeshDnsAnswer { .. } => "mesh-dns-answer",
-            Self::PostgresCheckReplica { .. } => "postgres-check-replica",
-            Self::PostgresFence { .. } => "postgres-fence",
-            Self::PostgresUnfence { .. } => "postgres-unfence",
-            Self::PostgresAwaitCaughtUp { .. } => "postgres-await-caught-up",
-            Self::PostgresAwaitLag { .. } => "postgres-await-lag",
-            Self::PostgresPromote { .. } => "postgres-promote",
-            Self::PostgresRejoin { .. } => "postgres-rejoin",
             Self::HookFence { .. } => "hook-fence",
             Self::HookUnfence { .. } => "hook-unfence",
             Self::ApiGatewayClose { .. } => "api-gateway-close",
@@ -431,7 +334,6 @@ impl Action {
             Self::HttpVerify { .. } => "http-verify",
             Self::SnsNotify { .. } => "sns-notify",
             Self::ClientsLeave { .. } => "clients-leave",
-            Self::PostgresClients { .. } => "postgres-clients",
             Self::ResolversAnswer { .. } => "resolvers",
             Self::RunProgram { .. } => "run-program",
             Self::Wait { .. } => "wait",
@@ -463,20 +365,8 @@ impl Action {
     /// The thing it acts on, for outstanding calls: `rds/us-east-1/maip-prod-postgres`.
     pub fn resource(&self, region: &RegionId) -> String {
         match self {
-            Self::RdsSetSecurityGroups { instance, .. }
-            | Self::RdsCheckReplica { instance, .. }
-            | Self::RdsReboot { instance }
-            | Self::RdsAwaitCaughtUp { instance }
-            | Self::RdsPromote { instance, .. }
-            | Self::RdsSetBackupRetention { instance, .. }
-            | Self::RdsSnapshot { instance, .. }
-            | Self::RdsAwaitLag { instance, .. }
-            | Self::RdsCheckFormer { former: FormerInstance { instance, .. } }
-            | Self::RdsSetAside { former: FormerInstance { instance, .. } }
-            | Self::RdsCreateReplica { former: FormerInstance { instance, .. } }
-            | Self::RdsSetParameterGroup { former: FormerInstance { instance, .. } } => {
-                format!("rds/{region}/{instance}")
-            }
+            Self::Rds(step) => format!("rds/{region}/{}", step.instance()),
+            Self::Postgres(step) => format!("postgres/{region}/{}", step.instance().address()),
             Self::Grant => "grant".to_owned(),
             Self::Route53Check { zone_id, record, .. }
             | Self::Route53Replace { zone_id, record, .. }
@@ -492,14 +382,6 @@ impl Action {
             | Self::MeshDnsCheck { zone, record, .. }
             | Self::MeshDnsAnswer { zone, record, .. } => format!("dns/{zone}/{record}"),
             Self::Route53HealthCheck { url, .. } => url.clone(),
-            Self::PostgresCheckReplica { instance, .. }
-            | Self::PostgresFence { instance, .. }
-            | Self::PostgresUnfence { instance }
-            | Self::PostgresAwaitCaughtUp { instance }
-            | Self::PostgresAwaitLag { instance, .. }
-            | Self::PostgresPromote { instance }
-            | Self::PostgresClients { instance, .. }
-            | Self::PostgresRejoin { instance, .. } => format!("postgres/{region}/{}", instance.address()),
             Self::ClientsLeave { from, .. } => format!("clients/{from}"),
             Self::ResolversAnswer { .. } => format!("resolvers/{region}"),
             Self::HookFence { hook } | Self::HookUnfence { hook } => format!("hook/{region}/{hook}"),
@@ -520,19 +402,9 @@ impl Action {
     /// What must be true before the call, in words.
     pub const fn precondition(&self) -> &'static str {
         match self {
-            Self::RdsSetSecurityGroups { .. } => "the instance exists and is available",
-            Self::RdsCheckReplica { .. } => "none",
-            Self::RdsReboot { .. } => "the instance is available and its security groups are the closed one",
-            Self::RdsAwaitCaughtUp { .. } => "the instance is a replica that replicates",
+            Self::Rds(step) => step.precondition(),
+            Self::Postgres(step) => step.precondition(),
             Self::Grant => "every region with older write authority is closed, by proof or by two-person consent",
-            Self::RdsPromote { .. } => "the instance is an available replica, or already promoted",
-            Self::RdsSetBackupRetention { .. } => "the instance is available and is no replica",
-            Self::RdsSnapshot { .. } => "the instance is available",
-            Self::RdsAwaitLag { .. } => "the instance is a replica",
-            Self::RdsCheckFormer { .. } => "none",
-            Self::RdsSetAside { .. } => "the instance is closed to everybody, or a replica of another source",
-            Self::RdsCreateReplica { .. } => "the identifier is free, and the source keeps automated backups",
-            Self::RdsSetParameterGroup { .. } => "the instance is available",
             Self::Route53Check { .. } => "none",
             Self::Route53Replace { .. } => "the token of the name is there and not newer than this run's",
             Self::Route53CreateToken { .. } => "the zone exists and the name has records",
@@ -545,25 +417,13 @@ impl Action {
             Self::MeshDnsAnswer { .. } => "agents answer the zone",
             Self::SteerCheck { .. } => "none",
             Self::SteerMove { .. } => "the failover sets of `meshctl traffic setup` are there",
-            Self::PostgresCheckReplica { .. } => "none",
-            Self::PostgresFence { .. } | Self::PostgresUnfence { .. } => {
-                "the server is a primary, and no newer fence or un-fence was there"
-            }
-            Self::PostgresAwaitCaughtUp { .. } => "the fence's read-back names the last WAL of the primary",
-            Self::PostgresAwaitLag { .. } => "the server is in recovery",
-            Self::PostgresPromote { .. } => {
-                "the server is in recovery on the timeline that the look saw, or was promoted from it"
-            }
-            Self::PostgresRejoin { .. } => {
-                "the agent runs on the server's host and may rebuild the data directory; the source is a primary"
-            }
             Self::HookFence { .. } | Self::HookUnfence { .. } => "the agent's configuration has a hook of this name",
             Self::ApiGatewayClose { .. } | Self::ApiGatewayOpen { .. } => {
                 "the stage of an HTTP API exists, and no newer close or open was there"
             }
             Self::HttpVerify { .. } => "none",
             Self::SnsNotify { .. } => "the topic exists",
-            Self::ClientsLeave { .. } | Self::PostgresClients { .. } | Self::ResolversAnswer { .. } => "none",
+            Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => "none",
             Self::RunProgram { .. } => "the agent's configuration allows this command",
             Self::Wait { .. } | Self::Approve { .. } => "none",
             Self::OtherRun { .. } => "no other run changes the service",
@@ -575,23 +435,9 @@ impl Action {
     /// What is read from the provider before the step counts as done, in words.
     pub const fn read_back(&self) -> &'static str {
         match self {
-            Self::RdsSetSecurityGroups { .. } => "the instance is available and its active groups are exactly these",
-            Self::RdsCheckReplica { .. } => {
-                "the instance is available, replicates from the old primary, and is not fenced"
-            }
-            Self::RdsReboot { .. } => "a restart event later than the fence, and the instance is available",
-            Self::RdsAwaitCaughtUp { .. } => "a lag of zero, measured after the fence",
+            Self::Rds(step) => step.read_back(),
+            Self::Postgres(step) => step.read_back(),
             Self::Grant => "the commit itself",
-            Self::RdsPromote { .. } => "the instance is available and names no source",
-            Self::RdsSetBackupRetention { .. } => "the retention in force is this one",
-            Self::RdsSnapshot { .. } => "the snapshot is available",
-            Self::RdsAwaitLag { .. } => "the instance is available and replicates, and a lag that is small enough",
-            Self::RdsCheckFormer { .. } => "the instance takes no writes; its settings are recorded",
-            Self::RdsSetAside { .. } => {
-                "the instance is available under its other identifier, and the first one is free"
-            }
-            Self::RdsCreateReplica { .. } => "an instance of this name replicates from the source, or is being made to",
-            Self::RdsSetParameterGroup { .. } => "the parameter group is in force, and the instance replicates",
             Self::Route53Check { .. } => "the zone, the token, and no rule of Route 53 against the change",
             Self::Route53Replace { .. } => "the change is INSYNC, the token and every record set are ours",
             Self::Route53CreateToken { .. } => "the change is INSYNC and the token is there",
@@ -603,15 +449,6 @@ impl Action {
             Self::MeshDnsCheck { .. } | Self::MeshDnsAnswer { .. } => "the answers of the zone's name servers",
             Self::SteerCheck { .. } => "the agent's own endpoint, the zone's name servers, and the record sets",
             Self::SteerMove { .. } => "the answers of the zone's name servers",
-            Self::PostgresCheckReplica { .. } => "in recovery, with its timeline, its lag and whether it streams",
-            Self::PostgresFence { .. } => {
-                "no database takes sessions, none is open, a write is refused; the last WAL is recorded"
-            }
-            Self::PostgresUnfence { .. } => "the former limits and settings are in force",
-            Self::PostgresAwaitCaughtUp { .. } => "the replayed WAL reaches the fenced primary's last",
-            Self::PostgresAwaitLag { .. } => "in recovery, with a lag that is small enough",
-            Self::PostgresPromote { .. } => "out of recovery, on a newer timeline, sessions admitted, writable",
-            Self::PostgresRejoin { .. } => "in recovery, streaming from the source on its timeline",
             Self::HookFence { .. } => "the hook's check ends with exit code 0: closed",
             Self::HookUnfence { .. } => "the hook's check ends with exit code 1: open",
             Self::ApiGatewayClose { .. } => "rate and burst of the stage and of each route of its own are 0",
@@ -619,7 +456,6 @@ impl Action {
             Self::HttpVerify { .. } => "the answers themselves",
             Self::SnsNotify { .. } => "the message id (SNS has no read-back)",
             Self::ClientsLeave { .. } => "the requests that CloudWatch has of the old load balancers",
-            Self::PostgresClients { .. } => "pg_stat_activity of both servers",
             Self::ResolversAnswer { .. } => "the answers of the region's resolvers",
             Self::RunProgram { program } if program.check.is_empty() => "the command ends with exit code 0",
             Self::RunProgram { program: Program { undoes: true, .. } } => "the check no longer passes",

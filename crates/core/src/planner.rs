@@ -9,8 +9,8 @@ use crate::facts::partition;
 use crate::fleet::Service;
 use crate::fleet::apply::{closing_plan, needs_a_proof, run_id};
 use crate::ids::{RegionId, ServiceId, StepId};
-use crate::manifest::{Manifest, RdsInstance, RecordSet, Severity, Steer, TrafficRecord, WriterMode};
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Role, SecurityGroupPurpose, Step};
+use crate::manifest::{Manifest, RecordSet, Severity, Steer, TrafficRecord, WriterMode};
+use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Role, Step};
 use crate::shift::Shares;
 
 mod clients;
@@ -20,19 +20,18 @@ mod gateways;
 mod hooks;
 mod kinds;
 mod migration;
-mod postgres;
 mod protect;
 mod shift;
 mod steer;
 mod switchover;
+mod writers;
 
 pub use custom::{custom_steps, in_words, misplaced, plan_procedure};
 pub use migration::{MIGRATION, plan_migration, unplannable};
-use postgres::Server;
-pub use postgres::plan_rejoin;
-pub use protect::{has_databases, plan_protect};
+pub use protect::{has_databases, plan_protect, plan_rejoin};
 pub use shift::plan_shift;
 pub use switchover::{LAG_MAX, advice, plan_switchover, reopens_within};
+use writers::Moved;
 
 /// What was seen lately, for the predicted loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -163,12 +162,8 @@ pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
         procedure: None,
     };
     let mut plan = closing_plan(&moved);
-    plan.steps.retain(|step| !matches!(step.action, Action::RdsSnapshot { .. }));
-    for step in &mut plan.steps {
-        if let Action::RdsSetSecurityGroups { purpose, .. } = &mut step.action {
-            *purpose = SecurityGroupPurpose::FencePrimary;
-        }
-    }
+    plan.steps.retain(|step| step.action.snapshot().is_none());
+    plan.steps.iter_mut().for_each(|step| step.action.spare_replica());
     (!needs_a_proof(&plan)).then_some(plan)
 }
 
@@ -276,61 +271,22 @@ struct Builder<'a> {
     steps: Vec<Step>,
 }
 
-struct Database {
-    name: String,
-    old: RdsInstance,
-    new: RdsInstance,
-    days: u32,
-}
-
-struct Promoted {
-    promote: StepId,
-    retention: StepId,
-}
-
 impl Builder<'_> {
     fn fail_over(mut self) -> Result<Vec<Step>, PlanError> {
-        let databases = self.databases()?;
-        let servers = self.servers()?;
-        let looks = self.look(&databases, &servers)?;
-        let (promoted, opened) = self.move_databases(&databases, &servers, &looks)?;
-        let mut written: BTreeSet<StepId> = promoted.iter().map(|ids| ids.promote.clone()).collect();
-        written.extend(opened);
-        self.move_writer_names(if written.is_empty() { &looks } else { &written })?;
+        let looks = self.look()?;
+        let Moved { writable, rest } = self.move_writer(&looks)?;
+        self.move_writer_names(if writable.is_empty() { &looks } else { &writable })?;
         let mut ready = self.make_room(&looks)?;
-        ready.extend(written);
+        ready.extend(writable);
         ready.extend(self.open_everywhere(&ready)?);
-        self.serve(&ready, promoted)?;
+        self.serve(&ready, rest)?;
         Ok(self.steps)
-    }
-
-    /// What has to be fenced and promoted.
-    fn databases(&self) -> Result<Vec<Database>, PlanError> {
-        if self.manifest.writer == WriterMode::Multi {
-            return Ok(Vec::new());
-        }
-        let database = |(name, instances, days): (&str, &BTreeMap<RegionId, RdsInstance>, u32)| {
-            let instance = |region: &RegionId| {
-                instances
-                    .get(region)
-                    .cloned()
-                    .ok_or_else(|| PlanError::Unfit { reason: format!("{name} has no instance in {region}") })
-            };
-            Ok(Database { name: name.to_owned(), old: instance(self.from)?, new: instance(self.to)?, days })
-        };
-        self.manifest.databases().map(database).collect()
     }
 
     /// Before anything is touched: can the target take over, and how does it stand? Nothing is fenced for a target
     /// that could not serve, and what was there is committed before it is changed.
-    fn look(&mut self, databases: &[Database], servers: &[Server]) -> Result<BTreeSet<StepId>, PlanError> {
-        let mut looks = BTreeSet::new();
-        for Database { name, old, new, .. } in databases {
-            looks.insert(self.check_target(name, old, new)?);
-        }
-        for server in servers {
-            looks.insert(self.look_at_server(server)?);
-        }
+    fn look(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
+        let mut looks = self.look_at_writers()?;
         looks.extend(self.look_at_resources()?);
         looks.extend(self.look_at_names()?);
         Ok(looks)
@@ -369,25 +325,14 @@ impl Builder<'_> {
             .ok_or_else(|| PlanError::Unfit { reason: format!("{} has no record sets for {region}", record.record) })
     }
 
-    /// Fence every database of the old region, then grant, then promote every replica.
-    fn move_databases(
-        &mut self,
-        databases: &[Database],
-        servers: &[Server],
-        looks: &BTreeSet<StepId>,
-    ) -> Result<(Vec<Promoted>, Vec<StepId>), PlanError> {
+    /// Fence the old region, grant, promote, admit.
+    fn move_writer(&mut self, looks: &BTreeSet<StepId>) -> Result<Moved, PlanError> {
         let single = self.manifest.writer == WriterMode::Single;
         let leased = self.manifest.fence.is_leased() && single;
         if !(leased || single && self.manifest.promoted().next().is_some()) {
-            return Ok((Vec::new(), Vec::new()));
+            return Ok(Moved::default());
         }
-        let mut closed = BTreeSet::new();
-        for Database { name, old, new, .. } in databases {
-            closed.insert(self.fence(name, old, new, looks)?);
-        }
-        for server in servers {
-            closed.insert(self.close_server(server, looks)?);
-        }
+        let mut closed = self.close_writers(looks)?;
         let hooks: Vec<String> = self.manifest.fence.hooks().map(str::to_owned).collect();
         for hook in hooks.iter().filter(|_| leased) {
             closed.insert(self.close_by_hook(hook, looks)?);
@@ -410,27 +355,19 @@ impl Builder<'_> {
             RETRY,
             None,
         );
-        let mut promoted = Vec::new();
-        for Database { name, new, days, .. } in databases {
-            promoted.push(self.promote(name, new, *days, &grant)?);
-        }
-        let mut opened = Vec::new();
-        for server in servers {
-            opened.push(self.promote_server(server, &grant)?);
-        }
-        opened.extend(self.promote_declared(&grant)?);
-        let mut written: BTreeSet<StepId> = promoted.iter().map(|ids| ids.promote.clone()).collect();
-        written.extend(opened.iter().cloned());
+        let Moved { mut writable, rest } = self.promote_writers(&grant)?;
+        writable.extend(self.promote_declared(&grant)?);
+        let mut written = writable.clone();
         written.insert(grant.clone());
         for hook in hooks.iter().filter(|_| leased) {
-            opened.push(self.open_by_hook(hook, &written)?);
+            writable.insert(self.open_by_hook(hook, &written)?);
         }
-        opened.extend(self.admit_requests(&written)?);
-        opened.extend(self.open_declared(&written)?);
-        if promoted.is_empty() && opened.is_empty() {
-            opened.push(grant);
+        writable.extend(self.admit_requests(&written)?);
+        writable.extend(self.open_declared(&written)?);
+        if writable.is_empty() {
+            writable.insert(grant);
         }
-        Ok((promoted, opened))
+        Ok(Moved { writable, rest })
     }
 
     /// With leases it waits for the proof that the old region is closed: at most for two leases (the last one, and the
@@ -443,123 +380,21 @@ impl Builder<'_> {
         GRANT_TIMEOUT + fencing.terms().waited_out() * 2 + fencing.dead_man().unwrap_or_default() * 2
     }
 
-    /// Nothing is fenced for a target that could not take over.
-    fn check_target(&mut self, name: &str, old: &RdsInstance, new: &RdsInstance) -> Result<StepId, PlanError> {
-        let action = Action::RdsCheckReplica {
-            instance: new.instance.clone(),
-            source_instance: old.instance.clone(),
-            source_region: self.from.clone(),
-            closed_security_group: new.closed_security_group.clone(),
-            standalone_ok: self.target_is_new,
-        };
-        let timeout = self.manifest.policy.fence_timeout;
-        Ok(self.push(
-            step_id(action.name(), name)?,
-            format!("look whether {} can take over", new.instance),
-            self.to.clone(),
-            action,
-            BTreeSet::new(),
-            timeout,
-            RETRY,
-            None,
-        ))
-    }
-
-    fn fence(
-        &mut self,
-        name: &str,
-        old: &RdsInstance,
-        new: &RdsInstance,
-        fit: &BTreeSet<StepId>,
-    ) -> Result<StepId, PlanError> {
-        let policy = &self.manifest.policy;
-        let (fence_timeout, catch_up_timeout) = (policy.fence_timeout, policy.catch_up_timeout);
-        let fence = Action::RdsSetSecurityGroups {
-            instance: old.instance.clone(),
-            security_groups: BTreeSet::from([old.closed_security_group.clone()]),
-            purpose: SecurityGroupPurpose::Fence,
-        };
-        let undo = Action::RdsSetSecurityGroups {
-            instance: old.instance.clone(),
-            security_groups: old.security_groups.clone(),
-            purpose: SecurityGroupPurpose::Unfence,
-        };
-        let fenced = self.push(
-            step_id(fence.name(), name)?,
-            format!("fence {}: only the closed security group", old.instance),
-            self.from.clone(),
-            fence,
-            fit.clone(),
-            fence_timeout,
-            RETRY,
-            Some(undo),
-        );
-        let reboot = Action::RdsReboot { instance: old.instance.clone() };
-        let rebooted = self.push(
-            step_id(reboot.name(), name)?,
-            format!("reboot {}: end its open sessions", old.instance),
-            self.from.clone(),
-            reboot,
-            BTreeSet::from([fenced]),
-            fence_timeout,
-            RETRY,
-            None,
-        );
-        let wait = Action::RdsAwaitCaughtUp { instance: new.instance.clone() };
-        Ok(self.push(
-            step_id(wait.name(), name)?,
-            format!("wait until {} has every write of {}", new.instance, old.instance),
-            self.to.clone(),
-            wait,
-            BTreeSet::from([rebooted]),
-            catch_up_timeout,
-            RETRY,
-            None,
-        ))
-    }
-
-    fn promote(&mut self, name: &str, new: &RdsInstance, days: u32, grant: &StepId) -> Result<Promoted, PlanError> {
-        let timeout = self.manifest.policy.promote_timeout;
-        let action = Action::RdsPromote { instance: new.instance.clone(), backup_retention_days: days };
-        let promote = self.push(
-            step_id(action.name(), name)?,
-            format!("promote {}", new.instance),
-            self.to.clone(),
-            action,
-            BTreeSet::from([grant.clone()]),
-            timeout,
-            RETRY,
-            None,
-        );
-        let action = Action::RdsSetBackupRetention { instance: new.instance.clone(), days };
-        let retention = self.push(
-            step_id(action.name(), name)?,
-            format!("keep {days} days of backups of {}", new.instance),
-            self.to.clone(),
-            action,
-            BTreeSet::from([promote.clone()]),
-            timeout,
-            RETRY,
-            None,
-        );
-        Ok(Promoted { promote, retention })
-    }
-
     /// Traffic, then the proof that clients are served, then the notice.
-    fn serve(&mut self, ready: &BTreeSet<StepId>, promoted: Vec<Promoted>) -> Result<(), PlanError> {
+    fn serve(&mut self, ready: &BTreeSet<StepId>, rest: BTreeSet<StepId>) -> Result<(), PlanError> {
         let mut served = self.move_traffic(ready)?;
         // Names that clients share wait until the region is ready. Where there is none, the looks wait for that themselves.
         if self.manifest.shared_names().next().is_none() {
             served.extend(ready.iter().cloned());
         }
-        self.see_served(&served, promoted)
+        self.see_served(&served, rest)
     }
 
-    /// `served`: after these steps clients can be in the new region.
-    fn see_served(&mut self, served: &BTreeSet<StepId>, promoted: Vec<Promoted>) -> Result<(), PlanError> {
+    /// `served`: after these steps clients can be in the new region. The notice waits for `rest`, too.
+    fn see_served(&mut self, served: &BTreeSet<StepId>, rest: BTreeSet<StepId>) -> Result<(), PlanError> {
         self.watch_clients(served)?;
         let mut before_notice = self.verify(served)?;
-        before_notice.extend(promoted.into_iter().map(|ids| ids.retention));
+        before_notice.extend(rest);
         self.notify(&before_notice)
     }
 

@@ -211,9 +211,9 @@ fn writer(manifest: &Manifest, record: &TrafficRecord, sets: &[RecordSet]) -> Op
 
 /// What a run has made of the name. None: it has not to do with it.
 fn steered_by(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
-    let answers = |action: &Action| match action {
-        Action::MeshDnsAnswer { record: name, sets, .. } if *name == record.record => Some(sets.clone()),
-        _ => None,
+    let answers = |action: &Action| {
+        let Action::MeshDnsAnswer { record: name, sets, .. } = action else { return None };
+        (*name == record.record).then(|| sets.clone())
     };
     let (step, after) = run.plan.steps.iter().find_map(|step| Some((step, answers(&step.action)?)))?;
     let work = run.steps.get(&step.id)?;

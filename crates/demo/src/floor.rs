@@ -92,7 +92,7 @@ mod tests {
     use std::time::Duration;
 
     use mesh_core::ids::{Generation, Hash32, RegionId};
-    use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility};
+    use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, RdsStep, Retry, Reversibility};
     use mesh_core::run::{Cause, RunState, StepRun, Work, WorkState};
     use mesh_core::time::Timestamp;
 
@@ -107,7 +107,7 @@ mod tests {
             id: id.parse().expect("a name"),
             title: String::new(),
             region: region("us-west-2"),
-            action: Action::RdsReboot { instance: instance.to_owned() },
+            action: Action::Rds(RdsStep::Reboot { instance: instance.to_owned() }),
             after: after.iter().map(|id| id.parse().expect("a name")).collect(),
             timeout: Duration::from_secs(60),
             retry: Retry { attempts_max: 1, backoff_min: Duration::ZERO, backoff_max: Duration::ZERO },

@@ -154,59 +154,10 @@ static RESOURCE_KINDS: [&str; OLDER_KINDS.len() + kinds::KEYS.len()] = joined(""
 const NAMED: Field = required("name", Kind::Name, NAME);
 const OLDER: [Field; 3] = [
     NAMED,
-    optional("rds", Kind::Record(&RDS), "A primary DB instance and its cross-region read replicas."),
-    optional("postgresql", Kind::Record(&POSTGRESQL), "A PostgreSQL primary and its streaming replicas."),
+    optional("rds", Kind::Record(&kinds::rds::KEYS), "A primary DB instance and its cross-region read replicas."),
+    optional("postgresql", Kind::Record(&kinds::postgres::KEYS), "A PostgreSQL primary and its streaming replicas."),
 ];
 const OLDER_KINDS: [&str; 2] = ["rds", "postgresql"];
-
-static RDS: Record = record(&[
-    required("instances", Kind::Regions(&Kind::Record(&RDS_INSTANCE)), "The instance in every region of the service."),
-    default(
-        "backup-retention-days",
-        Kind::Integer { min: 1, max: 35 },
-        "7",
-        "Automated backups of a promoted instance. Failback needs them.",
-    ),
-]);
-
-static RDS_INSTANCE: Record = record(&[
-    required("instance", Kind::Text, "DB instance identifier."),
-    required(
-        "security-groups",
-        Kind::List(&Kind::Text),
-        "The groups of an instance that may be written: what un-fence restores.",
-    ),
-    required("closed-security-group", Kind::Text, "A group without ingress rules: what a fence puts in their place."),
-    optional(
-        "subnet-group",
-        Kind::Text,
-        "With it `meshctl protect --in` can create the replica in a region that has no instance yet.",
-    ),
-    optional("kms-key", Kind::Text, "The key of such a new replica, if the database is encrypted: keys are regional."),
-    optional("parameter-group", Kind::Text, "The parameter group of such a new replica: groups are regional."),
-]);
-
-static POSTGRESQL: Record = record(&[required(
-    "instances",
-    Kind::Regions(&Kind::Record(&POSTGRES_INSTANCE)),
-    "The server in every region of the service.",
-)]);
-
-static POSTGRES_INSTANCE: Record = record(&[
-    required("host", Kind::Text, "Host name or address that agents connect to."),
-    default("port", Kind::Integer { min: 1, max: 65_535 }, "5432", "Its port."),
-    default("database", Kind::Text, "postgres", "The database that the mesh connects to, and keeps its notes in."),
-    required("user", Kind::Text, "A superuser of the mesh's own. A fence ends no session of it."),
-    optional("password-file", Kind::Text, "File with its password, in the agents' `credentials_dir`."),
-    optional("tls", Kind::Record(&POSTGRES_TLS), "Encrypt and verify. Required if a password is sent to another host."),
-    optional("data-directory", Kind::Text, "Its data directory on its host. Only needed for `meshctl rejoin`."),
-]);
-
-static POSTGRES_TLS: Record = record(&[required(
-    "ca-file",
-    Kind::Text,
-    "CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`.",
-)]);
 
 static TRAFFIC: Record = Record {
     fields: &[

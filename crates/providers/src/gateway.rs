@@ -60,10 +60,10 @@ struct Before {
 }
 
 fn target(action: &Action) -> Option<(&str, &str)> {
-    match action {
-        Action::ApiGatewayClose { api, stage } | Action::ApiGatewayOpen { api, stage, .. } => Some((api, stage)),
-        _ => None,
-    }
+    let (Action::ApiGatewayClose { api, stage } | Action::ApiGatewayOpen { api, stage, .. }) = action else {
+        return None;
+    };
+    Some((api, stage))
 }
 
 fn decide(job: &Job, found: &Stage) -> Observation {
@@ -83,10 +83,10 @@ fn decide(job: &Job, found: &Stage) -> Observation {
     if let Some(newer) = note.as_ref().filter(|note| note.generation > generation) {
         return Observation::Superseded { found: format!("closed at generation {}", newer.generation) };
     }
-    match &job.action {
-        Action::ApiGatewayOpen { open, .. } => opened(found, note.as_ref(), *open),
-        _ => closed(found, note, generation),
+    if let Action::ApiGatewayOpen { open, .. } = &job.action {
+        return opened(found, note.as_ref(), *open);
     }
+    closed(found, note, generation)
 }
 
 /// Every limit is 0, and the note of what they were is of this generation, if there is one.

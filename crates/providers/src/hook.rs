@@ -99,11 +99,8 @@ impl Hooks {
 
     /// Name, commands, and whether it is to close.
     fn of<'a>(&'a self, job: &'a Job) -> Option<(&'a str, &'a HookConfig, bool)> {
-        let (name, closing) = match &job.action {
-            Action::HookFence { hook } => (hook, true),
-            Action::HookUnfence { hook } => (hook, false),
-            _ => return None,
-        };
+        let (Action::HookFence { hook: name } | Action::HookUnfence { hook: name }) = &job.action else { return None };
+        let closing = matches!(job.action, Action::HookFence { .. });
         Some((name, self.0.get(name)?, closing))
     }
 

@@ -47,11 +47,11 @@ struct Shown {
 
 impl Zones {
     pub(crate) async fn observe(&self, job: &Job) -> Observation {
-        let (zone, record, wanted) = match &job.action {
-            Action::MeshDnsCheck { zone, record, .. } => (zone, record, None),
-            Action::MeshDnsAnswer { zone, record, sets } => (zone, record, Some(mark(sets))),
-            other => return Observation::Blocked { reason: format!("{} answers no name", other.name()) },
+        let (Action::MeshDnsCheck { zone, record, sets } | Action::MeshDnsAnswer { zone, record, sets }) = &job.action
+        else {
+            return Observation::Blocked { reason: format!("{} answers no name", job.action.name()) };
         };
+        let wanted = job.action.mutates().then(|| mark(sets));
         let Shown { marks, silent } = match self.ask(zone, record).await {
             Ok(shown) => shown,
             Err(reason) => return Observation::Blocked { reason },

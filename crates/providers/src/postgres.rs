@@ -10,7 +10,7 @@ use std::time::Duration;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::StepId;
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::Action;
+use mesh_core::plan::PostgresStep;
 use mesh_core::time::duration_millis;
 use serde::Deserialize;
 
@@ -77,13 +77,13 @@ impl Servers {
         }
     }
 
-    pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
-        self.look(job, accepted).await.unwrap_or_else(|error| Observation::Unreadable { reason: error.text() })
+    pub(crate) async fn observe(&self, job: &Job, step: &PostgresStep, accepted: Option<&str>) -> Observation {
+        self.look(job, step, accepted).await.unwrap_or_else(|error| Observation::Unreadable { reason: error.text() })
     }
 
-    async fn look(&self, job: &Job, accepted: Option<&str>) -> Result<Observation, ConnectError> {
-        match &job.action {
-            Action::PostgresCheckReplica { instance, source, promoted_ok } => {
+    async fn look(&self, job: &Job, step: &PostgresStep, accepted: Option<&str>) -> Result<Observation, ConnectError> {
+        match step {
+            PostgresStep::CheckReplica { instance, source, promoted_ok } => {
                 let (session, origin) = tokio::join!(self.sessions.open(instance), self.origin(instance, source));
                 let session = session?;
                 let prospect = Prospect::read_closely(&session).await?;
@@ -97,26 +97,26 @@ impl Servers {
                 };
                 Ok(check_replica::observe(&seen, *promoted_ok))
             }
-            Action::PostgresFence { instance, replica_ok } => {
+            PostgresStep::Fence { instance, replica_ok } => {
                 let session = self.sessions.open(instance).await?;
                 Ok(clients::with_ended(fence::observe(&fence::look(&session).await?, *replica_ok, job.token), accepted))
             }
-            Action::PostgresUnfence { instance } => {
+            PostgresStep::Unfence { instance } => {
                 let session = self.sessions.open(instance).await?;
                 let state = State::read(&session).await?;
                 let notes = notes::read(&session, &state).await?;
                 Ok(unfence::observe(&state, &notes, job.token))
             }
-            Action::PostgresAwaitCaughtUp { instance } => {
+            PostgresStep::AwaitCaughtUp { instance } => {
                 let session = self.sessions.open(instance).await?;
                 let state = State::read(&session).await?;
                 let left = state::left_timeline_at(&session, &state).await?;
-                Ok(caught_up::observe(&state, left, evidence(job, "postgres-fence").as_ref()))
+                Ok(caught_up::observe(&state, left, evidence(job, PostgresStep::FENCE).as_ref()))
             }
-            Action::PostgresAwaitLag { instance, source, lag_max } => {
+            PostgresStep::AwaitLag { instance, source, lag_max } => {
                 Ok(near(self.behind(instance, Some(source), LOOK_WITHIN).await, *lag_max))
             }
-            Action::PostgresPromote { instance } => {
+            PostgresStep::Promote { instance } => {
                 let session = self.sessions.open(instance).await?;
                 let state = State::read(&session).await?;
                 let prospect = if state.in_recovery { None } else { Some(Prospect::read(&session).await?) };
@@ -124,45 +124,49 @@ impl Servers {
                     commits_hang: prospect.and_then(|prospect| prospect.commits_would_hang()),
                     notes: notes::read(&session, &state).await?,
                     left: state::left_timeline_at(&session, &state).await?,
-                    looked: evidence(job, "postgres-check-replica"),
-                    fenced: evidence(job, "postgres-fence"),
+                    looked: evidence(job, PostgresStep::CHECK_REPLICA),
+                    fenced: evidence(job, PostgresStep::FENCE),
                     positions: self.positions.of(instance),
                     state,
                 };
                 Ok(promote::observe(&seen, job.token, accepted.is_some()))
             }
-            Action::PostgresClients { instance, source, percent } => {
+            PostgresStep::Clients { instance, source, percent } => {
                 let left = tokio::time::timeout(LOOK_WITHIN, self.clients(source));
                 let (here, left) = tokio::join!(self.clients(instance), left);
                 if left.is_err() {
                     self.sessions.forget(source);
                 }
-                let ended = evidence::<clients::Ended>(job, "postgres-fence").map(|fence| fence.clients);
+                let ended = evidence::<clients::Ended>(job, PostgresStep::FENCE).map(|fence| fence.clients);
                 let seen = clients::Seen { ended, left: left.ok().and_then(Result::ok), here: here? };
                 Ok(clients::observe(&seen, &source.address(), &instance.address(), *percent))
             }
-            Action::PostgresRejoin { instance, source } => {
+            PostgresStep::Rejoin { instance, source } => {
                 let (here, source) = (self.state(instance).await, self.state(source).await?);
                 Ok(self.rejoins.observe(instance, here, &source))
             }
-            other => Ok(Observation::Blocked { reason: format!("{} is no action on PostgreSQL", other.name()) }),
         }
     }
 
-    pub(crate) async fn call(&self, job: &Job) -> CallResult {
-        match &job.action {
-            Action::PostgresFence { instance, .. } => fence::call(&self.sessions, instance, job).await,
-            Action::PostgresUnfence { instance } => unfence::call(&self.sessions, instance, job).await,
-            Action::PostgresPromote { instance } => {
-                let Some(looked) = evidence(job, "postgres-check-replica") else {
+    pub(crate) async fn call(&self, job: &Job, step: &PostgresStep) -> CallResult {
+        match step {
+            PostgresStep::Fence { instance, .. } => fence::call(&self.sessions, instance, job).await,
+            PostgresStep::Unfence { instance } => unfence::call(&self.sessions, instance, job).await,
+            PostgresStep::Promote { instance } => {
+                let Some(looked) = evidence(job, PostgresStep::CHECK_REPLICA) else {
                     return CallResult::Rejected { reason: "the look at the replica left no record".to_owned() };
                 };
                 promote::call(&self.sessions, instance, job, &looked).await
             }
-            Action::PostgresRejoin { instance, source } => {
+            PostgresStep::Rejoin { instance, source } => {
                 self.rejoins.call(&self.sessions, instance, source, job.token).await
             }
-            other => CallResult::Rejected { reason: format!("{} sends nothing to PostgreSQL", other.name()) },
+            PostgresStep::CheckReplica { .. }
+            | PostgresStep::AwaitCaughtUp { .. }
+            | PostgresStep::AwaitLag { .. }
+            | PostgresStep::Clients { .. } => {
+                CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", step.name()) }
+            }
         }
     }
 

@@ -139,26 +139,8 @@ impl Providers {
     /// region's role.
     fn misplaced(&self, job: &Job) -> Option<String> {
         let here = match &job.action {
-            Action::RdsSetSecurityGroups { .. }
-            | Action::RdsReboot { .. }
-            | Action::RdsCheckReplica { .. }
-            | Action::RdsAwaitCaughtUp { .. }
-            | Action::RdsPromote { .. }
-            | Action::RdsSetBackupRetention { .. }
-            | Action::RdsSnapshot { .. }
-            | Action::RdsAwaitLag { .. }
-            | Action::RdsCheckFormer { .. }
-            | Action::RdsSetAside { .. }
-            | Action::RdsCreateReplica { .. }
-            | Action::RdsSetParameterGroup { .. }
-            | Action::PostgresCheckReplica { .. }
-            | Action::PostgresFence { .. }
-            | Action::PostgresUnfence { .. }
-            | Action::PostgresAwaitCaughtUp { .. }
-            | Action::PostgresAwaitLag { .. }
-            | Action::PostgresPromote { .. }
-            | Action::PostgresClients { .. }
-            | Action::PostgresRejoin { .. }
+            Action::Rds(_)
+            | Action::Postgres(_)
             | Action::HookFence { .. }
             | Action::HookUnfence { .. }
             | Action::RunProgram { .. }
@@ -207,18 +189,7 @@ impl Provider for Providers {
             return Observation::Blocked { reason };
         }
         match &job.action {
-            Action::RdsSetSecurityGroups { .. }
-            | Action::RdsReboot { .. }
-            | Action::RdsCheckReplica { .. }
-            | Action::RdsAwaitCaughtUp { .. }
-            | Action::RdsPromote { .. }
-            | Action::RdsSetBackupRetention { .. }
-            | Action::RdsSnapshot { .. }
-            | Action::RdsAwaitLag { .. }
-            | Action::RdsCheckFormer { .. }
-            | Action::RdsSetAside { .. }
-            | Action::RdsCreateReplica { .. }
-            | Action::RdsSetParameterGroup { .. } => self.databases.observe(job, accepted).await,
+            Action::Rds(step) => self.databases.observe(job, step, accepted).await,
             Action::Route53Check { .. } => self.records.check(job).await,
             Action::Route53Replace { .. } | Action::Route53CreateToken { .. } => {
                 self.records.observe(job, accepted).await
@@ -247,14 +218,7 @@ impl Provider for Providers {
                 };
                 verify::observe(job, &question, self.call_timeout, self.asker.dialer()).await
             }
-            Action::PostgresCheckReplica { .. }
-            | Action::PostgresFence { .. }
-            | Action::PostgresUnfence { .. }
-            | Action::PostgresAwaitLag { .. }
-            | Action::PostgresAwaitCaughtUp { .. }
-            | Action::PostgresPromote { .. }
-            | Action::PostgresClients { .. }
-            | Action::PostgresRejoin { .. } => self.servers.observe(job, accepted).await,
+            Action::Postgres(step) => self.servers.observe(job, step, accepted).await,
             Action::ClientsLeave { from, balancers, percent } => {
                 clients::observe(&self.asker.cloudwatch_of(from), from, balancers, *percent, unix_now()).await
             }
@@ -274,14 +238,7 @@ impl Provider for Providers {
             return CallResult::Rejected { reason };
         }
         match &job.action {
-            Action::RdsSetSecurityGroups { .. }
-            | Action::RdsReboot { .. }
-            | Action::RdsPromote { .. }
-            | Action::RdsSetBackupRetention { .. }
-            | Action::RdsSnapshot { .. }
-            | Action::RdsSetAside { .. }
-            | Action::RdsCreateReplica { .. }
-            | Action::RdsSetParameterGroup { .. } => self.databases.call(job, before).await,
+            Action::Rds(step) => self.databases.call(job, step, before).await,
             Action::Route53Replace { .. } | Action::Route53CreateToken { .. } => self.records.call(job, before).await,
             Action::Route53HealthCheck { url, .. } => self.records.create_health_check(job, url).await,
             Action::Route53SetUp { .. } => match health::as_replace(job, unix_now()) {
@@ -291,23 +248,12 @@ impl Provider for Providers {
             Action::DnsReplace { .. } | Action::DnsCreateToken { .. } => self.zones.call(job, before).await,
             Action::SnsNotify { .. } => self.notices.call(job).await,
             Action::Notify { .. } => self.outlets.call(job).await,
-            Action::PostgresFence { .. }
-            | Action::PostgresUnfence { .. }
-            | Action::PostgresPromote { .. }
-            | Action::PostgresRejoin { .. } => self.servers.call(job).await,
+            Action::Postgres(step) => self.servers.call(job, step).await,
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.call(job).await,
             Action::ApiGatewayClose { .. } | Action::ApiGatewayOpen { .. } => self.stages.call(job, before).await,
             Action::RunProgram { program } => self.programs.call(job, program).await,
             Action::Kind { act } => self.kinds.call(job, act, before).await,
-            Action::RdsCheckReplica { .. }
-            | Action::RdsAwaitCaughtUp { .. }
-            | Action::RdsAwaitLag { .. }
-            | Action::RdsCheckFormer { .. }
-            | Action::PostgresAwaitLag { .. }
-            | Action::PostgresCheckReplica { .. }
-            | Action::PostgresAwaitCaughtUp { .. }
-            | Action::PostgresClients { .. }
-            | Action::ClientsLeave { .. }
+            Action::ClientsLeave { .. }
             | Action::ResolversAnswer { .. }
             | Action::Route53Check { .. }
             | Action::SteerCheck { .. }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::facts::rds::DbStatus;
 use mesh_core::ids::StepId;
-use mesh_core::plan::{Action, FormerInstance, SecurityGroupPurpose};
+use mesh_core::plan::{FormerInstance, RdsStep, SecurityGroupPurpose};
 use mesh_core::time::Timestamp;
 use serde::Deserialize;
 
@@ -58,13 +58,13 @@ impl Databases {
         }
     }
 
-    pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
-        self.look(job, accepted.is_some()).await.unwrap_or_else(Observation::from)
+    pub(crate) async fn observe(&self, job: &Job, step: &RdsStep, accepted: Option<&str>) -> Observation {
+        self.look(job, step, accepted.is_some()).await.unwrap_or_else(Observation::from)
     }
 
-    async fn look(&self, job: &Job, accepted: bool) -> Result<Observation, ReadError> {
-        match &job.action {
-            Action::RdsSetSecurityGroups { instance, security_groups, purpose } => {
+    async fn look(&self, job: &Job, step: &RdsStep, accepted: bool) -> Result<Observation, ReadError> {
+        match step {
+            RdsStep::SetSecurityGroups { instance, security_groups, purpose } => {
                 let found = self.rds.describe(instance).await?;
                 if *purpose == SecurityGroupPurpose::FencePrimary
                     && let Some(replica) = security_groups::left_to_readers(&found)
@@ -84,9 +84,9 @@ impl Databases {
                 };
                 Ok(security_groups::observe(&found, security_groups, known.as_deref(), accepted))
             }
-            Action::RdsReboot { instance } => {
+            RdsStep::Reboot { instance } => {
                 let found = self.rds.describe(instance).await?;
-                let Some(fence) = evidence::<Fenced>(job, "rds-fence") else {
+                let Some(fence) = evidence::<Fenced>(job, RdsStep::FENCE) else {
                     return Ok(waits_for("the read-back of the fence"));
                 };
                 // While it restarts they decide nothing.
@@ -96,7 +96,7 @@ impl Databases {
                 };
                 Ok(reboot::observe(&found, &events, &fence, accepted))
             }
-            Action::RdsCheckReplica {
+            RdsStep::CheckReplica {
                 instance,
                 source_instance,
                 source_region,
@@ -109,16 +109,16 @@ impl Databases {
                 let former = self.origins.of(&found);
                 Ok(check_replica::observe(&found, &source, closed_security_group, *standalone_ok, former.as_ref()))
             }
-            Action::RdsAwaitCaughtUp { instance } => {
+            RdsStep::AwaitCaughtUp { instance } => {
                 let found = self.rds.describe(instance).await?;
-                let rebooted = evidence::<Rebooted>(job, "rds-reboot");
+                let rebooted = evidence::<Rebooted>(job, RdsStep::REBOOT);
                 let lag = match found.source {
                     Some(_) => self.cloudwatch.replica_lag(instance, found.seen_at).await?,
                     None => Vec::new(),
                 };
                 Ok(caught_up::observe(&found, &lag, rebooted.as_ref()))
             }
-            Action::RdsPromote { instance, .. } => {
+            RdsStep::Promote { instance, .. } => {
                 let found = self.rds.describe(instance).await?;
                 let lag = match promote::is_done(&found) && !had_caught_up(job) {
                     true => self.lag_before(instance, found.seen_at).await,
@@ -126,65 +126,61 @@ impl Databases {
                 };
                 Ok(promote::observe(&found, &lag, accepted))
             }
-            Action::RdsSetBackupRetention { instance, days } => {
+            RdsStep::SetBackupRetention { instance, days } => {
                 let observed = retention::observe(&self.rds.describe(instance).await?, *days, accepted);
                 // A replica that is created from nothing takes them over.
-                match evidence::<serde_json::Value>(job, "rds-check-former") {
+                match evidence::<serde_json::Value>(job, RdsStep::CHECK_FORMER) {
                     Some(_) => Ok(retention::with_settings(observed, self.rds.settings(instance).await?.as_ref())),
                     None => Ok(observed),
                 }
             }
-            Action::RdsSnapshot { .. }
-                if evidence::<former::SetAside>(job, "rds-set-aside").is_some_and(|it| !it.kept) =>
+            RdsStep::Snapshot { .. }
+                if evidence::<former::SetAside>(job, RdsStep::SET_ASIDE).is_some_and(|it| !it.kept) =>
             {
                 Ok(Observation::Satisfied { read_back: r#"{"note":"nothing was set aside"}"#.to_owned() })
             }
-            Action::RdsAwaitLag { instance, lag_max } => {
+            RdsStep::AwaitLag { instance, lag_max } => {
                 let found = self.rds.describe(instance).await?;
                 let lag = match found.source {
                     Some(_) => self.cloudwatch.replica_lag(instance, found.seen_at).await?,
                     None => Vec::new(),
                 };
-                Ok(near::observe(&found, &lag, evidence(job, "rds-create-replica"), *lag_max))
+                Ok(near::observe(&found, &lag, evidence(job, RdsStep::CREATE_REPLICA), *lag_max))
             }
-            Action::RdsCheckFormer { former }
-            | Action::RdsSetAside { former }
-            | Action::RdsCreateReplica { former } => self.look_at_former(job, former, accepted).await,
-            Action::RdsSetParameterGroup { former } => {
+            RdsStep::CheckFormer { former } => {
+                let (here, aside) = self.find_both(former).await?;
+                let settings =
+                    self.rds.settings(if aside.is_some() { &former.aside } else { &former.instance }).await?;
+                Ok(former::check(former, &former::Place::of(former, here.as_ref(), aside.as_ref()), settings.as_ref()))
+            }
+            RdsStep::SetAside { former } => {
+                let (here, aside) = self.find_both(former).await?;
+                let place = former::Place::of(former, here.as_ref(), aside.as_ref());
+                let exchanged = former::exchanged(&place, evidence(job, RdsStep::CHECK_FORMER));
+                Ok(exchanged.unwrap_or_else(|| former::set_aside(former, &place, accepted)))
+            }
+            RdsStep::CreateReplica { former } => {
+                let (here, aside) = self.find_both(former).await?;
+                Ok(former::create(former, &former::Place::of(former, here.as_ref(), aside.as_ref()), accepted))
+            }
+            RdsStep::SetParameterGroup { former } => {
                 let found = self.rds.describe(&former.instance).await?;
                 let (here, kept) =
                     (self.rds.settings(&former.instance).await?, self.rds.settings(&former.aside).await?);
                 let declared = former.placement.parameter_group.as_ref();
                 Ok(former::parameter_group(&found, &here.unwrap_or_default(), kept.as_ref(), declared))
             }
-            Action::RdsSnapshot { instance, snapshot } => {
+            RdsStep::Snapshot { instance, snapshot } => {
                 let found = self.rds.describe(instance).await?;
                 let status = self.rds.snapshot_status(snapshot).await?;
                 Ok(snapshot::observe(&found, status.as_deref(), accepted))
             }
-            other => Ok(Observation::Blocked { reason: format!("{} is no database action", other.name()) }),
         }
     }
 
-    async fn look_at_former(
-        &self,
-        job: &Job,
-        former: &FormerInstance,
-        accepted: bool,
-    ) -> Result<Observation, ReadError> {
-        let (here, aside) = (self.find(&former.instance).await?, self.find(&former.aside).await?);
-        let place = former::Place::of(former, here.as_ref(), aside.as_ref());
-        Ok(match &job.action {
-            Action::RdsSetAside { .. } => match former::exchanged(&place, evidence(job, "rds-check-former")) {
-                Some(exchanged) => exchanged,
-                None => former::set_aside(former, &place, accepted),
-            },
-            Action::RdsCreateReplica { .. } => former::create(former, &place, accepted),
-            _ => {
-                let old = if aside.is_some() { &former.aside } else { &former.instance };
-                former::check(former, &place, self.rds.settings(old).await?.as_ref())
-            }
-        })
+    /// The instance that has the replica's identifier, and the one that was set aside.
+    async fn find_both(&self, former: &FormerInstance) -> Result<(Option<Instance>, Option<Instance>), ReadError> {
+        Ok((self.find(&former.instance).await?, self.find(&former.aside).await?))
     }
 
     /// `None`: there is no instance of this name.
@@ -199,7 +195,7 @@ impl Databases {
     /// The settings are read again: the look that recorded them may be hours old.
     async fn create_replica(&self, job: &Job, former: &FormerInstance) -> CallResult {
         let of_source = || {
-            let primary = evidence::<retention::Primary>(job, "rds-backup-retention");
+            let primary = evidence::<retention::Primary>(job, RdsStep::BACKUP_RETENTION);
             let settings = primary.map(|primary| primary.settings);
             settings.ok_or_else(|| format!("the settings of {} are not known", former.source_instance))
         };
@@ -222,21 +218,26 @@ impl Databases {
         }
     }
 
-    pub(crate) async fn call(&self, job: &Job, before: &str) -> CallResult {
-        match &job.action {
-            Action::RdsSetSecurityGroups { instance, security_groups, .. } => {
+    pub(crate) async fn call(&self, job: &Job, step: &RdsStep, before: &str) -> CallResult {
+        match step {
+            RdsStep::SetSecurityGroups { instance, security_groups, .. } => {
                 self.rds.set_security_groups(instance, security_groups).await
             }
-            Action::RdsReboot { instance } => self.rds.reboot(instance).await,
-            Action::RdsPromote { instance, backup_retention_days } => {
+            RdsStep::Reboot { instance } => self.rds.reboot(instance).await,
+            RdsStep::Promote { instance, backup_retention_days } => {
                 self.rds.promote(instance, *backup_retention_days).await
             }
-            Action::RdsSetBackupRetention { instance, days } => self.rds.set_backup_retention(instance, *days).await,
-            Action::RdsSetAside { former } => self.rds.rename(&former.instance, &former.aside).await,
-            Action::RdsCreateReplica { former } => self.create_replica(job, former).await,
-            Action::RdsSetParameterGroup { former } => self.set_parameter_group(&former.instance, before).await,
-            Action::RdsSnapshot { instance, snapshot } => self.rds.snapshot(instance, snapshot).await,
-            other => CallResult::Rejected { reason: format!("{} sends no database call", other.name()) },
+            RdsStep::SetBackupRetention { instance, days } => self.rds.set_backup_retention(instance, *days).await,
+            RdsStep::SetAside { former } => self.rds.rename(&former.instance, &former.aside).await,
+            RdsStep::CreateReplica { former } => self.create_replica(job, former).await,
+            RdsStep::SetParameterGroup { former } => self.set_parameter_group(&former.instance, before).await,
+            RdsStep::Snapshot { instance, snapshot } => self.rds.snapshot(instance, snapshot).await,
+            RdsStep::CheckReplica { .. }
+            | RdsStep::AwaitCaughtUp { .. }
+            | RdsStep::AwaitLag { .. }
+            | RdsStep::CheckFormer { .. } => {
+                CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", step.name()) }
+            }
         }
     }
 }
@@ -256,7 +257,7 @@ fn had_caught_up(job: &Job) -> bool {
         #[serde(default)]
         standalone: bool,
     }
-    evidence::<CaughtUp>(job, "rds-await-caught-up").is_some_and(|found| !found.standalone)
+    evidence::<CaughtUp>(job, RdsStep::AWAIT_CAUGHT_UP).is_some_and(|found| !found.standalone)
 }
 
 /// What the fence's read-back says to the reboot.

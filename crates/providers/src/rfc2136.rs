@@ -97,19 +97,18 @@ impl Zones {
         let (zone, record) = place(job).map_err(Fault::Refused)?;
         let mut link = self.link(zone).await?;
         let mut listing = listing(&mut link, record).await?;
-        let decision = match &job.action {
-            Action::DnsCheck { sets, .. } => {
-                listing.others = others(&mut link, record).await?;
-                let observation = judge(job, zone, record, sets, &listing);
-                if matches!(observation, Observation::Satisfied { .. }) {
-                    try_update(&mut link, zone, record, &listing).await?;
-                }
-                return Ok(observation);
+        if let Action::DnsCheck { sets, .. } = &job.action {
+            listing.others = others(&mut link, record).await?;
+            let observation = judge(job, zone, record, sets, &listing);
+            if matches!(observation, Observation::Satisfied { .. }) {
+                try_update(&mut link, zone, record, &listing).await?;
             }
-            Action::DnsReplace { sets, .. } => {
-                decide::replace(job.token, record, sets, &listing, adopts(job, "dns-check"))
-            }
-            _ => decide::create_token(record, &listing),
+            return Ok(observation);
+        }
+        let decision = if let Action::DnsReplace { sets, .. } = &job.action {
+            decide::replace(job.token, record, sets, &listing, adopts(job, "dns-check"))
+        } else {
+            decide::create_token(record, &listing)
         };
         Ok(match decision {
             Decision::Now(observation) => observation,
@@ -196,12 +195,13 @@ impl Zones {
 }
 
 fn place(job: &Job) -> Result<(&str, &str), String> {
-    match &job.action {
-        Action::DnsCheck { zone, record, .. }
-        | Action::DnsReplace { zone, record, .. }
-        | Action::DnsCreateToken { zone, record } => Ok((zone, record)),
-        other => Err(format!("{} changes no name of a zone", other.name())),
-    }
+    let (Action::DnsCheck { zone, record, .. }
+    | Action::DnsReplace { zone, record, .. }
+    | Action::DnsCreateToken { zone, record }) = &job.action
+    else {
+        return Err(format!("{} changes no name of a zone", job.action.name()));
+    };
+    Ok((zone, record))
 }
 
 const fn is_prerequisite(code: ResponseCode) -> bool {

@@ -175,11 +175,10 @@ impl Records {
         let Some(listing) = listing else {
             return Ok(Observation::Pending { note: format!("{} is PENDING", accepted.unwrap_or("the change")) });
         };
-        let decision = match &job.action {
-            Action::Route53Replace { sets, .. } => {
-                decide::replace(job.token, record, sets, &listing, adopts(job, LOOK))
-            }
-            _ => decide::create_token(record, &listing),
+        let decision = if let Action::Route53Replace { sets, .. } = &job.action {
+            decide::replace(job.token, record, sets, &listing, adopts(job, LOOK))
+        } else {
+            decide::create_token(record, &listing)
         };
         let token = match decision {
             Decision::Now(observation) => return Ok(observation),
@@ -264,10 +263,9 @@ pub(crate) fn adopts(job: &Job, look: &str) -> bool {
 }
 
 fn place(job: &Job) -> Result<(&str, &str), String> {
-    match &job.action {
-        Action::Route53Replace { zone_id, record, .. } | Action::Route53CreateToken { zone_id, record } => {
-            Ok((zone_id, record))
-        }
-        other => Err(format!("{} is no Route 53 action", other.name())),
-    }
+    let (Action::Route53Replace { zone_id, record, .. } | Action::Route53CreateToken { zone_id, record }) = &job.action
+    else {
+        return Err(format!("{} is no Route 53 action", job.action.name()));
+    };
+    Ok((zone_id, record))
 }

@@ -3,7 +3,7 @@
 
 use mesh_core::fleet::Command;
 use mesh_core::ids::{RunId, StepId};
-use mesh_core::plan::{Action, PlanKind};
+use mesh_core::plan::{Action, PlanKind, PostgresStep};
 use mesh_core::run::Direction;
 
 use crate::consensus::coordinator;
@@ -386,7 +386,8 @@ impl World {
             return;
         }
         let Some(plan) = self.judge.fleet.runs.get(run).map(|run| &run.plan) else { return };
-        let closes = plan.step(step).is_some_and(|step| matches!(step.action, Action::PostgresFence { .. }));
+        let closes =
+            plan.step(step).is_some_and(|step| matches!(step.action, Action::Postgres(PostgresStep::Fence { .. })));
         if plan.kind != PlanKind::Switchover || !closes {
             return;
         }

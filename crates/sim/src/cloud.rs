@@ -7,7 +7,7 @@ use std::time::Duration;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::Generation;
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 
 use crate::event::{Call, Event};
 use crate::fault::Point;
@@ -243,19 +243,27 @@ impl World {
         let satisfied = |read_back: String| Observation::Satisfied { read_back };
         let ready = || Observation::Ready { before: "{}".to_owned() };
         let seen = match &job.action {
-            Action::PostgresCheckReplica { promoted_ok, .. }
+            Action::Postgres(PostgresStep::CheckReplica { promoted_ok, .. })
                 if server.primary && !promoted_ok && !self.bug(Bug::ReplicaUnlooked) =>
             {
                 Observation::Blocked { reason: "it is a primary".to_owned() }
             }
-            Action::PostgresCheckReplica { .. } => satisfied(format!("{{\"timeline\":{}}}", server.timeline)),
-            Action::PostgresFence { .. } if server.fenced => satisfied(format!("{{\"written\":{}}}", server.written)),
-            Action::PostgresFence { .. } => ready(),
-            Action::PostgresUnfence { .. } if !server.fenced => satisfied("{}".to_owned()),
-            Action::PostgresUnfence { .. } => ready(),
-            Action::PostgresAwaitLag { source, lag_max, .. } => self.observe_lag(region, source, *lag_max),
-            Action::PostgresAwaitCaughtUp { .. } if self.bug(Bug::CaughtUpUnasked) => satisfied("{}".to_owned()),
-            Action::PostgresAwaitCaughtUp { .. } => {
+            Action::Postgres(PostgresStep::CheckReplica { .. }) => {
+                satisfied(format!("{{\"timeline\":{}}}", server.timeline))
+            }
+            Action::Postgres(PostgresStep::Fence { .. }) if server.fenced => {
+                satisfied(format!("{{\"written\":{}}}", server.written))
+            }
+            Action::Postgres(PostgresStep::Fence { .. }) => ready(),
+            Action::Postgres(PostgresStep::Unfence { .. }) if !server.fenced => satisfied("{}".to_owned()),
+            Action::Postgres(PostgresStep::Unfence { .. }) => ready(),
+            Action::Postgres(PostgresStep::AwaitLag { source, lag_max, .. }) => {
+                self.observe_lag(region, source, *lag_max)
+            }
+            Action::Postgres(PostgresStep::AwaitCaughtUp { .. }) if self.bug(Bug::CaughtUpUnasked) => {
+                satisfied("{}".to_owned())
+            }
+            Action::Postgres(PostgresStep::AwaitCaughtUp { .. }) => {
                 let last = self.cloud.servers.iter().filter(|other| other.primary).map(|other| other.written).max();
                 if last.is_none_or(|last| server.written >= last) {
                     satisfied("{}".to_owned())
@@ -263,18 +271,20 @@ impl World {
                     Observation::Pending { note: "behind".to_owned() }
                 }
             }
-            Action::PostgresRejoin { .. } if server.fenced && self.bug(Bug::ClosedIsRebuilt) => {
+            Action::Postgres(PostgresStep::Rejoin { .. }) if server.fenced && self.bug(Bug::ClosedIsRebuilt) => {
                 satisfied("{}".to_owned())
             }
-            Action::PostgresRejoin { source, .. } => self.observe_rejoin(region, source),
-            Action::PostgresPromote { .. } if server.primary => {
+            Action::Postgres(PostgresStep::Rejoin { source, .. }) => self.observe_rejoin(region, source),
+            Action::Postgres(PostgresStep::Promote { .. }) if server.primary => {
                 satisfied(format!("{{\"timeline\":{}}}", server.timeline))
             }
-            Action::PostgresPromote { .. } if server.promoting && self.bug(Bug::PromotingIsDone) => {
+            Action::Postgres(PostgresStep::Promote { .. }) if server.promoting && self.bug(Bug::PromotingIsDone) => {
                 satisfied("{}".to_owned())
             }
-            Action::PostgresPromote { .. } if server.promoting => Observation::Pending { note: "promoting".to_owned() },
-            Action::PostgresPromote { .. } => ready(),
+            Action::Postgres(PostgresStep::Promote { .. }) if server.promoting => {
+                Observation::Pending { note: "promoting".to_owned() }
+            }
+            Action::Postgres(PostgresStep::Promote { .. }) => ready(),
             other => panic!("the model has no {}", other.name()),
         };
         (seen, took)
@@ -356,20 +366,20 @@ impl World {
         let generation = call.job.token.generation;
         server.touched = server.touched.max(generation);
         match &call.job.action {
-            Action::PostgresFence { .. } => server.fenced = true,
-            Action::PostgresUnfence { .. } => {
+            Action::Postgres(PostgresStep::Fence { .. }) => server.fenced = true,
+            Action::Postgres(PostgresStep::Unfence { .. }) => {
                 server.fenced = false;
                 self.judge_writers("a server was unfenced");
             }
-            Action::PostgresPromote { .. } if !server.primary && !server.promoting => {
+            Action::Postgres(PostgresStep::Promote { .. }) if !server.primary && !server.promoting => {
                 server.promoting = true;
                 let key = call.job.key.clone();
                 self.judge_once(&key, "a promotion began");
                 let took = self.promotion_takes();
                 self.after(took, Event::Promoted { region, generation });
             }
-            Action::PostgresPromote { .. } => {}
-            Action::PostgresRejoin { source, .. } => self.rejoin(region, &source.host.clone()),
+            Action::Postgres(PostgresStep::Promote { .. }) => {}
+            Action::Postgres(PostgresStep::Rejoin { source, .. }) => self.rejoin(region, &source.host.clone()),
             other => panic!("the model has no call {}", other.name()),
         }
         if self.crashes_here(call.agent, Point::Applied) {

@@ -2,7 +2,7 @@ use mesh_core::kinds::Act;
 use mesh_core::lease::{ApiStage, Throttle};
 use mesh_core::manifest::RecordSet;
 use mesh_core::manifest::steps::Soak;
-use mesh_core::plan::{Action, FormerInstance, SecurityGroupPurpose};
+use mesh_core::plan::{Action, FormerInstance, PostgresStep, RdsStep, SecurityGroupPurpose};
 use mesh_core::time::duration_millis;
 
 use crate::DecodeError;
@@ -20,41 +20,45 @@ by_value!(Action => v1::Action);
 impl From<&Action> for v1::Action {
     fn from(action: &Action) -> Self {
         let action = match action.clone() {
-            Action::RdsSetSecurityGroups { instance, security_groups, purpose } => {
+            Action::Rds(RdsStep::SetSecurityGroups { instance, security_groups, purpose }) => {
                 Wire::RdsSetSecurityGroups(v1::RdsSetSecurityGroups {
                     instance,
                     security_groups: strings(&security_groups),
                     purpose: v1::SecurityGroupPurpose::from(purpose).into(),
                 })
             }
-            Action::RdsCheckReplica {
+            Action::Rds(RdsStep::CheckReplica {
                 instance,
                 source_instance,
                 source_region,
                 closed_security_group,
                 standalone_ok,
-            } => Wire::RdsCheckReplica(v1::RdsCheckReplica {
+            }) => Wire::RdsCheckReplica(v1::RdsCheckReplica {
                 instance,
                 source_instance,
                 source_region: source_region.to_string(),
                 closed_security_group,
                 standalone_ok,
             }),
-            Action::RdsReboot { instance } => Wire::RdsReboot(v1::RdsReboot { instance }),
-            Action::RdsAwaitCaughtUp { instance } => Wire::RdsAwaitCaughtUp(v1::RdsAwaitCaughtUp { instance }),
+            Action::Rds(RdsStep::Reboot { instance }) => Wire::RdsReboot(v1::RdsReboot { instance }),
+            Action::Rds(RdsStep::AwaitCaughtUp { instance }) => {
+                Wire::RdsAwaitCaughtUp(v1::RdsAwaitCaughtUp { instance })
+            }
             Action::Grant => Wire::Grant(v1::Nothing {}),
-            Action::RdsPromote { instance, backup_retention_days } => {
+            Action::Rds(RdsStep::Promote { instance, backup_retention_days }) => {
                 Wire::RdsPromote(v1::RdsPromote { instance, backup_retention_days })
             }
-            Action::RdsSnapshot { instance, snapshot } => Wire::RdsSnapshot(v1::RdsSnapshot { instance, snapshot }),
-            Action::RdsAwaitLag { instance, lag_max } => {
+            Action::Rds(RdsStep::Snapshot { instance, snapshot }) => {
+                Wire::RdsSnapshot(v1::RdsSnapshot { instance, snapshot })
+            }
+            Action::Rds(RdsStep::AwaitLag { instance, lag_max }) => {
                 Wire::RdsAwaitLag(v1::RdsAwaitLag { instance, lag_max_ms: duration_millis(lag_max) })
             }
-            Action::RdsCheckFormer { former } => Wire::RdsCheckFormer(former.into()),
-            Action::RdsSetAside { former } => Wire::RdsSetAside(former.into()),
-            Action::RdsCreateReplica { former } => Wire::RdsCreateReplica(former.into()),
-            Action::RdsSetParameterGroup { former } => Wire::RdsSetParameterGroup(former.into()),
-            Action::RdsSetBackupRetention { instance, days } => {
+            Action::Rds(RdsStep::CheckFormer { former }) => Wire::RdsCheckFormer(former.into()),
+            Action::Rds(RdsStep::SetAside { former }) => Wire::RdsSetAside(former.into()),
+            Action::Rds(RdsStep::CreateReplica { former }) => Wire::RdsCreateReplica(former.into()),
+            Action::Rds(RdsStep::SetParameterGroup { former }) => Wire::RdsSetParameterGroup(former.into()),
+            Action::Rds(RdsStep::SetBackupRetention { instance, days }) => {
                 Wire::RdsSetBackupRetention(v1::RdsSetBackupRetention { instance, days })
             }
             Action::Route53Check { zone_id, record, sets } => {
@@ -98,7 +102,7 @@ impl From<&Action> for v1::Action {
             Action::DnsCreateToken { zone, record } => {
                 Wire::DnsCreateToken(v1::DnsName { zone, record, sets: Vec::new() })
             }
-            Action::PostgresCheckReplica { instance, source, promoted_ok } => {
+            Action::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok }) => {
                 Wire::PostgresCheckReplica(v1::PostgresCheckReplica {
                     instance: Some((&instance).into()),
                     source: Some((&source).into()),
@@ -119,21 +123,27 @@ impl From<&Action> for v1::Action {
             Action::ApiGatewayOpen { api, stage, open: Throttle { rate, burst } } => {
                 Wire::ApiGatewayOpen(v1::ApiGatewayStage { api, stage, rate, burst })
             }
-            Action::PostgresFence { instance, replica_ok } => {
+            Action::Postgres(PostgresStep::Fence { instance, replica_ok }) => {
                 Wire::PostgresFence(v1::PostgresFence { instance: Some((&instance).into()), replica_ok })
             }
-            Action::PostgresUnfence { instance } => Wire::PostgresUnfence((&instance).into()),
-            Action::PostgresAwaitCaughtUp { instance } => Wire::PostgresAwaitCaughtUp((&instance).into()),
-            Action::PostgresAwaitLag { instance, source, lag_max } => Wire::PostgresAwaitLag(v1::PostgresAwaitLag {
-                instance: Some((&instance).into()),
-                source: Some((&source).into()),
-                lag_max_ms: duration_millis(lag_max),
-            }),
-            Action::PostgresClients { instance, source, percent } => Wire::PostgresClients(v1::PostgresClients {
-                instance: Some((&instance).into()),
-                source: Some((&source).into()),
-                percent,
-            }),
+            Action::Postgres(PostgresStep::Unfence { instance }) => Wire::PostgresUnfence((&instance).into()),
+            Action::Postgres(PostgresStep::AwaitCaughtUp { instance }) => {
+                Wire::PostgresAwaitCaughtUp((&instance).into())
+            }
+            Action::Postgres(PostgresStep::AwaitLag { instance, source, lag_max }) => {
+                Wire::PostgresAwaitLag(v1::PostgresAwaitLag {
+                    instance: Some((&instance).into()),
+                    source: Some((&source).into()),
+                    lag_max_ms: duration_millis(lag_max),
+                })
+            }
+            Action::Postgres(PostgresStep::Clients { instance, source, percent }) => {
+                Wire::PostgresClients(v1::PostgresClients {
+                    instance: Some((&instance).into()),
+                    source: Some((&source).into()),
+                    percent,
+                })
+            }
             Action::ResolversAnswer { names } => {
                 let name = |(record, sets): (String, Vec<RecordSet>)| v1::ResolvedName {
                     record,
@@ -144,8 +154,8 @@ impl From<&Action> for v1::Action {
             Action::ClientsLeave { from, balancers, percent } => {
                 Wire::ClientsLeave(v1::ClientsLeave { from: from.into(), balancers: strings(&balancers), percent })
             }
-            Action::PostgresPromote { instance } => Wire::PostgresPromote((&instance).into()),
-            Action::PostgresRejoin { instance, source } => Wire::PostgresRejoin(v1::PostgresRejoin {
+            Action::Postgres(PostgresStep::Promote { instance }) => Wire::PostgresPromote((&instance).into()),
+            Action::Postgres(PostgresStep::Rejoin { instance, source }) => Wire::PostgresRejoin(v1::PostgresRejoin {
                 instance: Some((&instance).into()),
                 source: Some((&source).into()),
             }),
@@ -172,11 +182,11 @@ impl TryFrom<v1::Action> for Action {
         match Fields("Action").required("action", wire.action)? {
             Wire::RdsSetSecurityGroups(v1::RdsSetSecurityGroups { instance, security_groups, purpose }) => {
                 const F: Fields = Fields("RdsSetSecurityGroups");
-                Ok(Self::RdsSetSecurityGroups {
+                Ok(Self::Rds(RdsStep::SetSecurityGroups {
                     instance: F.text("instance", instance)?,
                     security_groups: F.text_set("security_groups", security_groups)?,
                     purpose: F.enumeration::<v1::SecurityGroupPurpose, _>("purpose", purpose)?,
-                })
+                }))
             }
             Wire::RdsCheckReplica(v1::RdsCheckReplica {
                 instance,
@@ -186,45 +196,47 @@ impl TryFrom<v1::Action> for Action {
                 standalone_ok,
             }) => {
                 const F: Fields = Fields("RdsCheckReplica");
-                Ok(Self::RdsCheckReplica {
+                Ok(Self::Rds(RdsStep::CheckReplica {
                     instance: F.text("instance", instance)?,
                     source_instance: F.text("source_instance", source_instance)?,
                     source_region: F.name("source_region", source_region)?,
                     closed_security_group: F.text("closed_security_group", closed_security_group)?,
                     standalone_ok,
-                })
+                }))
             }
             Wire::RdsReboot(v1::RdsReboot { instance }) => {
-                Ok(Self::RdsReboot { instance: Fields("RdsReboot").text("instance", instance)? })
+                Ok(Self::Rds(RdsStep::Reboot { instance: Fields("RdsReboot").text("instance", instance)? }))
             }
-            Wire::RdsAwaitCaughtUp(v1::RdsAwaitCaughtUp { instance }) => {
-                Ok(Self::RdsAwaitCaughtUp { instance: Fields("RdsAwaitCaughtUp").text("instance", instance)? })
-            }
+            Wire::RdsAwaitCaughtUp(v1::RdsAwaitCaughtUp { instance }) => Ok(Self::Rds(RdsStep::AwaitCaughtUp {
+                instance: Fields("RdsAwaitCaughtUp").text("instance", instance)?,
+            })),
             Wire::Grant(v1::Nothing {}) => Ok(Self::Grant),
             Wire::Kind(act) => Ok(Self::Kind { act: Act::try_from(act)? }),
             Wire::RdsPromote(v1::RdsPromote { instance, backup_retention_days }) => {
                 let instance = Fields("RdsPromote").text("instance", instance)?;
-                Ok(Self::RdsPromote { instance, backup_retention_days })
+                Ok(Self::Rds(RdsStep::Promote { instance, backup_retention_days }))
             }
             Wire::RdsSnapshot(v1::RdsSnapshot { instance, snapshot }) => {
                 const F: Fields = Fields("RdsSnapshot");
-                Ok(Self::RdsSnapshot {
+                Ok(Self::Rds(RdsStep::Snapshot {
                     instance: F.text("instance", instance)?,
                     snapshot: F.text("snapshot", snapshot)?,
-                })
+                }))
             }
             Wire::RdsAwaitLag(v1::RdsAwaitLag { instance, lag_max_ms }) => {
                 const F: Fields = Fields("RdsAwaitLag");
                 let lag_max = F.duration("lag_max_ms", lag_max_ms)?;
-                Ok(Self::RdsAwaitLag { instance: F.text("instance", instance)?, lag_max })
+                Ok(Self::Rds(RdsStep::AwaitLag { instance: F.text("instance", instance)?, lag_max }))
             }
-            Wire::RdsCheckFormer(former) => Ok(Self::RdsCheckFormer { former: former.try_into()? }),
-            Wire::RdsSetAside(former) => Ok(Self::RdsSetAside { former: former.try_into()? }),
-            Wire::RdsCreateReplica(former) => Ok(Self::RdsCreateReplica { former: former.try_into()? }),
-            Wire::RdsSetParameterGroup(former) => Ok(Self::RdsSetParameterGroup { former: former.try_into()? }),
+            Wire::RdsCheckFormer(former) => Ok(Self::Rds(RdsStep::CheckFormer { former: former.try_into()? })),
+            Wire::RdsSetAside(former) => Ok(Self::Rds(RdsStep::SetAside { former: former.try_into()? })),
+            Wire::RdsCreateReplica(former) => Ok(Self::Rds(RdsStep::CreateReplica { former: former.try_into()? })),
+            Wire::RdsSetParameterGroup(former) => {
+                Ok(Self::Rds(RdsStep::SetParameterGroup { former: former.try_into()? }))
+            }
             Wire::RdsSetBackupRetention(v1::RdsSetBackupRetention { instance, days }) => {
                 let instance = Fields("RdsSetBackupRetention").text("instance", instance)?;
-                Ok(Self::RdsSetBackupRetention { instance, days })
+                Ok(Self::Rds(RdsStep::SetBackupRetention { instance, days }))
             }
             Wire::Route53Replace(v1::Route53Replace { zone_id, record, sets }) => {
                 const F: Fields = Fields("Route53Replace");
@@ -291,7 +303,7 @@ impl TryFrom<v1::Action> for Action {
             Wire::PostgresCheckReplica(v1::PostgresCheckReplica { instance, source, promoted_ok }) => {
                 const F: Fields = Fields("PostgresCheckReplica");
                 let (instance, source) = (F.message("instance", instance)?, F.message("source", source)?);
-                Ok(Self::PostgresCheckReplica { instance, source, promoted_ok })
+                Ok(Self::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok }))
             }
             Wire::RunProgram(program) => Ok(Self::RunProgram { program: program.try_into()? }),
             Wire::Soak(soak) => {
@@ -314,19 +326,30 @@ impl TryFrom<v1::Action> for Action {
                 Ok(Self::ApiGatewayOpen { api, stage, open })
             }
             Wire::PostgresFence(v1::PostgresFence { instance, replica_ok }) => {
-                Ok(Self::PostgresFence { instance: Fields("PostgresFence").message("instance", instance)?, replica_ok })
+                Ok(Self::Postgres(PostgresStep::Fence {
+                    instance: Fields("PostgresFence").message("instance", instance)?,
+                    replica_ok,
+                }))
             }
-            Wire::PostgresUnfence(instance) => Ok(Self::PostgresUnfence { instance: instance.try_into()? }),
-            Wire::PostgresAwaitCaughtUp(instance) => Ok(Self::PostgresAwaitCaughtUp { instance: instance.try_into()? }),
+            Wire::PostgresUnfence(instance) => {
+                Ok(Self::Postgres(PostgresStep::Unfence { instance: instance.try_into()? }))
+            }
+            Wire::PostgresAwaitCaughtUp(instance) => {
+                Ok(Self::Postgres(PostgresStep::AwaitCaughtUp { instance: instance.try_into()? }))
+            }
             Wire::PostgresAwaitLag(v1::PostgresAwaitLag { instance, source, lag_max_ms }) => {
                 const F: Fields = Fields("PostgresAwaitLag");
                 let (instance, source) = (F.message("instance", instance)?, F.message("source", source)?);
-                Ok(Self::PostgresAwaitLag { instance, source, lag_max: F.duration("lag_max_ms", lag_max_ms)? })
+                Ok(Self::Postgres(PostgresStep::AwaitLag {
+                    instance,
+                    source,
+                    lag_max: F.duration("lag_max_ms", lag_max_ms)?,
+                }))
             }
             Wire::PostgresClients(v1::PostgresClients { instance, source, percent }) => {
                 const F: Fields = Fields("PostgresClients");
                 let (instance, source) = (F.message("instance", instance)?, F.message("source", source)?);
-                Ok(Self::PostgresClients { instance, source, percent })
+                Ok(Self::Postgres(PostgresStep::Clients { instance, source, percent }))
             }
             Wire::ResolversAnswer(v1::ResolversAnswer { names }) => {
                 const F: Fields = Fields("ResolversAnswer");
@@ -338,13 +361,15 @@ impl TryFrom<v1::Action> for Action {
                 let (from, balancers) = (F.name("from", from)?, F.text_set("balancers", balancers)?);
                 Ok(Self::ClientsLeave { from, balancers, percent })
             }
-            Wire::PostgresPromote(instance) => Ok(Self::PostgresPromote { instance: instance.try_into()? }),
+            Wire::PostgresPromote(instance) => {
+                Ok(Self::Postgres(PostgresStep::Promote { instance: instance.try_into()? }))
+            }
             Wire::PostgresRejoin(v1::PostgresRejoin { instance, source }) => {
                 const F: Fields = Fields("PostgresRejoin");
-                Ok(Self::PostgresRejoin {
+                Ok(Self::Postgres(PostgresStep::Rejoin {
                     instance: F.message("instance", instance)?,
                     source: F.message("source", source)?,
-                })
+                }))
             }
             Wire::HttpVerify(verify) => decode_verify(verify),
             Wire::Notify(v1::Notify { outlet, alert }) => {

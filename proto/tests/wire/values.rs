@@ -35,8 +35,8 @@ use mesh_core::manifest::{
 };
 use mesh_core::notice::{Episode, Episodes, Telling};
 use mesh_core::plan::{
-    Action, Again, Alert, FormerInstance, Plan, PlanKind, PredictedLoss, Program, Retry, Reversibility,
-    SecurityGroupPurpose, Step,
+    Action, Again, Alert, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program, RdsStep, Retry,
+    Reversibility, SecurityGroupPurpose, Step,
 };
 use mesh_core::protection::{self, Protection};
 use mesh_core::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
@@ -559,10 +559,12 @@ fn alert() -> Alert {
 
 pub fn actions() -> Vec<Action> {
     let instance = "maip-prod-postgres".to_owned();
-    let groups = |purpose| Action::RdsSetSecurityGroups {
-        instance: "maip-prod-postgres".to_owned(),
-        security_groups: set(["sg-1".to_owned(), "sg-2".to_owned()]),
-        purpose,
+    let groups = |purpose| {
+        Action::Rds(RdsStep::SetSecurityGroups {
+            instance: "maip-prod-postgres".to_owned(),
+            security_groups: set(["sg-1".to_owned(), "sg-2".to_owned()]),
+            purpose,
+        })
     };
     let verify = |body: Option<&str>| Action::HttpVerify {
         url: "http://api.maip.example.com/".to_owned(),
@@ -575,11 +577,11 @@ pub fn actions() -> Vec<Action> {
         groups(SecurityGroupPurpose::Fence),
         groups(SecurityGroupPurpose::FencePrimary),
         groups(SecurityGroupPurpose::Unfence),
-        Action::RdsReboot { instance: instance.clone() },
-        Action::RdsAwaitCaughtUp { instance: instance.clone() },
+        Action::Rds(RdsStep::Reboot { instance: instance.clone() }),
+        Action::Rds(RdsStep::AwaitCaughtUp { instance: instance.clone() }),
         Action::Grant,
-        Action::RdsPromote { instance: instance.clone(), backup_retention_days: 7 },
-        Action::RdsSetBackupRetention { instance, days: 8 },
+        Action::Rds(RdsStep::Promote { instance: instance.clone(), backup_retention_days: 7 }),
+        Action::Rds(RdsStep::SetBackupRetention { instance, days: 8 }),
         Action::Route53Replace { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() },
         Action::Route53Check { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() },
         Action::Route53CreateToken { zone_id: zone_id.clone(), record: record.clone() },
@@ -604,13 +606,13 @@ pub fn actions() -> Vec<Action> {
             subject: "maip moved".to_owned(),
             message: "to us-west-2".to_owned(),
         },
-        Action::RdsCheckReplica {
+        Action::Rds(RdsStep::CheckReplica {
             instance: "maip-prod-postgres-replica".to_owned(),
             source_instance: "maip-prod-postgres".to_owned(),
             source_region: region("us-east-1"),
             closed_security_group: "sg-closed".to_owned(),
             standalone_ok: true,
-        },
+        }),
     ]
     .into_iter()
     .chain(postgres_actions())
@@ -632,12 +634,16 @@ fn server(name: &str, whole: bool) -> PostgresInstance {
 fn postgres_actions() -> Vec<Action> {
     let (instance, source) = (server("east", true), server("west", false));
     vec![
-        Action::PostgresFence { instance: instance.clone(), replica_ok: false },
-        Action::PostgresCheckReplica { instance: instance.clone(), source: instance.clone(), promoted_ok: true },
-        Action::PostgresUnfence { instance: instance.clone() },
-        Action::PostgresAwaitCaughtUp { instance: instance.clone() },
-        Action::PostgresPromote { instance: instance.clone() },
-        Action::PostgresRejoin { instance, source },
+        Action::Postgres(PostgresStep::Fence { instance: instance.clone(), replica_ok: false }),
+        Action::Postgres(PostgresStep::CheckReplica {
+            instance: instance.clone(),
+            source: instance.clone(),
+            promoted_ok: true,
+        }),
+        Action::Postgres(PostgresStep::Unfence { instance: instance.clone() }),
+        Action::Postgres(PostgresStep::AwaitCaughtUp { instance: instance.clone() }),
+        Action::Postgres(PostgresStep::Promote { instance: instance.clone() }),
+        Action::Postgres(PostgresStep::Rejoin { instance, source }),
     ]
 }
 
@@ -660,8 +666,8 @@ pub fn hook_actions() -> Vec<Action> {
     vec![
         Action::HookFence { hook: hook() },
         Action::HookUnfence { hook: hook() },
-        Action::RdsSnapshot { instance, snapshot },
-        Action::PostgresFence { instance: server("east", true), replica_ok: true },
+        Action::Rds(RdsStep::Snapshot { instance, snapshot }),
+        Action::Postgres(PostgresStep::Fence { instance: server("east", true), replica_ok: true }),
     ]
 }
 
@@ -683,13 +689,21 @@ pub fn return_actions() -> Vec<Action> {
         },
     };
     vec![
-        Action::RdsCheckFormer { former: former() },
-        Action::RdsSetAside { former: former() },
-        Action::RdsCreateReplica { former: former() },
-        Action::RdsSetParameterGroup { former: former() },
-        Action::RdsAwaitLag { instance: text("maip"), lag_max: ms(999) },
-        Action::PostgresAwaitLag { instance: server("east", true), source: server("west", false), lag_max: ms(998) },
-        Action::PostgresClients { instance: server("east", true), source: server("west", false), percent: 98 },
+        Action::Rds(RdsStep::CheckFormer { former: former() }),
+        Action::Rds(RdsStep::SetAside { former: former() }),
+        Action::Rds(RdsStep::CreateReplica { former: former() }),
+        Action::Rds(RdsStep::SetParameterGroup { former: former() }),
+        Action::Rds(RdsStep::AwaitLag { instance: text("maip"), lag_max: ms(999) }),
+        Action::Postgres(PostgresStep::AwaitLag {
+            instance: server("east", true),
+            source: server("west", false),
+            lag_max: ms(998),
+        }),
+        Action::Postgres(PostgresStep::Clients {
+            instance: server("east", true),
+            source: server("west", false),
+            percent: 98,
+        }),
         Action::ResolversAnswer { names: [(text("api.example.com"), record_sets())].into() },
         Action::ClientsLeave {
             from: region("us-east-1"),

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::plan::{Action, PlanKind, Step};
+use mesh_core::plan::{Action, PlanKind, RdsStep, Step};
 use mesh_core::run::Run;
 use mesh_demo::child::Processes;
 use mesh_demo::double::{Activity, Double};
@@ -67,7 +67,7 @@ async fn provider_ms(stand: &Stand) -> anyhow::Result<u64> {
 
 /// RDS publishes a replica's lag once a period. The wait until the data point that ended the step is the provider's time too.
 fn first_lag(run: &Run, step: &Step) -> Option<Activity> {
-    let Action::RdsAwaitLag { instance, .. } = &step.action else { return None };
+    let Action::Rds(RdsStep::AwaitLag { instance, .. }) = &step.action else { return None };
     let work = &run.steps.get(&step.id)?.forward;
     let read_back: Value = serde_json::from_str(&work.intents.last()?.outcome.as_ref()?.read_back).ok()?;
     Some(Activity {

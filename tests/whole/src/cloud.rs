@@ -11,7 +11,7 @@ use mesh_agent::prober::Probes;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{AgentId, RegionId};
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_core::survey;
 use mesh_core::time::Timestamp;
 use mesh_providers::{Provider, Surveys, permit, probe};
@@ -164,7 +164,7 @@ impl State {
         if now > until || (job.action.is_postgres() && self.bad.down.contains(&job.region)) {
             return;
         }
-        if matches!(job.action, Action::PostgresFence { .. }) {
+        if matches!(job.action, Action::Postgres(PostgresStep::Fence { .. })) {
             self.zone.judge_closing(&job, now, site);
         }
         let result = match &job.action {

@@ -11,7 +11,7 @@ use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId,
 use mesh_core::lease::Proof;
 use mesh_core::manifest::{RecordSet, Routing};
 use mesh_core::notice::{self, Telling};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_core::run::{Direction, Intent, OutcomeResult, Run};
 
 use crate::cloud::{Published, Shown};
@@ -194,10 +194,10 @@ impl Judge {
         let region = self.effects.servers.keys().find(agents_region)?;
         let shown = &self.effects.servers[region];
         let as_told = match action {
-            Action::PostgresFence { .. } => shown.fenced,
-            Action::PostgresUnfence { .. } => !shown.fenced,
-            Action::PostgresPromote { .. } => shown.primary,
-            Action::PostgresRejoin { .. } => !shown.primary,
+            Action::Postgres(PostgresStep::Fence { .. }) => shown.fenced,
+            Action::Postgres(PostgresStep::Unfence { .. }) => !shown.fenced,
+            Action::Postgres(PostgresStep::Promote { .. }) => shown.primary,
+            Action::Postgres(PostgresStep::Rejoin { .. }) => !shown.primary,
             _ => true,
         };
         (!as_told).then(|| format!("{region} is {shown:?}"))

@@ -4,7 +4,7 @@
 //! loss of its primary looks the same.
 
 use mesh_core::execute::{NOT_ALLOWED, REPLICATION_BROKEN};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep, RdsStep};
 use mesh_core::protection::Seen;
 use mesh_proto::v1::CheckVerdict;
 use serde_json::Value;
@@ -25,24 +25,19 @@ pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
 /// Why a target that a failover would accept gets no more writes of the present writer.
 fn trouble(look: &Action, read_back: &str) -> Option<String> {
     let found: Value = serde_json::from_str(read_back).ok()?;
-    match look {
-        Action::RdsCheckReplica { source_instance, .. } => {
-            if let Some(broken) = found.get(REPLICATION_BROKEN).and_then(Value::as_str) {
-                return Some(format!("its replication from {source_instance} is broken ({broken})"));
-            }
-            let is_alone = found.get("source").is_some_and(Value::is_null);
-            is_alone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"))
+    let broken = found.get(REPLICATION_BROKEN).and_then(Value::as_str);
+    if let Action::Rds(RdsStep::CheckReplica { source_instance, .. }) = look {
+        if let Some(broken) = broken {
+            return Some(format!("its replication from {source_instance} is broken ({broken})"));
         }
-        Action::PostgresCheckReplica { source, .. } => {
-            let is_alone = found.get("in_recovery").and_then(Value::as_bool) == Some(false);
-            is_alone.then(|| format!("it is no replica, and gets no more writes of {}", source.address()))
-        }
-        Action::Kind { .. } => {
-            let broken = found.get(REPLICATION_BROKEN).and_then(Value::as_str)?;
-            Some(format!("it gets no more writes of the present writer ({broken})"))
-        }
-        _ => None,
+        let is_alone = found.get("source").is_some_and(Value::is_null);
+        return is_alone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"));
     }
+    if let Action::Postgres(PostgresStep::CheckReplica { source, .. }) = look {
+        let is_alone = found.get("in_recovery").and_then(Value::as_bool) == Some(false);
+        return is_alone.then(|| format!("it is no replica, and gets no more writes of {}", source.address()));
+    }
+    broken.map(|broken| format!("it gets no more writes of the present writer ({broken})"))
 }
 
 #[cfg(test)]
@@ -52,13 +47,13 @@ mod tests {
     use super::*;
 
     fn rds() -> Action {
-        Action::RdsCheckReplica {
+        Action::Rds(RdsStep::CheckReplica {
             instance: "west-db".to_owned(),
             source_instance: "east-db".to_owned(),
             source_region: "us-east-1".parse().expect("a region"),
             closed_security_group: "sg-closed".to_owned(),
             standalone_ok: true,
-        }
+        })
     }
 
     fn nodes() -> Action {

@@ -1,7 +1,7 @@
 use mesh_coordinator::consensus::MembershipChange;
 use mesh_core::access::Role;
 use mesh_core::fleet::Command;
-use mesh_core::plan::{Action, PredictedLoss};
+use mesh_core::plan::{Action, PredictedLoss, RdsStep};
 use mesh_proto::v1;
 use tonic::Code;
 use tonic_health::pb::health_client::HealthClient;
@@ -59,7 +59,7 @@ async fn a_plan_whose_hash_does_not_match_is_refused() {
 async fn a_plan_that_the_planner_would_not_make_is_refused_whatever_its_hash() {
     let world = World::start(1).await;
     let mut plan = world.shared.with_fleet(failover);
-    let promote = plan.steps.iter_mut().find(|step| matches!(step.action, Action::RdsPromote { .. }));
+    let promote = plan.steps.iter_mut().find(|step| matches!(step.action, Action::Rds(RdsStep::Promote { .. })));
     promote.expect("a promotion").after.clear();
     let request = v1::StartRunRequest {
         plan_hash: mesh_proto::plan_hash(&plan).0.to_vec(),

@@ -1,5 +1,6 @@
 use super::*;
 use crate::ids::{Generation, IntentSeq};
+use crate::plan::RdsStep;
 
 pub(super) fn job() -> Job {
     Job {
@@ -10,7 +11,7 @@ pub(super) fn job() -> Job {
         token: Token { generation: Generation(7), intent: IntentSeq(12) },
         key: "maip-g7/rds-promote-database".to_owned(),
         region: RegionId::new("us-west-2").expect("a name"),
-        action: Action::RdsReboot { instance: "db".to_owned() },
+        action: Action::Rds(RdsStep::Reboot { instance: "db".to_owned() }),
         time_left: Duration::from_secs(300),
         retry: Retry { attempts_max: 3, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
         maybe_sent_since: None,

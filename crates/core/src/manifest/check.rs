@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use crate::clients::{CLIENTS, Clients, Moved};
 use crate::ids::RegionId;
+use crate::kinds::{postgres, rds};
 use crate::manifest::{
-    Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode, postgres,
+    Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode,
 };
 
 mod automatic;
@@ -202,31 +203,7 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
 fn check_resource(manifest: &Manifest, resource: &Resource, path: &str, found: &mut Problems) {
     match &resource.kind {
         ResourceKind::Rds { instances, backup_retention_days } => {
-            let at = format!("{path}.rds.instances");
-            check_in_every_region(manifest, instances, &at, found);
-            for (region, instance) in instances {
-                let at = format!("{at}.{region}");
-                check_text(&instance.instance, &format!("{at}.instance"), found);
-                check_text(&instance.closed_security_group, &format!("{at}.closed-security-group"), found);
-                found.unless(
-                    !instance.security_groups.is_empty() && instance.security_groups.len() <= ITEMS_MAX,
-                    &format!("{at}.security-groups"),
-                    "empty, or more than 16",
-                    "name the groups of an instance that may be written: un-fence restores exactly these",
-                );
-                found.unless(
-                    !instance.security_groups.contains(&instance.closed_security_group),
-                    &format!("{at}.closed-security-group"),
-                    "is one of the open groups, so a fence would close nothing",
-                    "make a security group without ingress rules",
-                );
-            }
-            found.unless(
-                (1..=35).contains(backup_retention_days),
-                &format!("{path}.rds.backup-retention-days"),
-                format!("{backup_retention_days} days"),
-                "RDS keeps 1 to 35 days; failback needs at least 1",
-            );
+            rds::check(manifest, instances, *backup_retention_days, path, found);
         }
         ResourceKind::Postgresql { instances } => {
             postgres::check_instances(manifest, instances, &format!("{path}.postgresql.instances"), found);

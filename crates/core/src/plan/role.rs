@@ -3,7 +3,7 @@
 //!
 //! A new action that is missing here does not compile.
 
-use super::{Action, SecurityGroupPurpose};
+use super::Action;
 
 /// What an action does for the plan that it is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -230,34 +230,15 @@ pub enum System {
 impl Action {
     pub const fn role(&self) -> Role {
         match self {
-            Self::RdsCheckReplica { .. } | Self::PostgresCheckReplica { .. } => Role::LookAtTarget,
-            Self::RdsCheckFormer { .. }
-            | Self::Route53Check { .. }
-            | Self::SteerCheck { .. }
-            | Self::DnsCheck { .. }
-            | Self::MeshDnsCheck { .. } => Role::Look,
-            Self::RdsSetSecurityGroups {
-                purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
-                ..
+            Self::Rds(step) => step.role(),
+            Self::Postgres(step) => step.role(),
+            Self::Route53Check { .. } | Self::SteerCheck { .. } | Self::DnsCheck { .. } | Self::MeshDnsCheck { .. } => {
+                Role::Look
             }
-            | Self::RdsReboot { .. }
-            | Self::PostgresFence { .. }
-            | Self::HookFence { .. } => Role::Fence,
+            Self::HookFence { .. } => Role::Fence,
             Self::ApiGatewayClose { .. } => Role::StopRequests,
-            Self::RdsAwaitCaughtUp { .. } | Self::PostgresAwaitCaughtUp { .. } => Role::CatchUp,
-            Self::RdsAwaitLag { .. } | Self::PostgresAwaitLag { .. } => Role::AwaitLag,
             Self::Grant => Role::Grant,
-            Self::RdsPromote { .. } | Self::PostgresPromote { .. } => Role::Promote,
-            Self::RdsSetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. }
-            | Self::PostgresUnfence { .. }
-            | Self::HookUnfence { .. }
-            | Self::ApiGatewayOpen { .. } => Role::Admit,
-            Self::RdsSetBackupRetention { .. }
-            | Self::RdsSnapshot { .. }
-            | Self::RdsSetAside { .. }
-            | Self::RdsCreateReplica { .. }
-            | Self::RdsSetParameterGroup { .. }
-            | Self::PostgresRejoin { .. } => Role::Rebuild,
+            Self::HookUnfence { .. } | Self::ApiGatewayOpen { .. } => Role::Admit,
             Self::Route53Replace { .. }
             | Self::Route53CreateToken { .. }
             | Self::Route53HealthCheck { .. }
@@ -267,7 +248,7 @@ impl Action {
             | Self::DnsCreateToken { .. }
             | Self::MeshDnsAnswer { .. } => Role::Traffic,
             Self::HttpVerify { .. } => Role::Verify,
-            Self::ClientsLeave { .. } | Self::PostgresClients { .. } | Self::ResolversAnswer { .. } => Role::Clients,
+            Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => Role::Clients,
             Self::SnsNotify { .. } | Self::Notify { .. } => Role::Notify,
             Self::RunProgram { program } if program.run.is_empty() => Role::CustomCheck,
             Self::RunProgram { .. } => Role::Custom,
@@ -279,18 +260,7 @@ impl Action {
     pub const fn system(&self) -> System {
         match self {
             Self::Grant | Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } => System::Mesh,
-            Self::RdsCheckReplica { .. }
-            | Self::RdsSetSecurityGroups { .. }
-            | Self::RdsReboot { .. }
-            | Self::RdsAwaitCaughtUp { .. }
-            | Self::RdsPromote { .. }
-            | Self::RdsSetBackupRetention { .. }
-            | Self::RdsSnapshot { .. }
-            | Self::RdsAwaitLag { .. }
-            | Self::RdsCheckFormer { .. }
-            | Self::RdsSetAside { .. }
-            | Self::RdsCreateReplica { .. }
-            | Self::RdsSetParameterGroup { .. } => System::Rds,
+            Self::Rds(_) => System::Rds,
             Self::Route53Check { .. }
             | Self::Route53Replace { .. }
             | Self::Route53CreateToken { .. }
@@ -304,14 +274,7 @@ impl Action {
             | Self::MeshDnsCheck { .. }
             | Self::ResolversAnswer { .. }
             | Self::MeshDnsAnswer { .. } => System::Dns,
-            Self::PostgresCheckReplica { .. }
-            | Self::PostgresFence { .. }
-            | Self::PostgresUnfence { .. }
-            | Self::PostgresAwaitCaughtUp { .. }
-            | Self::PostgresAwaitLag { .. }
-            | Self::PostgresPromote { .. }
-            | Self::PostgresClients { .. }
-            | Self::PostgresRejoin { .. } => System::Postgresql,
+            Self::Postgres(_) => System::Postgresql,
             Self::ClientsLeave { .. } => System::Cloudwatch,
             Self::HookFence { .. } | Self::HookUnfence { .. } => System::Hook,
             Self::ApiGatewayClose { .. } | Self::ApiGatewayOpen { .. } => System::ApiGateway,

@@ -32,12 +32,10 @@ impl Builder<'_> {
             let id = step_id(action.name(), &record.name)?;
             self.push(id, title, to.clone(), action, after.clone(), moved.within, RETRY, None);
         }
-        for server in self.servers()? {
-            let title =
-                format!("see {percent} % of the clients of {} at {}", server.old.address(), server.new.address());
-            let action = Action::PostgresClients { instance: server.new, source: server.old, percent };
-            let id = step_id(action.name(), &server.name)?;
-            self.push(id, title, to.clone(), action, after.clone(), moved.within, RETRY, None);
+        for writer in self.writers()? {
+            if let Some(watch) = writer.watch_clients(percent) {
+                self.place(&*writer, watch, &to, after.clone(), moved.within)?;
+            }
         }
         // The old region may be dead: only a switchover asks there.
         for region in self.manifest.regions.keys().filter(|region| **region != from) {

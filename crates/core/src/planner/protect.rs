@@ -1,24 +1,12 @@
 //! A region that was left becomes a standby again: each of its databases follows the active region's.
-//!
-//! Nothing is deleted. A former RDS instance gets another identifier and a snapshot, and is kept until a person releases it;
-//! its successor is made under the identifier that the manifest has. A call of an older run that may still arrive at that
-//! identifier is waited out before the first change, so that none reaches the successor.
 
-use std::time::Duration;
-
-use super::postgres::{check_not_writing, rejoin_steps};
-use super::{Builder, PlanError, RETRY, finish, step_id};
-use crate::fleet::Service;
-use crate::ids::{Generation, RegionId, StepId};
+use super::{Builder, PlanError, finish};
+use crate::fleet::{AuthorityState, Service};
+use crate::ids::{Generation, RegionId};
+use crate::kinds::writer::Past;
+use crate::kinds::writers;
 use crate::manifest::{Manifest, WriterMode};
-use crate::plan::{ASIDE, Action, FormerInstance, Plan, PlanKind, PredictedLoss};
-
-/// RDS renames an instance within minutes (AWS, "Renaming a DB instance").
-const RENAME_TIMEOUT: Duration = Duration::from_secs(3600);
-/// A snapshot or a copy of many terabytes to another region takes this long at most; a retry waits on.
-const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// Longest identifier of a DB instance.
-const IDENTIFIER_MAX: usize = 63;
+use crate::plan::{Plan, PlanKind, PredictedLoss};
 
 /// The databases of `region` follow those of the active one. Without one: of the region that the service left last.
 pub fn plan_protect(service: &Service, region: Option<&RegionId>) -> Result<Plan, PlanError> {
@@ -42,39 +30,51 @@ pub fn plan_protect(service: &Service, region: Option<&RegionId>) -> Result<Plan
     }
     let mut builder = Builder { manifest, from: &service.active, to: region, target_is_new: false, steps: Vec::new() };
     let mut kept = Vec::new();
-    for (name, instances, days) in manifest.databases() {
-        let (Some(instance), Some(source)) = (instances.get(region), instances.get(&service.active)) else { continue };
-        let former = FormerInstance {
-            instance: instance.instance.clone(),
-            aside: aside(&instance.instance, left_at(service)),
-            closed_security_group: instance.closed_security_group.clone(),
-            security_groups: instance.security_groups.clone(),
-            source_instance: source.instance.clone(),
-            source_region: service.active.clone(),
-            instances: instances.iter().map(|(region, one)| (region.clone(), one.instance.clone())).collect(),
-            placement: instance.placement.clone(),
-        };
-        kept.push(match service.authority.contains_key(region) {
-            true => format!(
-                "if {} does not replicate from {} yet, it is kept as {} in {region} and continues to cost money: \
-                 delete it when you no longer need it",
-                former.instance, former.source_instance, former.aside
-            ),
-            false => format!(
-                "if there is no {} in {region} yet, it is created with the settings of {}; one that replicates from \
-                 another instance is replaced, and kept as {}",
-                former.instance, former.source_instance, former.aside
-            ),
-        });
-        builder.follow_again(name, days, &former)?;
+    let past = Past { has_written: service.authority.contains_key(region), left_at: left_at(service) };
+    for writer in writers(manifest, &service.active, region).flatten() {
+        let protection = writer.protect(manifest, past);
+        builder.rebuild(&*writer, protection.steps)?;
+        kept.extend(protection.warning);
     }
-    builder.steps.extend(rejoin_steps(service, region)?);
     builder.follow_again_by_itself()?;
     if builder.steps.is_empty() {
         let reason = format!("{} has no database in {region}: name a region that has one", manifest.service);
         return Err(PlanError::Unfit { reason });
     }
     finish(service, PlanKind::Protect, region, builder.steps, kept, PredictedLoss::Nothing)
+}
+
+/// The former primaries of `region` become replicas of the active region's, on their own hosts.
+pub fn plan_rejoin(service: &Service, region: &RegionId) -> Result<Plan, PlanError> {
+    check_not_writing(service, region)?;
+    let manifest = &service.manifest;
+    let mut builder = Builder { manifest, from: &service.active, to: region, target_is_new: false, steps: Vec::new() };
+    for writer in writers(manifest, &service.active, region).flatten() {
+        builder.rebuild(&*writer, writer.rejoin(manifest))?;
+    }
+    if builder.steps.is_empty() {
+        let reason = format!("{} has no postgresql in {region}: there is nothing to rejoin", manifest.service);
+        return Err(PlanError::Unfit { reason });
+    }
+    finish(service, PlanKind::Rejoin, region, builder.steps, Vec::new(), PredictedLoss::Nothing)
+}
+
+/// Nothing is rebuilt in a region that writes.
+fn check_not_writing(service: &Service, region: &RegionId) -> Result<(), PlanError> {
+    let manifest = &service.manifest;
+    let id = &manifest.service;
+    if !manifest.regions.contains_key(region) {
+        let known: Vec<&str> = manifest.regions.keys().map(RegionId::as_str).collect();
+        let known = known.join(", ");
+        return Err(PlanError::UnknownRegion { service: id.clone(), region: region.clone(), known });
+    }
+    if *region == service.active {
+        return Err(PlanError::AlreadyActive { service: id.clone(), region: region.clone() });
+    }
+    if service.authority.get(region).is_some_and(|authority| authority.state == AuthorityState::Granted) {
+        return Err(PlanError::Unfit { reason: format!("{region} has write authority: nothing is rebuilt there") });
+    }
+    Ok(())
 }
 
 /// Does another region have to replicate what the active one writes?
@@ -107,48 +107,6 @@ fn left_last(service: &Service) -> Result<&RegionId, PlanError> {
 fn left_at(service: &Service) -> Generation {
     let others = service.authority.iter().filter(|(region, _)| **region != service.active);
     others.map(|(_, authority)| authority.generation).max().unwrap_or_default()
-}
-
-fn aside(instance: &str, generation: Generation) -> String {
-    let suffix = format!("{ASIDE}{generation}");
-    let room = IDENTIFIER_MAX.saturating_sub(suffix.len());
-    let kept: String = instance.chars().take(room).collect();
-    format!("{}{suffix}", kept.trim_end_matches('-'))
-}
-
-impl Builder<'_> {
-    fn follow_again(&mut self, name: &str, days: u32, former: &FormerInstance) -> Result<(), PlanError> {
-        let policy = &self.manifest.policy;
-        let (look_timeout, change_timeout, lag_max) =
-            (policy.fence_timeout, policy.promote_timeout, self.manifest.objectives.rpo);
-        let (here, from) = (self.to.clone(), self.from.clone());
-        let FormerInstance { instance, aside, source_instance, .. } = former;
-        let mut push = |region: &RegionId, title: String, action: Action, after: &[&StepId], timeout: Duration| {
-            let after = after.iter().map(|id| (*id).clone()).collect();
-            let id = step_id(action.name(), name)?;
-            Ok::<StepId, PlanError>(self.push(id, title, region.clone(), action, after, timeout, RETRY, None))
-        };
-        let former = || former.clone();
-
-        let title = format!("look whether {instance} is closed, and at its settings");
-        let looked = push(&here, title, Action::RdsCheckFormer { former: former() }, &[], look_timeout)?;
-        let title = format!("see that {source_instance} has backups: RDS makes replicas from them");
-        let action = Action::RdsSetBackupRetention { instance: source_instance.clone(), days };
-        let backed_up = push(&from, title, action, &[&looked], change_timeout)?;
-        let title = format!("rename the old {instance} to {aside}");
-        let renamed = push(&here, title, Action::RdsSetAside { former: former() }, &[&backed_up], RENAME_TIMEOUT)?;
-        let title = format!("keep a snapshot of {aside}");
-        let action = Action::RdsSnapshot { instance: aside.clone(), snapshot: aside.clone() };
-        push(&here, title, action, &[&renamed], COPY_TIMEOUT)?;
-        let title = format!("make {instance} a replica of {source_instance}");
-        let created = push(&here, title, Action::RdsCreateReplica { former: former() }, &[&renamed], change_timeout)?;
-        let title = format!("wait until {instance} replicates");
-        let action = Action::RdsAwaitLag { instance: instance.clone(), lag_max };
-        let follows = push(&here, title, action, &[&created], COPY_TIMEOUT)?;
-        let title = format!("give {instance} its parameter group");
-        push(&here, title, Action::RdsSetParameterGroup { former: former() }, &[&follows], change_timeout)?;
-        Ok(())
-    }
 }
 
 #[cfg(test)]

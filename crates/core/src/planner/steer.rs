@@ -125,9 +125,9 @@ fn health_check(service: &Service, about: &RegionId, endpoint: &str, id: StepId)
 
 /// What a person should know of the health checks of a setup.
 pub(super) fn warnings(steps: &[Step]) -> Vec<String> {
-    let urls = steps.iter().filter_map(|step| match &step.action {
-        Action::Route53HealthCheck { url, .. } => Some(url),
-        _ => None,
+    let urls = steps.iter().filter_map(|step| {
+        let Action::Route53HealthCheck { url, .. } = &step.action else { return None };
+        Some(url)
     });
     let (private, public): (Vec<&String>, Vec<&String>) = urls.partition(|url| is_private(url));
     let by_hand = (!private.is_empty()).then(|| {

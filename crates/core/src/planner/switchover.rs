@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::postgres::Server;
-use super::{Builder, Database, PlanError, RETRY, finish, moving, step_id, warnings};
+use super::writers::Moved;
+use super::{Builder, PlanError, RETRY, finish, moving, step_id, warnings};
 use crate::clients::{stay_connected, ttl};
 use crate::detect::Verdict;
 use crate::fleet::Service;
@@ -22,31 +22,28 @@ const TTL_MAX: Duration = Duration::from_secs(60);
 pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanError> {
     let service = &*service.published();
     let mut builder = moving(service, to)?;
-    let databases = builder.databases()?;
-    let servers = builder.servers()?;
-    let looks = builder.look(&databases, &servers)?;
+    let looks = builder.look()?;
     let mut ready = builder.make_room(&looks)?;
-    let near = builder.await_near(&databases, &servers, &ready, "")?;
+    let near = builder.await_near(&ready, "")?;
     let named = builder.names_first(&near)?;
     // Minutes have passed since then, under the load of the new region.
     let near = match &named {
-        Some(named) => builder.await_near(&databases, &servers, named, "second-")?,
+        Some(named) => builder.await_near(named, "second-")?,
         None => near,
     };
     let near = builder.copy_data(&near)?;
     let (writer_names, near) = builder.writer_names_first(&near)?;
     ready.extend(writer_names);
-    let (promoted, opened) = builder.move_databases(&databases, &servers, &near)?;
+    let Moved { writable, rest } = builder.move_writer(&near)?;
     builder.copy_the_rest()?;
-    ready.extend(promoted.iter().map(|ids| ids.promote.clone()));
-    ready.extend(opened);
+    ready.extend(writable);
     ready.extend(builder.open_everywhere(&ready)?);
     match named {
         Some(named) => {
             ready.extend(named);
-            builder.see_served(&ready, promoted)?;
+            builder.see_served(&ready, rest)?;
         }
-        None => builder.serve(&ready, promoted)?,
+        None => builder.serve(&ready, rest)?,
     }
     builder.ask_old_resolvers()?;
     let from = &service.active;
@@ -126,33 +123,18 @@ pub fn advice(
 
 impl Builder<'_> {
     /// Writers are not stopped for a replica that has hours to catch up. `nth` tells a second look from the first.
-    fn await_near(
-        &mut self,
-        databases: &[Database],
-        servers: &[Server],
-        after: &BTreeSet<StepId>,
-        nth: &str,
-    ) -> Result<BTreeSet<StepId>, PlanError> {
+    fn await_near(&mut self, after: &BTreeSet<StepId>, nth: &str) -> Result<BTreeSet<StepId>, PlanError> {
         let timeout = self.manifest.policy.catch_up_timeout;
         let mut near = after.clone();
-        for Database { name, new, .. } in databases {
-            let action = Action::RdsAwaitLag { instance: new.instance.clone(), lag_max: LAG_MAX };
-            let (id, title) = (step_id(&format!("{nth}{}", action.name()), name)?, near_title(&new.instance));
-            near.insert(self.push(id, title, self.to.clone(), action, after.clone(), timeout, RETRY, None));
-        }
-        for Server { name, old, new } in servers {
-            let (instance, source) = (new.clone(), old.clone());
-            let action = Action::PostgresAwaitLag { instance, source, lag_max: LAG_MAX };
-            let (id, title) = (step_id(&format!("{nth}{}", action.name()), name)?, near_title(&new.address()));
+        for writer in self.writers()? {
+            let (replica, action) = writer.await_lag(LAG_MAX);
+            let id = step_id(&format!("{nth}{}", action.name()), writer.name())?;
+            let title = format!("wait until {replica} is less than a second behind");
             near.insert(self.push(id, title, self.to.clone(), action, after.clone(), timeout, RETRY, None));
         }
         near.extend(self.await_declared(after, nth)?);
         Ok(near)
     }
-}
-
-fn near_title(replica: &str) -> String {
-    format!("wait until {replica} is less than a second behind")
 }
 
 #[cfg(test)]

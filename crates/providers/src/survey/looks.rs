@@ -8,7 +8,7 @@ use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::kinds::Object;
 use mesh_core::lease::ApiStage;
 use mesh_core::manifest::{ResourceKind, TrafficRecord};
-use mesh_core::plan::{Action, Retry};
+use mesh_core::plan::{Action, PostgresStep, Retry};
 use mesh_core::run::Direction;
 use mesh_core::survey::{Examination, Finding, Level};
 use serde_json::Value;
@@ -35,7 +35,8 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
                 // The active region's is no replica and need not be one.
                 let promoted_ok = examination.active == *region;
                 let source = instances.get(&examination.active).unwrap_or(instance).clone();
-                let action = Action::PostgresCheckReplica { instance: instance.clone(), source, promoted_ok };
+                let action =
+                    Action::Postgres(PostgresStep::CheckReplica { instance: instance.clone(), source, promoted_ok });
                 one(scene, examination, subject, action).await.0
             }
             None => Vec::new(),

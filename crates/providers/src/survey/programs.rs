@@ -66,9 +66,9 @@ async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step
 
 fn commands(step: &Step) -> Vec<&[String]> {
     let actions = [Some(&step.action), step.undo.as_ref()].into_iter().flatten();
-    let words = actions.map(|action| match action {
-        Action::RunProgram { program } => vec![program.run.as_slice(), program.check.as_slice()],
-        _ => Vec::new(),
+    let words = actions.filter_map(|action| {
+        let Action::RunProgram { program } = action else { return None };
+        Some([program.run.as_slice(), program.check.as_slice()])
     });
     words.flatten().collect()
 }

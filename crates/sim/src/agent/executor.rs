@@ -9,7 +9,7 @@ use mesh_core::gate::CallId;
 use mesh_core::ids::{IntentSeq, RunId};
 use mesh_core::journal::{self, Entry, IntentId};
 use mesh_core::lease::Stamp;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_core::run::{Outcome, OutcomeResult};
 
 use crate::event::{Call, Event, Report, Say, Written};
@@ -398,7 +398,9 @@ impl World {
 }
 
 fn to_another(action: &mut Action) {
-    if let Action::PostgresPromote { instance } | Action::PostgresFence { instance, .. } = action {
+    if let Action::Postgres(PostgresStep::Promote { instance })
+    | Action::Postgres(PostgresStep::Fence { instance, .. }) = action
+    {
         instance.host = "pg9.example.com".to_owned();
     }
 }

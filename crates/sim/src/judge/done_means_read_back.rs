@@ -3,7 +3,7 @@
 use mesh_core::execute::CallResult;
 use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::manifest::RecordSet;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_core::run::{Direction, Outcome, OutcomeResult};
 
 use crate::world::World;
@@ -31,7 +31,7 @@ impl World {
             self.judge_published(run, &record, &sets);
             return;
         }
-        if matches!(action, Some(Action::PostgresRejoin { .. })) {
+        if matches!(action, Some(Action::Postgres(PostgresStep::Rejoin { .. }))) {
             self.judge_rebuilt(run, self.names.region(&step.region), generation);
             return;
         }

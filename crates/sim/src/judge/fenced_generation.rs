@@ -2,7 +2,7 @@
 
 use mesh_core::fleet::AuthorityState;
 use mesh_core::lease::Proof;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 
 use crate::event::Call;
 use crate::world::World;
@@ -14,7 +14,7 @@ impl World {
         let server = &self.cloud.servers[region];
         let touched = server.touched;
         // A failover ends a planned move that was closing the same server: whose fence comes last makes no difference.
-        let changes = !server.fenced || !matches!(call.job.action, Action::PostgresFence { .. });
+        let changes = !server.fenced || !matches!(call.job.action, Action::Postgres(PostgresStep::Fence { .. }));
         if generation < touched && changes {
             let text = format!("{} at {generation} after {touched}", call.job.action.name());
             self.violated("FencedGeneration", text);
@@ -26,7 +26,7 @@ impl World {
         if call.job.action.lets_write() {
             let service = &self.judge.fleet.services[&self.names.service];
             // What opens the old region again after an abort may arrive when the next run has begun to close it.
-            let reopens = matches!(call.job.action, Action::PostgresUnfence { .. });
+            let reopens = matches!(call.job.action, Action::Postgres(PostgresStep::Unfence { .. }));
             let granted = service.authority.get(&call.job.region).is_some_and(|authority| {
                 let may = match &authority.state {
                     AuthorityState::Granted => true,
@@ -42,7 +42,7 @@ impl World {
                 self.violated("OneWriter", text);
             }
         }
-        if matches!(call.job.action, Action::PostgresPromote { .. }) {
+        if matches!(call.job.action, Action::Postgres(PostgresStep::Promote { .. })) {
             self.reached("a promotion was called");
         }
         if call.reply_lost {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use mesh_core::access::Role;
 use mesh_core::execute::Job;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 
 use crate::people::{Asking, PEOPLE};
 use crate::setting::{ZONE, record_of};
@@ -89,10 +89,10 @@ impl World {
         let host = |host: &str| host == format!("pg{own}.example.com");
         let region = self.names.regions[own].as_str();
         let declared = match &job.action {
-            Action::PostgresFence { instance, .. }
-            | Action::PostgresUnfence { instance }
-            | Action::PostgresPromote { instance }
-            | Action::PostgresRejoin { instance, .. } => host(&instance.host),
+            Action::Postgres(PostgresStep::Fence { instance, .. })
+            | Action::Postgres(PostgresStep::Unfence { instance })
+            | Action::Postgres(PostgresStep::Promote { instance })
+            | Action::Postgres(PostgresStep::Rejoin { instance, .. }) => host(&instance.host),
             Action::Route53Replace { zone_id, record, .. } => {
                 zone_id == ZONE && *record == record_of(job.service.as_str())
             }

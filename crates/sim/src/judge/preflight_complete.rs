@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::ids::RunId;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_core::run::{Direction, WorkState};
 
 use crate::Micros;
@@ -31,7 +31,9 @@ impl World {
 
     /// A call closes the old region's database.
     pub fn judge_fence(&mut self, call: &Call) {
-        if matches!(call.job.action, Action::PostgresFence { .. }) && call.job.direction == Direction::Forward {
+        if matches!(call.job.action, Action::Postgres(PostgresStep::Fence { .. }))
+            && call.job.direction == Direction::Forward
+        {
             self.judge_closing(&call.job.run);
         }
     }
@@ -51,12 +53,12 @@ impl World {
                     let was_unguarded = since.is_some_and(|since| since < before.at);
                     was_unguarded.then(|| format!("nothing has guarded {record} since before the run began"))
                 }
-                Action::PostgresCheckReplica { promoted_ok: false, .. } => {
+                Action::Postgres(PostgresStep::CheckReplica { promoted_ok: false, .. }) => {
                     let server = &self.cloud.servers[self.names.region(&run.plan.to)];
                     let is_as_before = server.primary && before.primary == Some(server.timeline);
                     is_as_before.then(|| format!("the database of {} was a primary all the time", run.plan.to))
                 }
-                Action::PostgresCheckReplica { .. } => None,
+                Action::Postgres(PostgresStep::CheckReplica { .. }) => None,
                 _ => continue,
             };
             let Some(look) = run.work(&step.id, Direction::Forward) else { continue };

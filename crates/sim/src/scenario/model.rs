@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::{Act, eks};
-use mesh_core::plan::{Action, Role, SecurityGroupPurpose};
+use mesh_core::plan::{Action, RdsStep, Role, SecurityGroupPurpose};
 
 use crate::cloud::{PROMOTION_MAX, PROMOTION_MIN};
 use crate::event::{Call, Event};
@@ -54,7 +54,7 @@ impl World {
         let region = self.names.region(&job.region);
         let server = &self.cloud.servers[region];
         match &job.action {
-            Action::RdsCheckReplica { standalone_ok, .. } if server.primary && !standalone_ok => {
+            Action::Rds(RdsStep::CheckReplica { standalone_ok, .. }) if server.primary && !standalone_ok => {
                 Observation::Blocked { reason: "it is no replica".to_owned() }
             }
             action if action.is_promotion() && server.primary => satisfied(),
@@ -94,13 +94,13 @@ impl World {
     fn put_in_place(&mut self, action: &Action, region: usize) {
         use SecurityGroupPurpose::{Fence, FencePrimary, Unfence};
         match action {
-            Action::RdsSetSecurityGroups { purpose: Fence, .. } | Action::HookFence { .. } => {
+            Action::Rds(RdsStep::SetSecurityGroups { purpose: Fence, .. }) | Action::HookFence { .. } => {
                 self.cloud.servers[region].fenced = true;
             }
-            Action::RdsSetSecurityGroups { purpose: FencePrimary, .. } => {
+            Action::Rds(RdsStep::SetSecurityGroups { purpose: FencePrimary, .. }) => {
                 self.cloud.servers[region].fenced |= self.cloud.servers[region].primary;
             }
-            Action::RdsSetSecurityGroups { purpose: Unfence, .. } | Action::HookUnfence { .. } => {
+            Action::Rds(RdsStep::SetSecurityGroups { purpose: Unfence, .. }) | Action::HookUnfence { .. } => {
                 self.cloud.servers[region].fenced = false;
                 self.judge_writers("a server was unfenced");
             }
@@ -152,10 +152,10 @@ impl World {
     fn takes(&mut self, action: &Action) -> Micros {
         let Some(given) = &self.set.given else { return 0 };
         let name = match action {
-            Action::RdsPromote { .. } => "rds-promotion",
-            Action::RdsSetSecurityGroups { .. } => "rds-change",
-            Action::RdsReboot { .. } => "rds-reboot",
-            Action::RdsAwaitCaughtUp { .. } => "rds-caught-up",
+            Action::Rds(RdsStep::Promote { .. }) => "rds-promotion",
+            Action::Rds(RdsStep::SetSecurityGroups { .. }) => "rds-change",
+            Action::Rds(RdsStep::Reboot { .. }) => "rds-reboot",
+            Action::Rds(RdsStep::AwaitCaughtUp { .. }) => "rds-caught-up",
             Action::Kind { act: Act::Eks(deed) } => match deed.does {
                 eks::Does::ScaleNodes | eks::Does::RestoreNodes => "eks-nodes",
                 eks::Does::ScalePods | eks::Does::RestorePods => "kubernetes-pods",

@@ -8,7 +8,7 @@ use mesh_core::execute::{CallResult, Job, Observation, repeat};
 use mesh_core::ids::{StepId, Token};
 use mesh_core::kinds::eks::{Does, Nodes};
 use mesh_core::kinds::{Act, Deed};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, RdsStep};
 use mesh_core::time::Timestamp;
 
 pub const SECOND: u64 = 1_000;
@@ -81,7 +81,7 @@ impl Cloud {
         let Some((aspect, wanted)) = wanted(job) else { return self.look(job, &thing, now) };
         let is = thing.values.get(aspect).cloned().unwrap_or_else(|| initially(aspect));
         match job.action {
-            Action::RdsReboot { .. } => match thing.restarted_at {
+            Action::Rds(RdsStep::Reboot { .. }) => match thing.restarted_at {
                 Some(at) if at > thing.changed_at => satisfied(&is),
                 _ => ready(&is, accepted),
             },
@@ -102,7 +102,7 @@ impl Cloud {
     /// A step that only looks.
     fn look(&self, job: &Job, thing: &Thing, now: u64) -> Observation {
         match &job.action {
-            Action::RdsAwaitCaughtUp { .. } if self.catch_up > 0 && !self.has_caught_up(now) => {
+            Action::Rds(RdsStep::AwaitCaughtUp { .. }) if self.catch_up > 0 && !self.has_caught_up(now) => {
                 Observation::Pending { note: "the replica is behind".to_owned() }
             }
             Action::Kind { act: Act::Eks(Deed { does: Does::CheckNodes, .. }) } => satisfied(&value(thing, "nodes")),
@@ -125,7 +125,7 @@ impl Cloud {
     }
 
     fn lacks_backups(&self, job: &Job) -> bool {
-        let Action::RdsCreateReplica { former } = &job.action else { return false };
+        let Action::Rds(RdsStep::CreateReplica { former }) = &job.action else { return false };
         let source = self.things.get(&format!("rds/{}/{}", former.source_region, former.source_instance));
         source.is_none_or(|source| !source.values.contains_key("retention"))
     }
@@ -152,20 +152,20 @@ impl Cloud {
         let is = thing.values.get(aspect).cloned().unwrap_or_else(|| initially(aspect));
         let mut harmless = false;
         match job.action {
-            Action::RdsPromote { .. } if is == wanted => {
+            Action::Rds(RdsStep::Promote { .. }) if is == wanted => {
                 return CallResult::Rejected { reason: "it is no replica".to_owned() };
             }
-            Action::RdsSetAside { .. } if is == wanted && !self.renames_anew => {
+            Action::Rds(RdsStep::SetAside { .. }) if is == wanted && !self.renames_anew => {
                 return CallResult::Rejected { reason: "the new identifier is taken".to_owned() };
             }
             // It renames whichever instance has the identifier now, the new replica too.
-            Action::RdsSetAside { .. } => {
+            Action::Rds(RdsStep::SetAside { .. }) => {
                 thing.values.remove("source");
             }
-            Action::RdsCreateReplica { .. } if is == wanted || !thing.values.contains_key("kept") => {
+            Action::Rds(RdsStep::CreateReplica { .. }) if is == wanted || !thing.values.contains_key("kept") => {
                 return CallResult::Rejected { reason: "the identifier is taken".to_owned() };
             }
-            Action::RdsReboot { .. } => {
+            Action::Rds(RdsStep::Reboot { .. }) => {
                 harmless = thing.restarted_at.is_some_and(|at| at > thing.changed_at);
                 thing.restarted_at = Some(now + takes(aspect));
             }
@@ -214,14 +214,14 @@ impl Cloud {
 pub fn wanted(job: &Job) -> Option<(&'static str, String)> {
     let recorded = |step: &StepId| job.evidence.get(step).cloned().unwrap_or_else(|| "nothing recorded".to_owned());
     Some(match &job.action {
-        Action::RdsSetSecurityGroups { security_groups, .. } => ("groups", joined(security_groups)),
-        Action::RdsReboot { .. } => ("restart", format!("by {}", job.key)),
-        Action::RdsPromote { .. } => ("source", "none".to_owned()),
-        Action::RdsSetBackupRetention { days, .. } => ("retention", days.to_string()),
-        Action::RdsSnapshot { snapshot, .. } => ("snapshot", snapshot.clone()),
-        Action::RdsSetAside { former } => ("kept", former.aside.clone()),
-        Action::RdsCreateReplica { former } => ("source", former.source_instance.clone()),
-        Action::RdsSetParameterGroup { former } => ("parameters", format!("as those of {}", former.aside)),
+        Action::Rds(RdsStep::SetSecurityGroups { security_groups, .. }) => ("groups", joined(security_groups)),
+        Action::Rds(RdsStep::Reboot { .. }) => ("restart", format!("by {}", job.key)),
+        Action::Rds(RdsStep::Promote { .. }) => ("source", "none".to_owned()),
+        Action::Rds(RdsStep::SetBackupRetention { days, .. }) => ("retention", days.to_string()),
+        Action::Rds(RdsStep::Snapshot { snapshot, .. }) => ("snapshot", snapshot.clone()),
+        Action::Rds(RdsStep::SetAside { former }) => ("kept", former.aside.clone()),
+        Action::Rds(RdsStep::CreateReplica { former }) => ("source", former.source_instance.clone()),
+        Action::Rds(RdsStep::SetParameterGroup { former }) => ("parameters", format!("as those of {}", former.aside)),
         Action::Route53Replace { sets, .. } => ("sets", format!("{sets:?}")),
         Action::Kind { act: Act::Eks(deed) } => {
             let own = deed.resource.clusters.get(&deed.to)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -121,24 +121,24 @@ impl Databases {
         let ready = || Observation::Ready { before: "{}".to_owned() };
         let timeline = || format!("{{\"timeline\":{}}}", server.timeline);
         match &job.action {
-            Action::PostgresCheckReplica { promoted_ok, .. } if server.primary && !promoted_ok => {
+            Action::Postgres(PostgresStep::CheckReplica { promoted_ok, .. }) if server.primary && !promoted_ok => {
                 Observation::Blocked { reason: "it is a primary".to_owned() }
             }
-            Action::PostgresCheckReplica { .. } => satisfied(timeline()),
-            Action::PostgresFence { .. } if server.fenced => {
+            Action::Postgres(PostgresStep::CheckReplica { .. }) => satisfied(timeline()),
+            Action::Postgres(PostgresStep::Fence { .. }) if server.fenced => {
                 satisfied(format!("{{\"written\":{}}}", server.written.as_millis()))
             }
-            Action::PostgresFence { .. } => ready(),
-            Action::PostgresUnfence { .. } if !server.fenced => satisfied("{}".to_owned()),
-            Action::PostgresUnfence { .. } => ready(),
-            Action::PostgresAwaitCaughtUp { .. } => {
+            Action::Postgres(PostgresStep::Fence { .. }) => ready(),
+            Action::Postgres(PostgresStep::Unfence { .. }) if !server.fenced => satisfied("{}".to_owned()),
+            Action::Postgres(PostgresStep::Unfence { .. }) => ready(),
+            Action::Postgres(PostgresStep::AwaitCaughtUp { .. }) => {
                 let last = self.0.values().filter(|other| other.primary).map(|other| other.written).max();
                 match last.is_none_or(|last| server.written >= last) {
                     true => satisfied("{}".to_owned()),
                     false => Observation::Pending { note: "behind".to_owned() },
                 }
             }
-            Action::PostgresRejoin { source, .. } => {
+            Action::Postgres(PostgresStep::Rejoin { source, .. }) => {
                 let of = &self.0[&region_of(&source.host)];
                 if !of.primary || of.timeline < server.timeline {
                     return Observation::Blocked { reason: "the source is no primary, or an older one".to_owned() };
@@ -148,11 +148,11 @@ impl Databases {
                     false => ready(),
                 }
             }
-            Action::PostgresPromote { .. } if server.primary => satisfied(timeline()),
-            Action::PostgresPromote { .. } if server.promoted_at.is_some() => {
+            Action::Postgres(PostgresStep::Promote { .. }) if server.primary => satisfied(timeline()),
+            Action::Postgres(PostgresStep::Promote { .. }) if server.promoted_at.is_some() => {
                 Observation::Pending { note: "promoting".to_owned() }
             }
-            Action::PostgresPromote { .. } => ready(),
+            Action::Postgres(PostgresStep::Promote { .. }) => ready(),
             other => panic!("the model has no {}", other.name()),
         }
     }
@@ -160,7 +160,7 @@ impl Databases {
     pub fn apply(&mut self, job: &Job, now: Duration, rng: &mut StdRng, site: &Site) -> CallResult {
         site.judge().effect(now, job);
         let source = match &job.action {
-            Action::PostgresRejoin { source, .. } => {
+            Action::Postgres(PostgresStep::Rejoin { source, .. }) => {
                 let source = &self.0[&region_of(&source.host)];
                 Some((source.timeline, source.written))
             }
@@ -168,16 +168,16 @@ impl Databases {
         };
         let server = self.0.get_mut(&job.region).expect("it has a server");
         match (&job.action, source) {
-            (Action::PostgresFence { .. }, _) => server.fenced = true,
-            (Action::PostgresUnfence { .. }, _) => server.fenced = false,
-            (Action::PostgresPromote { .. }, _) if !server.primary && server.promoted_at.is_none() => {
+            (Action::Postgres(PostgresStep::Fence { .. }), _) => server.fenced = true,
+            (Action::Postgres(PostgresStep::Unfence { .. }), _) => server.fenced = false,
+            (Action::Postgres(PostgresStep::Promote { .. }), _) if !server.primary && server.promoted_at.is_none() => {
                 server.promoted_at = Some(now + Duration::from_millis(rng.random_range(PROMOTION)));
                 site.judge().happens(now, job, "a promotion began");
             }
-            (Action::PostgresPromote { .. }, _) => {
+            (Action::Postgres(PostgresStep::Promote { .. }), _) => {
                 return CallResult::Rejected { reason: "it is not in recovery".to_owned() };
             }
-            (Action::PostgresRejoin { .. }, Some((timeline, written))) => {
+            (Action::Postgres(PostgresStep::Rejoin { .. }), Some((timeline, written))) => {
                 (server.primary, server.fenced) = (false, false);
                 (server.timeline, server.written) = (timeline, written);
             }

@@ -8,7 +8,7 @@ use super::leases::consented;
 use super::runs::closes_old_region;
 use crate::decide::loss;
 use crate::fleet::Service;
-use crate::plan::{Action, PredictedLoss, Role, Step, System};
+use crate::plan::{Action, PostgresStep, PredictedLoss, Role, Step, System};
 use crate::run::{Cause, MeasuredLoss, OutcomeResult, Run, WorkState};
 use crate::time::Timestamp;
 
@@ -131,7 +131,7 @@ pub(super) fn bytes_beyond(closing: &Run, failover: &Run) -> Option<u64> {
     let fences = closing.plan.steps.iter().filter(|step| step.action.mutates() && step.region == closing.plan.from);
     let mut total = None;
     for fence in fences {
-        let Action::PostgresFence { .. } = fence.action else { return None };
+        let Action::Postgres(PostgresStep::Fence { .. }) = fence.action else { return None };
         let name = fence.id.as_str().strip_prefix(fence.action.name())?;
         let promotion = failover.plan.steps.iter().find(|step| {
             step.action.is_promotion() && step.id.as_str().strip_prefix(step.action.name()) == Some(name)

@@ -73,9 +73,9 @@ impl Fleet {
 
 /// The questions whose turn it is. They can be answered in any order.
 pub fn questions(run: &Run) -> impl Iterator<Item = (&StepId, &Question)> {
-    due(run).filter_map(|(step, _)| match &step.action {
-        Action::Approve { question } => Some((&step.id, question)),
-        _ => None,
+    due(run).filter_map(|(step, _)| {
+        let Action::Approve { question } = &step.action else { return None };
+        Some((&step.id, question))
     })
 }
 
@@ -138,10 +138,9 @@ pub(super) fn keep_repeats(run: &mut Run, now: Timestamp) {
 
 /// Holds a procedure that asks something, as soon as all that needs no answer has begun.
 pub(super) fn ask(run: &mut Run, now: Timestamp) {
-    let is_ahead = |(step, _): (&Step, &WorkState)| match step.action {
-        Action::Approve { .. } | Action::Wait { .. } => false,
-        // It goes on while people think.
-        _ => step.again().is_none(),
+    // A step that is repeated goes on while people think.
+    let is_ahead = |(step, _): (&Step, &WorkState)| {
+        !matches!(step.action, Action::Approve { .. } | Action::Wait { .. }) && step.again().is_none()
     };
     if run.state != RunState::Running || due(run).any(is_ahead) {
         return;

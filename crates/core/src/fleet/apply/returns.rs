@@ -16,7 +16,7 @@ use super::{Change, Outcome, invalid, not_found, precondition};
 use crate::fleet::{AuthorityState, Closing, Entity, Fleet, LeftBehind, Reconciled, Refusal, Reply, Service};
 use crate::ids::{Generation, Hash32, RegionId, RunId, StepId};
 use crate::lease::Proof;
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Step};
+use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Step};
 use crate::run::{Cause, Direction, Intent, OutcomeResult, Run, RunState, Unwind, Work, WorkState};
 use crate::time::Timestamp;
 
@@ -262,7 +262,7 @@ pub(crate) fn closing_plan(failover: &Plan) -> Plan {
     for step in &mut steps {
         step.after.retain(|id| kept.contains(id));
         step.retry = LOOK;
-        if let Action::PostgresFence { replica_ok, .. } = &mut step.action {
+        if let Action::Postgres(PostgresStep::Fence { replica_ok, .. }) = &mut step.action {
             *replica_ok = true;
         }
     }
@@ -279,9 +279,9 @@ pub(crate) fn closing_plan(failover: &Plan) -> Plan {
 
 /// After the reboot nothing writes any more, so the snapshot has all of it.
 fn copy(failover: &Plan, rebooted: &Step) -> Option<Step> {
-    let Action::RdsReboot { instance } = &rebooted.action else { return None };
+    let Action::Rds(RdsStep::Reboot { instance }) = &rebooted.action else { return None };
     let snapshot = format!("{instance}-left-at-g{}", failover.generation);
-    let action = Action::RdsSnapshot { instance: instance.clone(), snapshot };
+    let action = Action::Rds(RdsStep::Snapshot { instance: instance.clone(), snapshot });
     let resource = rebooted.id.as_str().strip_prefix(rebooted.action.name())?;
     Some(Step {
         id: StepId::new(format!("{}{resource}", action.name())).ok()?,
@@ -314,7 +314,7 @@ pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &S
             reason: format!("an older call to {resource} may still arrive until {}", call.until),
         },
         (OutcomeResult::Done, _) => WorkState::Done,
-        (OutcomeResult::Refused { retry: false }, _) if matches!(step.action, Action::RdsSnapshot { .. }) => {
+        (OutcomeResult::Refused { retry: false }, _) if step.action.snapshot().is_some() => {
             WorkState::Skipped { reason: format!("no snapshot: {}", outcome.detail) }
         }
         (OutcomeResult::Refused { .. } | OutcomeResult::Unknown, _) => again(&outcome.detail),
@@ -352,8 +352,8 @@ fn left_behind(runs: &BTreeMap<RunId, Run>, id: &RunId, now: Timestamp) -> Optio
 }
 
 fn copies(run: &Run) -> Vec<String> {
-    let of = |step: &Step| match &step.action {
-        Action::RdsSnapshot { snapshot, .. } => match &run.steps.get(&step.id)?.forward.state {
+    let of = |step: &Step| match step.action.snapshot() {
+        Some(snapshot) => match &run.steps.get(&step.id)?.forward.state {
             WorkState::Done => Some(format!("snapshot {snapshot} in {}", step.region)),
             WorkState::Skipped { reason } => Some(reason.clone()),
             WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } | WorkState::Failed { .. } => {
@@ -361,10 +361,7 @@ fn copies(run: &Run) -> Vec<String> {
             }
         },
         // What the provider kept by itself, as the fence's read-back names it.
-        Action::Kind { .. } => {
-            super::measured::kept(run, step).map(|kept| format!("snapshot {kept} in {}", step.region))
-        }
-        _ => None,
+        None => super::measured::kept(run, step).map(|kept| format!("snapshot {kept} in {}", step.region)),
     };
     run.plan.steps.iter().filter_map(of).collect()
 }

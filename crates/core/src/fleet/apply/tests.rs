@@ -8,7 +8,7 @@ use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, maip as fleet_manifest
 use crate::fleet::{Command, Fleet, RefusalCode, Reply};
 use crate::ids::{KeyId, RunId, StepId};
 use crate::manifest::Manifest;
-use crate::plan::{Action, SecurityGroupPurpose};
+use crate::plan::{Action, RdsStep, SecurityGroupPurpose};
 use crate::run::{
     Approval, Direction, INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, Stall, StallKind, WorkState,
 };
@@ -153,11 +153,11 @@ fn a_run_does_not_end_while_a_skipped_step_is_still_out_with_an_agent() {
     accept(&mut fleet, 1, &enroll("k1", "ann", 1, Vec::new()));
     accept(&mut fleet, 1, &enroll("k2", "bob", 2, Vec::new()));
     let fencing = |action: &Action| match action {
-        Action::RdsSetSecurityGroups { .. } => None,
+        Action::Rds(RdsStep::SetSecurityGroups { .. }) => None,
         _ => Some(OutcomeResult::Done),
     };
     turns(&mut fleet, 2, &[], &fencing, &|run| {
-        run.open_intents().any(|(step, _, _)| matches!(step.action, Action::RdsSetSecurityGroups { .. }))
+        run.open_intents().any(|(step, _, _)| matches!(step.action, Action::Rds(RdsStep::SetSecurityGroups { .. })))
     });
     // As when another database's fence has failed while this one is being carried out.
     let run = fleet.runs.get_mut(&id()).expect("the run");
@@ -179,7 +179,7 @@ fn calls_that_may_still_arrive_outlive_a_run_that_is_given_up_after_its_promotio
     let mut fleet = begun();
     let unlucky = |action: &Action| match action {
         Action::HttpVerify { .. } => Some(OutcomeResult::Refused { retry: false }),
-        Action::RdsSetBackupRetention { .. } => Some(OutcomeResult::Unknown),
+        Action::Rds(RdsStep::SetBackupRetention { .. }) => Some(OutcomeResult::Unknown),
         _ => Some(OutcomeResult::Done),
     };
     let now = turns(
@@ -187,7 +187,7 @@ fn calls_that_may_still_arrive_outlive_a_run_that_is_given_up_after_its_promotio
         2,
         &[],
         &|action| match action {
-            Action::RdsSetBackupRetention { .. } => Some(OutcomeResult::Refused { retry: false }),
+            Action::Rds(RdsStep::SetBackupRetention { .. }) => Some(OutcomeResult::Refused { retry: false }),
             other => unlucky(other),
         },
         &held,
@@ -218,7 +218,7 @@ fn a_grant_needs_a_step_that_closes_the_region_which_may_write() {
 fn the_time_of_a_pause_or_of_a_hold_is_not_the_steps_own() {
     let fenced = |run: &Run| {
         run.plan.steps.iter().any(|step| {
-            matches!(&step.action, Action::RdsSetSecurityGroups { purpose: SecurityGroupPurpose::Fence, .. })
+            matches!(&step.action, Action::Rds(RdsStep::SetSecurityGroups { purpose: SecurityGroupPurpose::Fence, .. }))
                 && run.steps[&step.id].forward.state == WorkState::Done
         })
     };
@@ -257,8 +257,10 @@ fn a_person_can_leave_what_cannot_be_undone_and_the_service_goes_on() {
 
 #[test]
 fn an_abort_in_the_middle_of_a_call_opens_the_old_region_as_soon_as_the_call_has_ended() {
-    let at_work = |action: &Action| (!matches!(action, Action::RdsReboot { .. })).then_some(OutcomeResult::Done);
-    let reboots = |run: &Run| run.open_intents().any(|(step, _, _)| matches!(step.action, Action::RdsReboot { .. }));
+    let at_work =
+        |action: &Action| (!matches!(action, Action::Rds(RdsStep::Reboot { .. }))).then_some(OutcomeResult::Done);
+    let reboots =
+        |run: &Run| run.open_intents().any(|(step, _, _)| matches!(step.action, Action::Rds(RdsStep::Reboot { .. })));
     // Waiting for the call is not the undo's own time.
     for lasts in [1, 500, 3_600] {
         let mut fleet = begun();

@@ -180,7 +180,7 @@ impl Fleet {
         let (forward, newest) = (run.plan.generation, run.generation());
         let holds_up = |step: &&Step| {
             let is_same = |new: &Step| new.region == step.region && new.action == step.action;
-            step.action.mutates() && !is_harmless(&step.action) && !plan.steps.iter().any(is_same)
+            !step.action.is_harmless_when_late() && !plan.steps.iter().any(is_same)
         };
         let holding_up: BTreeSet<String> =
             run.plan.steps.iter().filter(holds_up).map(|step| step.action.resource(&step.region)).collect();
@@ -236,12 +236,4 @@ fn undoing(step: &Step) -> Option<(String, &Action)> {
     let undo = step.undo.as_ref()?;
     let is_felt = matches!(step.action.role(), Role::Fence | Role::StopRequests | Role::Traffic);
     is_felt.then(|| (undo.resource(&step.region), undo))
-}
-
-/// Whenever it arrives, it neither opens nor closes a database, nor changes which one it follows.
-const fn is_harmless(action: &Action) -> bool {
-    matches!(
-        action,
-        Action::RdsSetBackupRetention { .. } | Action::RdsSnapshot { .. } | Action::RdsSetParameterGroup { .. }
-    )
 }

@@ -10,7 +10,7 @@ use crate::drill::{Drill, DrillPolicy, Due, Kind, Outcome, STAGE_WAIT_MAX, due, 
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
 use crate::fleet::{Command, Fleet, RefusalCode, Service};
 use crate::manifest::AutomaticMode;
-use crate::plan::{Action, PlanKind};
+use crate::plan::{Action, PlanKind, RdsStep};
 use crate::planner::{plan_protect, plan_switchover};
 use crate::run::{Cause, OutcomeResult};
 
@@ -96,7 +96,7 @@ fn a_switchover_that_fails_on_the_way_out_ends_the_drill_at_home_with_the_step_a
     let start = next(&fleet, 2).expect("the way out");
     accepted(&mut fleet, at(2), &start);
     play(&mut fleet, 3, &[], &mut |_, _, job| {
-        let fails = matches!(job.action, Action::RdsPromote { .. });
+        let fails = matches!(job.action, Action::Rds(RdsStep::Promote { .. }));
         Some(outcome(if fails { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     });
     let ended = last(&fleet).ended.clone().expect("it ended");

@@ -125,7 +125,7 @@ impl Mesh {
                 continue;
             }
             // Nobody can say that a dead region's last writes are here.
-            let blind = matches!(job.action, Action::RdsAwaitCaughtUp { .. }) && self.cut.contains(&EAST);
+            let blind = matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })) && self.cut.contains(&EAST);
             let result = if blind { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done };
             let (step, direction, seq) = (job.step, job.direction, job.token.intent);
             let close = Command::CloseIntent { run, step, direction, seq, outcome: outcome(result) };

@@ -10,7 +10,7 @@ use crate::kinds::Declared;
 use crate::kinds::eks::{Eks, EksCluster, Nodes};
 use crate::kinds::msk::Msk;
 use crate::manifest::{Check, Manifest, Probe, Resource, ResourceKind, Vantage};
-use crate::plan::{Action, Plan, PredictedLoss, Step};
+use crate::plan::{Action, Plan, PredictedLoss, RdsStep, Step};
 use crate::planner::{Evidence, plan_failover};
 
 use super::{accepted, refused};
@@ -172,7 +172,7 @@ fn a_plan_that_the_planner_would_not_make_is_not_genuine() {
     let maip = &fleet.services[&service("maip")];
     let Command::StartRun { mut plan, .. } = start(&fleet, WEST) else { panic!("a start") };
     assert_eq!(crate::planner::is_genuine(maip, &plan), Ok(true));
-    plan.steps.retain(|step| !matches!(step.action, Action::RdsReboot { .. }));
+    plan.steps.retain(|step| !matches!(step.action, Action::Rds(RdsStep::Reboot { .. })));
     assert_eq!(crate::planner::is_genuine(maip, &plan), Ok(false));
 }
 

@@ -10,7 +10,7 @@ use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view}
 use crate::fleet::{AuthorityState, Command, Fleet, LeftBehind, OpenCall, RefusalCode, Service};
 use crate::ids::{Generation, RunId};
 use crate::manifest::{PostgresInstance, Resource, ResourceKind};
-use crate::plan::{Action, PredictedLoss, SecurityGroupPurpose};
+use crate::plan::{Action, PostgresStep, PredictedLoss, RdsStep, SecurityGroupPurpose};
 use crate::run::{INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
 
 use super::{accepted, all_done, approval, approve, enroll, outcome, play, refused, run_id};
@@ -178,7 +178,7 @@ fn an_abort_opens_again_what_was_closed_on_return() {
     accepted(&mut fleet, at(now + 1), &approve("k2"));
     // The promotion is refused for good, and nothing was sent for it.
     let mut not_promoted = |_: &Fleet, _: &engine::View, job: &Job| {
-        let refuse = matches!(job.action, Action::RdsPromote { .. });
+        let refuse = matches!(job.action, Action::Rds(RdsStep::Promote { .. }));
         Some(outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
     let now = play(&mut fleet, now + 2, &[], &mut not_promoted);
@@ -267,8 +267,10 @@ fn of_postgres(fence: &str) -> Fleet {
     accepted(&mut fleet, at(1), &begin);
     let mut answer = |_: &Fleet, _: &engine::View, job: &Job| {
         let read_back = match job.action {
-            Action::PostgresPromote { .. } => "{\"timeline\":2,\"from_timeline\":1,\"left_at\":\"1/3000060\"}",
-            Action::PostgresFence { .. } => fence,
+            Action::Postgres(PostgresStep::Promote { .. }) => {
+                "{\"timeline\":2,\"from_timeline\":1,\"left_at\":\"1/3000060\"}"
+            }
+            Action::Postgres(PostgresStep::Fence { .. }) => fence,
             _ => "{}",
         };
         Some(Outcome { read_back: read_back.to_owned(), ..outcome(OutcomeResult::Done) })
@@ -297,7 +299,7 @@ fn a_snapshot_that_cannot_be_made_keeps_no_region_open() {
     let mut fleet = fleet();
     let now = given_up(&mut fleet);
     play(&mut fleet, now + 1, &[], &mut |_, _, job| {
-        let refuse = matches!(job.action, Action::RdsSnapshot { .. });
+        let refuse = matches!(job.action, Action::Rds(RdsStep::Snapshot { .. }));
         Some(Outcome {
             detail: "the role lacks rds:CreateDBSnapshot".to_owned(),
             ..outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done })
@@ -314,7 +316,7 @@ fn who_accepts_the_loss_of_the_last_writes_leaves_a_fenced_region_closed() {
     let begin = start(&fleet, WEST);
     accepted(&mut fleet, at(1), &begin);
     let mut behind = |_: &Fleet, _: &engine::View, job: &Job| {
-        let refuse = matches!(job.action, Action::RdsAwaitCaughtUp { .. });
+        let refuse = matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. }));
         Some(outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
     let now = play(&mut fleet, 2, &[], &mut behind);
@@ -338,8 +340,8 @@ fn a_region_that_an_abort_cannot_open_again_asks_for_a_person() {
     accepted(&mut fleet, at(now + 1), &approve("k2"));
     let mut refusing = |_: &Fleet, _: &engine::View, job: &Job| {
         let refuse = match &job.action {
-            Action::RdsPromote { .. } => true,
-            Action::RdsSetSecurityGroups { purpose, .. } => *purpose == SecurityGroupPurpose::Unfence,
+            Action::Rds(RdsStep::Promote { .. }) => true,
+            Action::Rds(RdsStep::SetSecurityGroups { purpose, .. }) => *purpose == SecurityGroupPurpose::Unfence,
             _ => false,
         };
         Some(outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))

@@ -6,7 +6,7 @@ use crate::execute::Job;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service};
 use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet, RefusalCode};
-use crate::plan::{Action, PlanKind, PredictedLoss};
+use crate::plan::{Action, PlanKind, PredictedLoss, RdsStep};
 use crate::planner::plan_switchover;
 use crate::run::{Cause, Direction, Outcome, OutcomeResult, RunState};
 
@@ -58,7 +58,7 @@ fn a_switchover_gives_the_other_region_the_service_and_loses_nothing() {
 
 #[test]
 fn a_replica_that_does_not_catch_up_in_time_gives_the_old_region_the_writer_back() {
-    let fleet = played(|action| matches!(action, Action::RdsAwaitCaughtUp { .. }).then_some(None));
+    let fleet = played(|action| matches!(action, Action::Rds(RdsStep::AwaitCaughtUp { .. })).then_some(None));
     assert_writes_on(&fleet, "it never caught up");
 }
 
@@ -66,10 +66,10 @@ fn a_replica_that_does_not_catch_up_in_time_gives_the_old_region_the_writer_back
 fn a_step_that_fails_before_the_promotion_gives_the_old_region_the_writer_back() {
     let never = Some(OutcomeResult::Refused { retry: false });
     let steps: [fn(&Action) -> bool; 4] = [
-        |action| matches!(action, Action::RdsAwaitLag { .. }),
-        |action| matches!(action, Action::RdsReboot { .. }),
-        |action| matches!(action, Action::RdsAwaitCaughtUp { .. }),
-        |action| matches!(action, Action::RdsPromote { .. }),
+        |action| matches!(action, Action::Rds(RdsStep::AwaitLag { .. })),
+        |action| matches!(action, Action::Rds(RdsStep::Reboot { .. })),
+        |action| matches!(action, Action::Rds(RdsStep::AwaitCaughtUp { .. })),
+        |action| matches!(action, Action::Rds(RdsStep::Promote { .. })),
     ];
     for (nth, fails) in steps.into_iter().enumerate() {
         assert_writes_on(&played(|action| fails(action).then_some(never)), &format!("step {nth} failed"));

@@ -5,7 +5,7 @@ use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view};
 use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet};
-use crate::plan::{Action, PlanKind, SecurityGroupPurpose};
+use crate::plan::{Action, PlanKind, RdsStep, SecurityGroupPurpose};
 use crate::run::{Approval, OutcomeResult, Run, RunState, Stall, StallKind};
 
 use super::outcome;
@@ -203,12 +203,12 @@ fn turn(
 
 fn act(fleet: &Fleet, world: &mut World, action: &Action) {
     match action {
-        Action::RdsSetSecurityGroups { purpose: SecurityGroupPurpose::Fence, .. } => world.east_open = false,
-        Action::RdsSetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => {
+        Action::Rds(RdsStep::SetSecurityGroups { purpose: SecurityGroupPurpose::Fence, .. }) => world.east_open = false,
+        Action::Rds(RdsStep::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. }) => {
             assert!(!world.promoted, "the old region was un-fenced after the promotion");
             world.east_open = true;
         }
-        Action::RdsPromote { .. } => {
+        Action::Rds(RdsStep::Promote { .. }) => {
             let authority = &fleet.services[&service("maip")].authority;
             assert_eq!(writers(authority), vec![&region(WEST)], "promoted without authority");
             world.promoted = true;

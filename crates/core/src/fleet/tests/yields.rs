@@ -9,7 +9,7 @@ use crate::execute::Job;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view};
 use crate::fleet::{Command, Fleet, RefusalCode, Reply, Service};
 use crate::ids::{RunId, StepId};
-use crate::plan::{Action, Plan, PlanKind};
+use crate::plan::{Action, Plan, PlanKind, RdsStep};
 use crate::planner::{plan_protect, plan_switchover};
 use crate::run::{Cause, Direction, Need, OutcomeResult, Run, RunState, WorkState};
 
@@ -68,7 +68,8 @@ fn protecting() -> (Fleet, u64) {
     let second = play(&mut fleet, 2, &[], &mut all_done);
     let plan = plan_protect(maip(&fleet), Some(&region(EAST))).expect("a plan");
     begin(&mut fleet, second, plan);
-    let waits = |job: &Job| matches!(job.action, Action::RdsAwaitLag { .. } | Action::RdsSnapshot { .. });
+    let waits =
+        |job: &Job| matches!(job.action, Action::Rds(RdsStep::AwaitLag { .. }) | Action::Rds(RdsStep::Snapshot { .. }));
     advance(&mut fleet, second..second + 20, |job| !waits(job));
     (fleet, second + 20)
 }
@@ -129,7 +130,7 @@ fn a_planned_move_that_has_closed_its_old_region_is_what_a_failover_would_do() {
 #[test]
 fn the_mesh_itself_never_ends_a_planned_move_that_goes_on() {
     let mut fleet = switching();
-    advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::RdsAwaitCaughtUp { .. }));
+    advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
     assert!(!maip(&fleet).gives_up_unasked(current(&fleet)));
     assert!(maip(&fleet).gives_up(current(&fleet), PlanKind::Failover), "people may");
 }
@@ -139,7 +140,7 @@ fn the_mesh_itself_never_ends_a_planned_move_that_goes_on() {
 fn a_failover_begins_while_another_is_undone_and_waits_out_what_opens_the_old_region() {
     let mut fleet = fleet();
     let first = fail_over(&mut fleet, 1, WEST);
-    advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::RdsAwaitCaughtUp { .. }));
+    advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
     let abort = Command::Abort { run: first.clone(), by: "ann".to_owned(), reason: "a mistake".to_owned() };
     accepted(&mut fleet, at(20), &abort);
     advance(&mut fleet, 21..25, |job| job.direction == Direction::Forward);
@@ -161,7 +162,7 @@ fn a_failover_begins_while_another_is_undone_and_waits_out_what_opens_the_old_re
 #[test]
 fn an_aborted_failover_opens_what_the_move_before_it_had_closed() {
     let mut fleet = switching();
-    advance(&mut fleet, 2..30, |job| !matches!(job.action, Action::RdsAwaitCaughtUp { .. }));
+    advance(&mut fleet, 2..30, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
     let fence = StepId::new("rds-fence-database").expect("a name");
     assert_eq!(current(&fleet).steps[&fence].forward.state, WorkState::Done);
     // Another failover in between has begun nothing, and leaves as much to undo.

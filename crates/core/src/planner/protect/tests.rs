@@ -4,7 +4,7 @@ use crate::fixtures::{EAST, WEST, fleet, region, service};
 use crate::fleet::{Authority, AuthorityState, Service};
 use crate::ids::{Generation, RunId, StepId};
 use crate::manifest::{Manifest, Placement, RdsInstance, RegionRole, ResourceKind, WriterMode};
-use crate::plan::{Action, Plan};
+use crate::plan::{Action, Plan, RdsStep};
 use crate::planner::{is_genuine, plan_protect};
 
 /// As a failover to the west leaves it.
@@ -40,7 +40,9 @@ fn the_old_instance_is_looked_at_set_aside_and_followed_by_a_replica_of_its_name
     assert_eq!(after(&plan, "rds-await-lag-database"), one("rds-create-replica-database"));
     assert_eq!(after(&plan, "rds-parameter-group-database"), one("rds-await-lag-database"));
     let made = plan.steps.iter().find_map(|step| match &step.action {
-        Action::RdsCreateReplica { former } => Some((former.instance.as_str(), former.source_instance.as_str())),
+        Action::Rds(RdsStep::CreateReplica { former }) => {
+            Some((former.instance.as_str(), former.source_instance.as_str()))
+        }
         _ => None,
     });
     assert_eq!(made, Some(("maip-prod-postgres", "maip-prod-postgres-replica")));
@@ -75,7 +77,7 @@ fn of_several_regions_the_one_that_was_left_last_is_protected_and_any_other_can_
     assert_eq!(plan_protect(&service, None).expect("a plan").to, region(EAST));
     let plan = plan_protect(&service, Some(&eu)).expect("a plan");
     let made = plan.steps.iter().find_map(|step| match &step.action {
-        Action::RdsCreateReplica { former } => Some(former.placement.clone()),
+        Action::Rds(RdsStep::CreateReplica { former }) => Some(former.placement.clone()),
         _ => None,
     });
     assert_eq!(made, Some(placement));
@@ -87,7 +89,7 @@ fn a_further_attempt_finds_the_instance_under_the_same_name_and_a_later_failover
     let aside = |service: &Service| {
         let plan = plan_protect(service, None).expect("a plan");
         plan.steps.iter().find_map(|step| match &step.action {
-            Action::RdsSetAside { former } => Some(former.aside.clone()),
+            Action::Rds(RdsStep::SetAside { former }) => Some(former.aside.clone()),
             _ => None,
         })
     };
@@ -100,15 +102,6 @@ fn a_further_attempt_finds_the_instance_under_the_same_name_and_a_later_failover
         authority.generation = Generation(7);
     }
     assert_ne!(aside(&first), aside(&later));
-}
-
-#[test]
-fn an_identifier_is_never_longer_than_rds_allows() {
-    for length in [1, 40, 50, 63] {
-        let name = super::aside(&"x".repeat(length), Generation(1_234));
-        assert!(name.len() <= 63 && name.ends_with("-left-at-g1234"), "{name}");
-    }
-    assert!(!super::aside(&format!("{}-y", "x".repeat(50)), Generation(1)).contains("--"));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::manifest::{Metric, Missing, Threshold};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, RdsStep};
 use mesh_double::wire::request::{Call, Protocol, Service};
 use mesh_providers::Provider;
 use mesh_providers::probe::{Answer, Asks, AwsResource, MetricQuestion, Question};
@@ -82,7 +82,7 @@ async fn what_aws_says_of_each_kind_counts() {
 async fn an_instance_that_reboots_does_not_answer() {
     let rig = Rig::start(|file| file.settings.reboot_ms = 3_000).await;
     let instance = "maip-prod-postgres-replica";
-    let reboot = job("rds-reboot", "7.1", Action::RdsReboot { instance: instance.to_owned() });
+    let reboot = job("rds-reboot", "7.1", Action::Rds(RdsStep::Reboot { instance: instance.to_owned() }));
     rig.providers.call(&reboot, "{}").await;
     failed(ask(&rig, rds(instance), WEST).await, "rebooting");
 }

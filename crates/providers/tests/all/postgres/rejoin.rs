@@ -1,7 +1,7 @@
 //! The old primary comes back as a replica, and takes over again.
 
 use super::rig::{Rig, Run, carry_out, providers};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_core::run::OutcomeResult;
 use mesh_providers::PostgresConfig;
 use mesh_support::postgres::{Pair, bin_dir, wrappers};
@@ -85,7 +85,7 @@ async fn a_rejoin_is_refused_where_the_agents_own_configuration_does_not_allow_i
     let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
     run.switch_over().await;
-    let action = || Action::PostgresRejoin { instance: rig.east.clone(), source: rig.west.clone() };
+    let action = || Action::Postgres(PostgresStep::Rejoin { instance: rig.east.clone(), source: rig.west.clone() });
     let off = carry_out(&rig.providers, &run.job(action())).await;
     assert_eq!(off.result, OutcomeResult::Refused { retry: false });
     assert!(off.detail.contains("rejoining is off"), "{}", off.detail);
@@ -99,7 +99,7 @@ async fn a_primary_is_not_made_a_replica_of_its_own_replica() {
     let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
     run.providers = providers(&rig.credentials, allowed(&rig).await).await;
-    let job = run.job(Action::PostgresRejoin { instance: rig.east.clone(), source: rig.west.clone() });
+    let job = run.job(Action::Postgres(PostgresStep::Rejoin { instance: rig.east.clone(), source: rig.west.clone() }));
     let outcome = carry_out(&run.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false });
     assert_eq!(rig.pair.primary.value("SELECT pg_is_in_recovery()").await.expect("it answers"), "f");

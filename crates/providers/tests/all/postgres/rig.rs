@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use mesh_core::execute::{self, CallResult, Job, Next, Observation, Progress};
 use mesh_core::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::{Action, Retry};
+use mesh_core::plan::{Action, PostgresStep, Retry};
 use mesh_core::run::{Direction, Outcome, OutcomeResult};
 use mesh_providers::{AwsConfig, PostgresConfig, Provider, Providers, ProvidersConfig};
 use mesh_support::postgres::{MESH, PASSWORD, Pair, Server, Settings};
@@ -106,29 +106,29 @@ pub struct Run {
 impl Run {
     pub async fn look(&mut self) -> Value {
         let (instance, source) = (self.to.clone(), self.from.clone());
-        let action = Action::PostgresCheckReplica { instance, source, promoted_ok: false };
+        let action = Action::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok: false });
         self.done(action).await
     }
 
     pub async fn fence(&mut self) -> Value {
-        self.done(Action::PostgresFence { instance: self.from.clone(), replica_ok: false }).await
+        self.done(Action::Postgres(PostgresStep::Fence { instance: self.from.clone(), replica_ok: false })).await
     }
 
     pub async fn unfence(&mut self) -> Value {
-        self.done(Action::PostgresUnfence { instance: self.from.clone() }).await
+        self.done(Action::Postgres(PostgresStep::Unfence { instance: self.from.clone() })).await
     }
 
     pub async fn await_caught_up(&mut self) -> Value {
-        self.done(Action::PostgresAwaitCaughtUp { instance: self.to.clone() }).await
+        self.done(Action::Postgres(PostgresStep::AwaitCaughtUp { instance: self.to.clone() })).await
     }
 
     pub async fn promote(&mut self) -> Value {
-        self.done(Action::PostgresPromote { instance: self.to.clone() }).await
+        self.done(Action::Postgres(PostgresStep::Promote { instance: self.to.clone() })).await
     }
 
     pub async fn rejoin(&mut self) -> Value {
         let (instance, source) = (self.from.clone(), self.to.clone());
-        self.done(Action::PostgresRejoin { instance, source }).await
+        self.done(Action::Postgres(PostgresStep::Rejoin { instance, source })).await
     }
 
     pub async fn switch_over(&mut self) {

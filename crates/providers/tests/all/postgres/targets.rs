@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use mesh_core::execute::Observation;
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, PostgresStep};
 use mesh_providers::PostgresConfig;
 use mesh_support::postgres::{MESH, Server, Settings};
 
@@ -17,8 +17,11 @@ async fn until(server: &Server, question: &str, answer: &str) {
 }
 
 async fn refusal(rig: &Rig) -> Option<String> {
-    let action =
-        Action::PostgresCheckReplica { instance: rig.west.clone(), source: rig.east.clone(), promoted_ok: false };
+    let action = Action::Postgres(PostgresStep::CheckReplica {
+        instance: rig.west.clone(),
+        source: rig.east.clone(),
+        promoted_ok: false,
+    });
     match observe(&rig.providers, &rig.run(1).job(action)).await {
         Observation::Blocked { reason } => Some(reason),
         Observation::Satisfied { .. } => None,
@@ -56,7 +59,7 @@ async fn a_slot_that_nobody_reads_and_users_whom_the_replica_would_refuse_are_na
     let Some(rig) = Rig::start().await else { return };
     let looked = async |instance: &PostgresInstance| {
         let (instance, source) = (instance.clone(), rig.east.clone());
-        let action = Action::PostgresCheckReplica { instance, source, promoted_ok: true };
+        let action = Action::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok: true });
         match observe(&rig.providers, &rig.run(1).job(action)).await {
             Observation::Satisfied { read_back } => read_back,
             other => panic!("{other:?}"),

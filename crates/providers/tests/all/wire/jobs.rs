@@ -6,7 +6,7 @@ use std::time::Duration;
 use mesh_core::execute::Job;
 use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::{Action, Retry, SecurityGroupPurpose};
+use mesh_core::plan::{Action, RdsStep, Retry, SecurityGroupPurpose};
 use mesh_core::run::Direction;
 
 pub fn job(step: &str, action: Action) -> Job {
@@ -35,16 +35,19 @@ pub fn job(step: &str, action: Action) -> Job {
 pub fn fence() -> Job {
     job(
         "rds-fence-database",
-        Action::RdsSetSecurityGroups {
+        Action::Rds(RdsStep::SetSecurityGroups {
             instance: "maip-db".to_owned(),
             security_groups: ["sg-closed".to_owned()].into(),
             purpose: SecurityGroupPurpose::Fence,
-        },
+        }),
     )
 }
 
 pub fn promote() -> Job {
-    job("rds-promote-database", Action::RdsPromote { instance: "maip-db".to_owned(), backup_retention_days: 7 })
+    job(
+        "rds-promote-database",
+        Action::Rds(RdsStep::Promote { instance: "maip-db".to_owned(), backup_retention_days: 7 }),
+    )
 }
 
 pub fn replace() -> Job {

@@ -5,13 +5,43 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Manifest;
-use super::check::{Problems, check_regions, check_text};
 use crate::ids::RegionId;
+use crate::manifest::Manifest;
+use crate::manifest::check::{Problems, check_regions, check_text};
+use crate::manifest::keys::{Kind, Record, default, optional, record, required};
+
+mod step;
+mod writer;
+
+pub use step::PostgresStep;
+pub(crate) use writer::writers;
 
 /// PostgreSQL cuts longer names.
 const NAME_MAX: usize = 63;
 const PATH_MAX: usize = 255;
+
+/// Of `postgresql` in a resource of the manifest.
+pub static KEYS: Record = record(&[required(
+    "instances",
+    Kind::Regions(&Kind::Record(&INSTANCE)),
+    "The server in every region of the service.",
+)]);
+
+static INSTANCE: Record = record(&[
+    required("host", Kind::Text, "Host name or address that agents connect to."),
+    default("port", Kind::Integer { min: 1, max: 65_535 }, "5432", "Its port."),
+    default("database", Kind::Text, "postgres", "The database that the mesh connects to, and keeps its notes in."),
+    required("user", Kind::Text, "A superuser of the mesh's own. A fence ends no session of it."),
+    optional("password-file", Kind::Text, "File with its password, in the agents' `credentials_dir`."),
+    optional("tls", Kind::Record(&TLS), "Encrypt and verify. Required if a password is sent to another host."),
+    optional("data-directory", Kind::Text, "Its data directory on its host. Only needed for `meshctl rejoin`."),
+]);
+
+static TLS: Record = record(&[required(
+    "ca-file",
+    Kind::Text,
+    "CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`.",
+)]);
 
 /// How an agent of its region reaches the server of one region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,7 +68,7 @@ impl PostgresInstance {
     }
 }
 
-pub(super) fn check_instances(
+pub(crate) fn check_instances(
     manifest: &Manifest,
     instances: &BTreeMap<RegionId, PostgresInstance>,
     at: &str,
@@ -95,12 +125,12 @@ fn check_instance(instance: &PostgresInstance, at: &str, found: &mut Problems) {
     );
 }
 
-pub(super) fn is_file_name(name: &str) -> bool {
+pub(crate) fn is_file_name(name: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     (1..=NAME_MAX).contains(&name.len()) && name.chars().all(inner) && !name.starts_with('.')
 }
 
-pub(super) fn is_here(host: &str) -> bool {
+pub(crate) fn is_here(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 

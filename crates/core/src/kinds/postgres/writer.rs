@@ -1,0 +1,91 @@
+//! The steps that a PostgreSQL database contributes to plans.
+
+use std::time::Duration;
+
+use super::step::PostgresStep;
+use crate::ids::RegionId;
+use crate::kinds::writer::{Draft, Found, Past, Protection, Rebuild, Writer};
+use crate::manifest::{Manifest, PostgresInstance};
+use crate::plan::Action;
+
+/// A data directory is rebuilt twice at most before a person looks.
+const REJOINS_MAX: u32 = 2;
+
+struct Servers<'m> {
+    name: &'m str,
+    old: &'m PostgresInstance,
+    new: &'m PostgresInstance,
+}
+
+pub(crate) fn writers<'m>(
+    manifest: &'m Manifest,
+    from: &'m RegionId,
+    to: &'m RegionId,
+) -> impl Iterator<Item = Found<'m>> {
+    manifest.postgres().map(move |(name, instances)| -> Found<'m> {
+        let server =
+            |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no server in {region}"));
+        Ok(Box::new(Servers { name, old: server(from)?, new: server(to)? }))
+    })
+}
+
+impl Writer for Servers<'_> {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn look(&self, promoted_ok: bool) -> Draft {
+        let step = PostgresStep::CheckReplica { instance: self.new.clone(), source: self.old.clone(), promoted_ok };
+        draft(format!("look whether {} can take over", self.new.address()), step)
+    }
+
+    fn await_lag(&self, lag_max: Duration) -> (String, Action) {
+        let step = PostgresStep::AwaitLag { instance: self.new.clone(), source: self.old.clone(), lag_max };
+        (self.new.address(), Action::Postgres(step))
+    }
+
+    fn fence(&self) -> Vec<Draft> {
+        vec![Draft {
+            title: format!("fence {}: no sessions, no writes", self.old.address()),
+            action: Action::Postgres(PostgresStep::Fence { instance: self.old.clone(), replica_ok: false }),
+            undo: Some(Action::Postgres(PostgresStep::Unfence { instance: self.old.clone() })),
+        }]
+    }
+
+    fn catch_up(&self) -> Draft {
+        let title = format!("wait until {} has the last write of {}", self.new.address(), self.old.address());
+        draft(title, PostgresStep::AwaitCaughtUp { instance: self.new.clone() })
+    }
+
+    fn promote(&self) -> Draft {
+        draft(format!("promote {}", self.new.address()), PostgresStep::Promote { instance: self.new.clone() })
+    }
+
+    fn after_promotion(&self) -> Option<Draft> {
+        None
+    }
+
+    fn watch_clients(&self, percent: u32) -> Option<Draft> {
+        let title = format!("see {percent} % of the clients of {} at {}", self.old.address(), self.new.address());
+        Some(draft(title, PostgresStep::Clients { instance: self.new.clone(), source: self.old.clone(), percent }))
+    }
+
+    fn protect(&self, manifest: &Manifest, _: Past) -> Protection {
+        Protection { steps: self.rejoin(manifest).into_iter().collect(), warning: None }
+    }
+
+    fn rejoin(&self, manifest: &Manifest) -> Option<Rebuild> {
+        let title = format!("make {} a replica of {}", self.new.address(), self.old.address());
+        Some(Rebuild {
+            draft: draft(title, PostgresStep::Rejoin { instance: self.new.clone(), source: self.old.clone() }),
+            at_source: false,
+            after: None,
+            timeout: manifest.policy.promote_timeout,
+            attempts_max: Some(REJOINS_MAX),
+        })
+    }
+}
+
+const fn draft(title: String, step: PostgresStep) -> Draft {
+    Draft::new(title, Action::Postgres(step))
+}

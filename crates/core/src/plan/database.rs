@@ -1,0 +1,81 @@
+//! What the rules of a run ask about a step on a database, beyond its role.
+
+use super::{Action, PostgresStep, RdsStep, Role, SecurityGroupPurpose};
+
+enum Database<'a> {
+    Rds(&'a RdsStep),
+    Postgres,
+    /// A resource of [`crate::kinds`]: the role of the step tells whether it is a database.
+    Kind,
+}
+
+impl Action {
+    /// Does a look at this fence tell whether its database accepts writes?
+    pub const fn shows_writer(&self) -> bool {
+        let shows = match self.database() {
+            // A reboot ends the sessions of an instance that is closed already.
+            Some(Database::Rds(step)) => !matches!(step, RdsStep::Reboot { .. }),
+            Some(Database::Postgres | Database::Kind) => true,
+            None => false,
+        };
+        shows && matches!(self.role(), Role::Fence)
+    }
+
+    /// May a new run begin while a call of this action can still arrive?
+    pub const fn is_harmless_when_late(&self) -> bool {
+        match self.database() {
+            Some(Database::Rds(step)) => step.is_harmless_when_late(),
+            Some(Database::Postgres | Database::Kind) | None => !self.mutates(),
+        }
+    }
+
+    /// The name of the snapshot that it makes.
+    pub fn snapshot(&self) -> Option<&str> {
+        let Self::Rds(RdsStep::Snapshot { snapshot, .. }) = self else { return None };
+        Some(snapshot)
+    }
+
+    /// Makes a fence leave its database as it is if that is a replica.
+    pub(crate) fn spare_replica(&mut self) {
+        if let Self::Rds(RdsStep::SetSecurityGroups { purpose: purpose @ SecurityGroupPurpose::Fence, .. }) = self {
+            *purpose = SecurityGroupPurpose::FencePrimary;
+        }
+        if let Self::Postgres(PostgresStep::Fence { replica_ok, .. }) = self {
+            *replica_ok = true;
+        }
+    }
+
+    const fn database(&self) -> Option<Database<'_>> {
+        match self {
+            Self::Rds(step) => Some(Database::Rds(step)),
+            Self::Postgres(_) => Some(Database::Postgres),
+            Self::Kind { .. } => Some(Database::Kind),
+            Self::Grant
+            | Self::Route53Check { .. }
+            | Self::Route53Replace { .. }
+            | Self::Route53CreateToken { .. }
+            | Self::Route53HealthCheck { .. }
+            | Self::Route53SetUp { .. }
+            | Self::SteerCheck { .. }
+            | Self::SteerMove { .. }
+            | Self::DnsCheck { .. }
+            | Self::DnsReplace { .. }
+            | Self::DnsCreateToken { .. }
+            | Self::MeshDnsCheck { .. }
+            | Self::MeshDnsAnswer { .. }
+            | Self::HookFence { .. }
+            | Self::HookUnfence { .. }
+            | Self::ApiGatewayClose { .. }
+            | Self::ApiGatewayOpen { .. }
+            | Self::HttpVerify { .. }
+            | Self::SnsNotify { .. }
+            | Self::ClientsLeave { .. }
+            | Self::ResolversAnswer { .. }
+            | Self::RunProgram { .. }
+            | Self::Wait { .. }
+            | Self::Approve { .. }
+            | Self::OtherRun { .. }
+            | Self::Notify { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,103 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
+use crate::fleet::Service;
+use crate::ids::StepId;
+use crate::manifest::check::check;
+use crate::manifest::{Manifest, PostgresInstance, Resource, ResourceKind};
+use crate::plan::{Plan, PredictedLoss, Reversibility};
+use crate::planner::{Evidence, plan_failover, plan_rejoin};
+
+fn server(host: &str) -> PostgresInstance {
+    PostgresInstance {
+        host: host.to_owned(),
+        port: 5432,
+        database: "orders".to_owned(),
+        user: "mesh".to_owned(),
+        password_file: Some("password".to_owned()),
+        ca_file: Some("ca.pem".to_owned()),
+        data_directory: None,
+    }
+}
+
+fn ledger() -> Resource {
+    let instances = BTreeMap::from([(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))]);
+    Resource { name: "ledger".to_owned(), kind: ResourceKind::Postgresql { instances } }
+}
+
+fn plan(resources: Vec<Resource>) -> Plan {
+    let manifest = Manifest { resources, ..maip() };
+    assert_eq!(check(&manifest), Vec::new());
+    let before = fleet().services[&service("maip")].clone();
+    let service = Service { manifest, ..before };
+    plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan")
+}
+
+fn after(plan: &Plan, id: &str) -> BTreeSet<String> {
+    let step = plan.step(&StepId::new(id).expect("a name")).unwrap_or_else(|| panic!("no step {id}"));
+    step.after.iter().map(ToString::to_string).collect()
+}
+
+fn set(ids: &[&str]) -> BTreeSet<String> {
+    ids.iter().map(|id| (*id).to_owned()).collect()
+}
+
+#[test]
+fn a_server_is_looked_at_fenced_waited_for_granted_and_promoted_in_this_order() {
+    let plan = plan(vec![ledger()]);
+    assert_eq!(after(&plan, "postgres-check-replica-ledger"), set(&[]));
+    assert_eq!(after(&plan, "postgres-fence-ledger"), set(&["postgres-check-replica-ledger", "route53-check-api"]));
+    assert_eq!(after(&plan, "postgres-await-caught-up-ledger"), set(&["postgres-fence-ledger"]));
+    assert_eq!(after(&plan, "grant"), set(&["postgres-await-caught-up-ledger"]));
+    assert_eq!(after(&plan, "postgres-promote-ledger"), set(&["grant"]));
+    assert!(after(&plan, "route53-replace-api").contains("postgres-promote-ledger"), "traffic waits for it");
+    let step = |id: &str| plan.step(&StepId::new(id).expect("a name")).expect("it is there");
+    assert_eq!(step("postgres-fence-ledger").reversibility, Reversibility::Reversible);
+    assert_eq!(step("postgres-fence-ledger").region, region(EAST));
+    assert_eq!(step("postgres-promote-ledger").reversibility, Reversibility::OneWay);
+    assert_eq!(plan.loss, PredictedLoss::Unknown, "a database whose lag was never measured");
+}
+
+#[test]
+fn a_service_may_have_both_kinds_of_database_and_grants_when_both_are_closed() {
+    let mut resources = maip().resources;
+    resources.push(ledger());
+    let plan = plan(resources);
+    assert_eq!(after(&plan, "grant"), set(&["postgres-await-caught-up-ledger", "rds-await-caught-up-database"]));
+    assert_eq!(after(&plan, "rds-promote-database"), set(&["grant"]));
+}
+
+#[test]
+fn a_region_that_may_write_is_not_rebuilt() {
+    let before = fleet().services[&service("maip")].clone();
+    let service = Service { manifest: Manifest { resources: vec![ledger()], ..maip() }, ..before };
+    let plan = plan_rejoin(&service, &region(WEST)).expect("a plan");
+    assert_eq!(after(&plan, "postgres-rejoin-ledger"), set(&[]));
+    assert_eq!((plan.from, plan.to), (region(EAST), region(WEST)));
+    assert!(plan_rejoin(&service, &region(EAST)).is_err(), "the active region");
+    assert!(plan_rejoin(&service, &region("eu-west-1")).is_err());
+    let mut two = service.clone();
+    let granted = crate::fleet::Authority { generation: two.generation, state: crate::fleet::AuthorityState::Granted };
+    two.authority.insert(region(WEST), granted);
+    assert!(plan_rejoin(&two, &region(WEST)).is_err());
+}
+
+#[test]
+fn a_manifest_may_not_send_a_password_where_nobody_was_verified_or_name_paths() {
+    let problems = |change: &dyn Fn(&mut PostgresInstance)| {
+        let mut resource = ledger();
+        if let ResourceKind::Postgresql { instances } = &mut resource.kind {
+            instances.values_mut().for_each(change);
+        }
+        let manifest = Manifest { resources: vec![resource], ..maip() };
+        check(&manifest).into_iter().map(|problem| problem.path).collect::<Vec<String>>()
+    };
+    let at = |key: &str| format!("resources[0].postgresql.instances.{EAST}.{key}");
+    assert!(problems(&|_| {}).is_empty());
+    assert!(problems(&|server| server.ca_file = None).contains(&at("tls")));
+    assert!(problems(&|server| server.password_file = Some("../secret".to_owned())).contains(&at("password-file")));
+    assert!(problems(&|server| server.ca_file = Some("/etc/ca.pem".to_owned())).contains(&at("tls.ca-file")));
+    assert!(problems(&|server| server.data_directory = Some("/var/../etc".to_owned())).contains(&at("data-directory")));
+    assert!(!problems(&|server| server.host = "pg".to_owned()).is_empty(), "two regions, one server");
+    assert!(problems(&|server| server.port = 0).contains(&at("port")));
+}
