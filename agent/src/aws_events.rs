@@ -356,6 +356,8 @@ impl Events {
                 other @ (Observation::Satisfied { .. }
                 | Observation::Pending { .. }
                 | Observation::Blocked { .. }
+                | Observation::Denied { .. }
+                | Observation::WritesAlone { .. }
                 | Observation::Superseded { .. }
                 | Observation::Ambiguous { .. }
                 | Observation::Unreadable { .. }) => CallResult::NotApplied { reason: format!("{other:?}") },

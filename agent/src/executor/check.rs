@@ -33,7 +33,8 @@ fn verdict(observation: Observation) -> (CheckVerdict, String) {
         Observation::Ready { before } => (CheckVerdict::Ready, before),
         // The step waits for such a change to end by itself.
         Observation::Pending { note } => (CheckVerdict::Ready, format!("a change is under way: {note}")),
-        Observation::Blocked { reason } => (CheckVerdict::Blocked, reason),
+        Observation::Blocked { reason } | Observation::WritesAlone { reason } => (CheckVerdict::Blocked, reason),
+        Observation::Denied { reason } => (CheckVerdict::Denied, reason),
         Observation::Superseded { found } => (CheckVerdict::Blocked, format!("a newer change was found: {found}")),
         Observation::Ambiguous { reason } | Observation::Unreadable { reason } => (CheckVerdict::Unknown, reason),
     }

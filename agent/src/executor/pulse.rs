@@ -49,6 +49,8 @@ impl Pulse {
             Observation::Satisfied { .. }
             | Observation::Ready { .. }
             | Observation::Blocked { .. }
+            | Observation::Denied { .. }
+            | Observation::WritesAlone { .. }
             | Observation::Superseded { .. }
             | Observation::Ambiguous { .. } => (self.silent, self.pending) = (None, None),
         }

@@ -12,7 +12,7 @@ use crate::render::{plan, text};
 pub const fn stops(verdict: CheckVerdict) -> bool {
     match verdict {
         CheckVerdict::Ready | CheckVerdict::Satisfied => false,
-        CheckVerdict::Blocked | CheckVerdict::Unknown | CheckVerdict::Unspecified => true,
+        CheckVerdict::Blocked | CheckVerdict::Denied | CheckVerdict::Unknown | CheckVerdict::Unspecified => true,
     }
 }
 
@@ -70,7 +70,7 @@ pub const fn verdict_name(verdict: CheckVerdict) -> &'static str {
     match verdict {
         CheckVerdict::Ready => "ready",
         CheckVerdict::Satisfied => "done already",
-        CheckVerdict::Blocked => "BLOCKED",
+        CheckVerdict::Blocked | CheckVerdict::Denied => "BLOCKED",
         CheckVerdict::Unknown | CheckVerdict::Unspecified => "UNKNOWN",
     }
 }
@@ -85,7 +85,7 @@ pub fn render(of: &Plan, checks: &[StepCheck], verbose: bool, paint: Paint) -> S
             _ if unheard => paint.yellow("!"),
             CheckVerdict::Ready => paint.green("✓"),
             CheckVerdict::Satisfied => paint.dim("="),
-            CheckVerdict::Blocked => paint.red("✗"),
+            CheckVerdict::Blocked | CheckVerdict::Denied => paint.red("✗"),
             CheckVerdict::Unknown | CheckVerdict::Unspecified => paint.yellow("?"),
         };
         match step {

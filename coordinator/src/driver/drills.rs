@@ -120,7 +120,9 @@ fn stops(plan: &Plan, check: &StepCheck) -> bool {
         own.any(|step| step.action.role() == Role::Notify || matches!(step.action, Action::ResolversAnswer { .. }));
     match check.verdict() {
         CheckVerdict::Ready | CheckVerdict::Satisfied => false,
-        CheckVerdict::Blocked | CheckVerdict::Unknown | CheckVerdict::Unspecified => !is_needless,
+        CheckVerdict::Blocked | CheckVerdict::Denied | CheckVerdict::Unknown | CheckVerdict::Unspecified => {
+            !is_needless
+        }
     }
 }
 

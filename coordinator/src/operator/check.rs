@@ -84,6 +84,7 @@ pub async fn ask(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::
         Ok(report) => {
             let verdict = match report.verdict() {
                 Verdict::Unspecified => Verdict::Unknown,
+                Verdict::Denied => Verdict::Blocked,
                 verdict @ (Verdict::Ready | Verdict::Satisfied | Verdict::Blocked | Verdict::Unknown) => verdict,
             };
             answer(step, verdict, report.detail, agent)

@@ -76,7 +76,7 @@ fn seen(looked: &v1::StepCheck) -> Seen {
             Ok(_) => Seen::Writer,
             Err(_) => unknown(),
         },
-        Verdict::Blocked | Verdict::Unknown | Verdict::Unspecified => unknown(),
+        Verdict::Blocked | Verdict::Denied | Verdict::Unknown | Verdict::Unspecified => unknown(),
     }
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 pub mod repeat;
 
+use crate::findings::ONLY_STANDALONE;
 use crate::ids::{RegionId, RunId, ServiceId, StepId, Token};
 use crate::plan::{Action, Retry, Role, System};
 use crate::run::{Direction, Outcome, OutcomeResult};
@@ -41,7 +42,7 @@ pub struct Job {
     /// An earlier attempt was refused for good, and a person looked and told the run to try again: a fencing token that
     /// is missing may be created.
     pub retried_by_person: bool,
-    /// `read_back` of every step that is done in this run: what `RdsReboot` and `RdsAwaitCaughtUp` compare with.
+    /// `read_back` of every step that is done in this run: what later steps compare with.
     pub evidence: BTreeMap<StepId, String>,
 }
 
@@ -54,19 +55,12 @@ impl Job {
     }
 }
 
-/// Ends the reason of [`Observation::Blocked`] where the provider refused to say how the thing stands.
-pub const NOT_ALLOWED: &str = "allow this operation in the agent's IAM role, then retry";
-/// Key in the read-back of a look at an RDS replica, with the reason: it has a source and does not replicate.
-pub const REPLICATION_BROKEN: &str = "replication_broken";
 /// Key in the read-back of a look, with a list of texts: what stops no failover, and a person should know before it. After the
 /// first semicolon of each stands what helps.
 pub const WARNINGS: &str = "warnings";
 
 /// Key in the read-back of a PostgreSQL fence: whose sessions it ended, with `application`, `address` and `sessions` of each.
 pub const ENDED_CLIENTS: &str = "ended_clients";
-/// Begins the reason of a look that found the target's database without a primary: somebody may have promoted it by hand, and clients
-/// may write there.
-pub const WRITES_ALONE: &str = "the target accepts writes of its own";
 /// Begins the reason of an attempt that ended with its time.
 pub const OUT_OF_TIME: &str = "out of time: ";
 
@@ -81,6 +75,10 @@ pub enum Observation {
     Pending { note: String },
     /// The precondition does not hold, and waiting will not mend it.
     Blocked { reason: String },
+    /// Blocked, because the provider refused to say how the thing stands.
+    Denied { reason: String },
+    /// Blocked, because the target's database has no primary: somebody may have promoted it by hand, and clients may write there.
+    WritesAlone { reason: String },
     /// A newer mutation is there already.
     Superseded { found: String },
     /// An earlier call may or may not have been applied, the provider cannot tell, and repeating is not safe.
@@ -196,8 +194,16 @@ pub fn next(job: &Job, progress: &Progress, observation: &Observation, permitted
             };
             finish(progress, OutcomeResult::Done, detail, read_back)
         }
-        Observation::Blocked { .. } if in_doubt(job, progress) && !out_of_time => Next::Wait(poll(progress)),
-        Observation::Blocked { reason } => not_done(job, progress, reason, false),
+        Observation::Blocked { .. } | Observation::Denied { .. } | Observation::WritesAlone { .. }
+            if in_doubt(job, progress) && !out_of_time =>
+        {
+            Next::Wait(poll(progress))
+        }
+        Observation::Blocked { reason } | Observation::Denied { reason } => not_done(job, progress, reason, false),
+        Observation::WritesAlone { reason } => Next::Finish(Outcome {
+            read_back: ONLY_STANDALONE.to_owned(),
+            ..outcome_not_done(job, progress, reason, false)
+        }),
         // Of a call that is several requests at the provider, some may have been applied before the newer one came.
         Observation::Superseded { found } if in_doubt(job, progress) && !job.action.provider_checked() => {
             not_done(job, progress, &format!("a newer change was found: {found}"), false)

@@ -150,6 +150,8 @@ impl Work {
             Observation::Satisfied { .. }
             | Observation::Ready { .. }
             | Observation::Blocked { .. }
+            | Observation::Denied { .. }
+            | Observation::WritesAlone { .. }
             | Observation::Superseded { .. }
             | Observation::Ambiguous { .. } => self.unreadable = 0,
         }

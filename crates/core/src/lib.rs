@@ -19,6 +19,7 @@ pub mod engine;
 pub mod execute;
 pub mod executor;
 pub mod facts;
+pub mod findings;
 #[cfg(test)]
 mod fixtures;
 pub mod fleet;

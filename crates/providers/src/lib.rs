@@ -29,6 +29,7 @@ mod process;
 pub mod program;
 mod providers;
 mod rds;
+mod read_back;
 #[doc(hidden)]
 pub mod readers;
 mod resolvers;

@@ -218,5 +218,5 @@ fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
 
 /// As PostgreSQL writes it: `16/B374D848`.
 fn lsn(position: u64) -> String {
-    format!("{:X}/{:X}", position >> 32, position & 0xFFFF_FFFF)
+    mesh_core::findings::Lsn(position).to_string()
 }

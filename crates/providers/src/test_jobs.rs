@@ -54,12 +54,18 @@ pub(crate) fn job(step: &str, action: Action) -> Job {
     }
 }
 
+/// Do the coordinators learn from it that the database has no primary?
+pub(crate) fn shows_standalone(observation: &Observation) -> bool {
+    matches!(observation, Observation::WritesAlone { .. })
+        || matches!(observation, Observation::Satisfied { read_back } if mesh_core::findings::Findings::read(read_back).standalone)
+}
+
 pub(crate) fn kind(observation: &Observation) -> &'static str {
     match observation {
         Observation::Satisfied { .. } => "satisfied",
         Observation::Ready { .. } => "ready",
         Observation::Pending { .. } => "pending",
-        Observation::Blocked { .. } => "blocked",
+        Observation::Blocked { .. } | Observation::Denied { .. } | Observation::WritesAlone { .. } => "blocked",
         Observation::Superseded { .. } => "superseded",
         Observation::Ambiguous { .. } => "ambiguous",
         Observation::Unreadable { .. } => "unreadable",

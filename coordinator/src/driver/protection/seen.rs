@@ -3,11 +3,10 @@
 //! A failover is more lenient: it waits for a replica that is being changed, and promotes one whose replication broke, since the
 //! loss of its primary looks the same.
 
-use mesh_core::execute::{NOT_ALLOWED, REPLICATION_BROKEN};
+use mesh_core::findings::Findings;
 use mesh_core::plan::{Action, PostgresStep, RdsStep};
 use mesh_core::protection::Seen;
 use mesh_proto::v1::CheckVerdict;
-use serde_json::Value;
 
 pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
     let is_replica = look.looks_at_replica();
@@ -16,25 +15,21 @@ pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
         // It is being changed. A node group that is goes on serving.
         CheckVerdict::Ready if is_replica => Seen::Stops(detail),
         CheckVerdict::Ready => Seen::Well,
-        CheckVerdict::Blocked if detail.ends_with(NOT_ALLOWED) => Seen::Unknown(detail),
         CheckVerdict::Blocked => Seen::Stops(detail),
-        CheckVerdict::Unknown | CheckVerdict::Unspecified => Seen::Unknown(detail),
+        CheckVerdict::Denied | CheckVerdict::Unknown | CheckVerdict::Unspecified => Seen::Unknown(detail),
     }
 }
 
 /// Why a target that a failover would accept gets no more writes of the present writer.
 fn trouble(look: &Action, read_back: &str) -> Option<String> {
-    let found: Value = serde_json::from_str(read_back).ok()?;
-    let broken = found.get(REPLICATION_BROKEN).and_then(Value::as_str);
+    let Findings { standalone: is_alone, replication_broken: broken, .. } = Findings::read(read_back);
     if let Action::Rds(RdsStep::CheckReplica { source_instance, .. }) = look {
         if let Some(broken) = broken {
             return Some(format!("its replication from {source_instance} is broken ({broken})"));
         }
-        let is_alone = found.get("source").is_some_and(Value::is_null);
         return is_alone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"));
     }
     if let Action::Postgres(PostgresStep::CheckReplica { source, .. }) = look {
-        let is_alone = found.get("in_recovery").and_then(Value::as_bool) == Some(false);
         return is_alone.then(|| format!("it is no replica, and gets no more writes of {}", source.address()));
     }
     broken.map(|broken| format!("it gets no more writes of the present writer ({broken})"))
@@ -71,7 +66,7 @@ mod tests {
         assert_eq!(satisfied(&rds(), r#"{"status":"available","source":"east-db"}"#), Seen::Well);
         let broken = satisfied(&rds(), r#"{"source":"east-db","replication_broken":"error: slot lost"}"#);
         assert!(matches!(broken, Seen::Stops(text) if text.contains("is broken (error: slot lost)")));
-        let promoted = satisfied(&rds(), r#"{"status":"available","source":null}"#);
+        let promoted = satisfied(&rds(), r#"{"status":"available","source":null,"standalone":true}"#);
         assert!(matches!(promoted, Seen::Stops(text) if text.contains("promoted by hand")));
     }
 
@@ -84,8 +79,8 @@ mod tests {
 
     #[test]
     fn a_denied_look_is_unknown_and_neither_well_nor_an_alarm() {
-        let denied = format!("rds:DescribeDBInstances: AccessDenied; {NOT_ALLOWED}");
-        assert!(matches!(of(&rds(), CheckVerdict::Blocked, denied), Seen::Unknown(_)));
+        let denied = "in any words".to_owned();
+        assert!(matches!(of(&rds(), CheckVerdict::Denied, denied), Seen::Unknown(_)));
         assert!(matches!(of(&rds(), CheckVerdict::Blocked, "no such instance".to_owned()), Seen::Stops(_)));
         for verdict in [CheckVerdict::Unknown, CheckVerdict::Unspecified] {
             assert!(matches!(of(&nodes(), verdict, "throttled".to_owned()), Seen::Unknown(_)));

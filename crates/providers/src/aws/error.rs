@@ -9,7 +9,7 @@ use aws_credential_types::provider::error::CredentialsError;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use mesh_core::execute::{CallResult, NOT_ALLOWED, Observation};
+use mesh_core::execute::{CallResult, Observation};
 
 use super::{apigateway, rds, route53, sns};
 use crate::kinds;
@@ -228,7 +228,9 @@ impl From<ReadError> for Observation {
             ReadError::NotFound(reason) => {
                 Self::Blocked { reason: format!("{reason}; correct the manifest, or create what it names") }
             }
-            ReadError::Denied(reason) => Self::Blocked { reason: format!("{reason}; {NOT_ALLOWED}") },
+            ReadError::Denied(reason) => {
+                Self::Denied { reason: format!("{reason}; allow this operation in the agent's IAM role, then retry") }
+            }
             ReadError::Unreadable(reason) => Self::Unreadable { reason },
         }
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation, REPLICATION_BROKEN, WARNINGS};
+use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
 use mesh_core::facts::rds::DbStatus;
+use mesh_core::findings::Findings;
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::aurora::{Aurora, Does};
@@ -34,9 +35,16 @@ const KEPT: &str = "rds:unplanned-global-failover-";
 impl Provided for Aurora {
     const CODES: Codes = Codes {
         not_found: &["DBClusterNotFoundFault", "GlobalClusterNotFoundFault"],
-        not_now: &["InvalidDBClusterStateFault", "InvalidGlobalClusterStateFault"], ..Codes::NONE };
+        not_now: &["InvalidDBClusterStateFault", "InvalidGlobalClusterStateFault"],
+        ..Codes::NONE
+    };
 
-    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(
+        aws: &Aws,
+        job: &Job,
+        deed: &Deed<Self, Does>,
+        accepted: Option<&str>,
+    ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let rds = Rds::new(&aws.config(&aws.region));
         let global = rds.global_cluster(&deed.resource.global_cluster).await?;
@@ -52,7 +60,10 @@ impl Provided for Aurora {
                 // Only writes that a failover gave up are in one.
                 if matches!(seen, Observation::Satisfied { .. }) && !accepted {
                     let kept = kept(&deed.resource, aws, &rds).await?;
-                    satisfied(&json!({ "writer": clusters.writer_name(), "snapshot": kept }))
+                    let findings = Findings { snapshot: kept, ..Findings::default() };
+                    Observation::Satisfied {
+                        read_back: crate::read_back::with(&findings, json!({ "writer": clusters.writer_name() })),
+                    }
                 } else {
                     seen
                 }
@@ -184,9 +195,8 @@ fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
     let Some(fields) = read_back.as_object_mut() else { return satisfied(&read_back) };
     // It does not stop a failover: a replica whose primary is lost may say so, too.
     let broken = target.synchronization.as_deref().filter(|status| *status != CONNECTED && !target.writes);
-    if let Some(status) = broken.filter(|_| !clusters.stays) {
-        fields.insert(REPLICATION_BROKEN.to_owned(), json!(status));
-    }
+    let findings =
+        Findings { replication_broken: broken.filter(|_| !clusters.stays).map(str::to_owned), ..Findings::default() };
     if db.engine_version != clusters.global.engine_version {
         let text = format!(
             "it runs {}, and the global cluster {}: AWS refuses to move the writer between minor versions; upgrade the older one",
@@ -194,7 +204,7 @@ fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
         );
         fields.insert(WARNINGS.to_owned(), json!([text]));
     }
-    satisfied(&read_back)
+    Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
 }
 
 fn near(lag: Option<(Duration, Timestamp)>) -> Observation {

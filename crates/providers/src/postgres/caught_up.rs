@@ -1,6 +1,7 @@
 //! Has the replica everything that the fenced primary ever acknowledged?
 
-use mesh_core::execute::{Observation, WRITES_ALONE};
+use mesh_core::execute::Observation;
+use mesh_core::findings::Findings;
 use serde_json::json;
 
 use super::state::State;
@@ -51,23 +52,23 @@ pub(super) fn observe(found: &State, left: Option<u64>, fenced: Option<&Fenced>)
 fn promoted(found: &State, left: Option<u64>, fenced: &Fenced) -> Observation {
     match left {
         Some(left) if left >= fenced.last_lsn && found.timeline > fenced.timeline => {
+            let findings = Findings { standalone: true, ..Findings::default() };
             let read_back = json!({
-                "standalone": true,
                 "timeline": found.timeline,
                 "left_at": lsn(left),
                 "last_lsn": lsn(fenced.last_lsn),
                 "note": "promoted already, with everything up to the fence",
             });
-            Observation::Satisfied { read_back: read_back.to_string() }
+            Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
         }
-        left => Observation::Blocked { reason: lacks(found, left, fenced) },
+        left => Observation::WritesAlone { reason: lacks(found, left, fenced) },
     }
 }
 
 pub(super) fn lacks(found: &State, left: Option<u64>, fenced: &Fenced) -> String {
     format!(
-        "{WRITES_ALONE}: somebody promoted it to timeline {} at {}, and the fenced primary wrote timeline {} up to {}; \
-         writes of the primary are missing there",
+        "the target accepts writes of its own: somebody promoted it to timeline {} at {}, and the fenced primary \
+         wrote timeline {} up to {}; writes of the primary are missing there",
         found.timeline,
         left.map_or_else(|| "an unknown place".to_owned(), lsn),
         fenced.timeline,

@@ -3,7 +3,8 @@
 //! The primary is asked for a second; it may be the lost one, and then what it said last counts. What would stop the
 //! promotion, or the first commit after it, is found here, before the old region is closed (invariant PreflightComplete).
 
-use mesh_core::execute::{Observation, WARNINGS, WRITES_ALONE};
+use mesh_core::execute::{Observation, WARNINGS};
+use mesh_core::findings::Findings;
 use serde_json::json;
 
 use super::caught_up::another_cluster;
@@ -48,13 +49,12 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
         };
     }
     if !is_known {
-        let alone = if found.in_recovery { String::new() } else { format!("{WRITES_ALONE}: ") };
-        return Observation::Blocked {
-            reason: format!(
-                "{alone}nobody knows whose replica the target is: its primary does not answer, this agent never heard of it, and \
-                 the target's primary_conninfo names another address; compare pg_control_system() of both; a held run \
-                 goes on with `meshctl retry`"
-            ),
+        let reason = "nobody knows whose replica the target is: its primary does not answer, this agent never heard of it, and \
+                      the target's primary_conninfo names another address; compare pg_control_system() of both; a held run \
+                      goes on with `meshctl retry`";
+        return match found.in_recovery {
+            true => Observation::Blocked { reason: reason.to_owned() },
+            false => Observation::WritesAlone { reason: format!("the target accepts writes of its own: {reason}") },
         };
     }
     if found.replay_paused {
@@ -82,6 +82,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
         };
     }
     let slow = found.in_recovery && found.retry_interval_ms > RETRY_INTERVAL_MS_MAX;
+    let findings = Findings { standalone: !found.in_recovery, ..Findings::default() };
     let read_back = json!({
         "in_recovery": found.in_recovery,
         "timeline": found.timeline,
@@ -97,7 +98,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
             found.retry_interval_ms
         )),
     });
-    Observation::Satisfied { read_back: read_back.to_string() }
+    Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
 }
 
 /// Does it replicate from another server than the one that serves now?

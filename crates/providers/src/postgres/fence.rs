@@ -7,6 +7,7 @@
 //! stands in pg_stat_activity it holds a virtual transaction in pg_locks. So locks are read first, sessions second.
 
 use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::findings::Findings;
 use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
 use serde::Deserialize;
@@ -104,10 +105,9 @@ pub(super) fn observe(look: &Look, replica_ok: bool, token: Token) -> Observatio
     let Some(last_lsn) = last_lsn else {
         return Observation::Ready { before: notes.describe() };
     };
+    let findings = Findings { timeline: Some(state.timeline), last_lsn: Some(last_lsn), ..Findings::default() };
     let read_back = json!({
-        "timeline": state.timeline,
         "system_identifier": state.system_identifier,
-        "last_lsn": last_lsn,
         "last_lsn_text": lsn(last_lsn),
         "sessions": 0,
         "superuser_sessions": sessions.superuser_new,
@@ -115,7 +115,7 @@ pub(super) fn observe(look: &Look, replica_ok: bool, token: Token) -> Observatio
         "subscriptions_not_stopped": sessions.subscriptions,
         "provider_time_ms": state.now_ms,
     });
-    Observation::Satisfied { read_back: read_back.to_string() }
+    Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
 }
 
 pub(super) async fn call(sessions: &Sessions, instance: &PostgresInstance, job: &Job) -> CallResult {

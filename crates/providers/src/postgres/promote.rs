@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::findings::{Findings, Lsn};
 use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
 use serde_json::json;
@@ -17,7 +18,7 @@ use super::notes::Notes;
 use super::positions::History;
 use super::state::{State, TIMELINE};
 use super::unfence::is_open;
-use super::{Fenced, Looked, lsn};
+use super::{Fenced, Looked};
 
 /// A promotion takes some ten milliseconds; after that the server is looked at again instead.
 const OUT_TRIES: u32 = 400;
@@ -70,18 +71,21 @@ pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation 
     let unfenced = left.filter(|_| fenced.is_none());
     let reached = unfenced.and_then(|left| positions.reached(looked.timeline, left));
     let last = unfenced.and_then(|left| Some(positions.last(looked.timeline)?.flushed.saturating_sub(left)));
+    let findings = Findings {
+        from_timeline: Some(looked.timeline),
+        left_at: left.map(Lsn),
+        replicated_through_ms: reached.map(|known| known.asked_at),
+        lost_bytes_at_least: last,
+        // The look before it proved that it had everything up to the fence.
+        measured_loss_bytes: fenced.as_ref().map(|_| 0),
+        ..Findings::default()
+    };
     let read_back = json!({
         "timeline": state.timeline,
-        "from_timeline": looked.timeline,
-        "left_at": left.map(lsn),
         "writable": true,
-        "replicated_through_ms": reached.map(|known| known.asked_at),
-        "lost_bytes_at_least": last,
-        // The look before it proved that it had everything up to the fence.
-        "measured_loss_bytes": fenced.as_ref().map(|_| 0),
         "provider_time_ms": state.now_ms,
     });
-    Observation::Satisfied { read_back: read_back.to_string() }
+    Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
 }
 
 fn in_recovery(state: &State, looked: &Looked, accepted: bool) -> Observation {

@@ -74,7 +74,10 @@ fn looked() -> Looked {
 
 fn reason(observation: &Observation) -> String {
     match observation {
-        Observation::Blocked { reason } | Observation::Pending { note: reason } => reason.clone(),
+        Observation::Blocked { reason }
+        | Observation::Denied { reason }
+        | Observation::WritesAlone { reason }
+        | Observation::Pending { note: reason } => reason.clone(),
         other => format!("{other:?}"),
     }
 }
@@ -105,6 +108,15 @@ fn a_target_is_a_replica_that_can_follow_or_one_that_was_promoted_before_the_ser
         (primary(), true, "satisfied"),
     ] {
         assert_eq!(kind(&check_replica::observe(&looked_at(found.clone()), promoted_ok)), expected, "{found:?}");
+    }
+}
+
+#[test]
+fn a_target_that_was_promoted_by_hand_is_reported_as_standalone_whether_or_not_it_may_take_over() {
+    for is_known in [true, false] {
+        let look = |state| check_replica::observe(&check_replica::Seen { is_known, ..looked_at(state) }, true);
+        assert!(crate::test_jobs::shows_standalone(&look(primary())));
+        assert!(!crate::test_jobs::shows_standalone(&look(replica())));
     }
 }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use mesh_core::execute::Observation;
+use mesh_core::findings::Findings;
 use serde_json::json;
 
 use super::{Readiness, Rebooted, passing, readiness, stuck, waits_for};
@@ -19,12 +20,12 @@ const RECONNECT: Duration = Duration::from_secs(60);
 pub(super) fn observe(instance: &Instance, lag: &[LagPoint], rebooted: Option<&Rebooted>) -> Observation {
     if instance.source.is_none() {
         // `standalone` says to the measured loss that this proves nothing.
+        let findings = Findings { standalone: true, ..Findings::default() };
         let read_back = json!({
-            "standalone": true,
             "status": instance.status,
             "note": "promoted before this run: it lacks what the old primary accepted since",
         });
-        return Observation::Satisfied { read_back: read_back.to_string() };
+        return Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) };
     }
     if let Readiness::Stuck = readiness(instance) {
         return stuck(instance);

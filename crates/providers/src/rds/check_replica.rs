@@ -3,7 +3,8 @@
 //! A standalone instance may be the replica that somebody promoted an hour ago, a promoted replica of another primary, or a
 //! database of its own. Only what this agent saw before the promotion tells them apart.
 
-use mesh_core::execute::{Observation, REPLICATION_BROKEN, WRITES_ALONE};
+use mesh_core::execute::Observation;
+use mesh_core::findings::Findings;
 use mesh_core::resource_id::ResourceId;
 use serde_json::json;
 
@@ -48,28 +49,28 @@ pub(super) fn observe(
             };
         }
         None if standalone_ok && former == Some(source) => {}
-        None => return Observation::Blocked { reason: standalone(source, standalone_ok, former) },
+        None => return standalone(source, standalone_ok, former),
     }
-    let mut read_back = json!({ "status": found.status, "source": found.source });
     // It does not stop a failover: a replica whose primary is lost says so, too.
-    if let Some(broken) = found.replication.iter().find(|replication| !replication.normal) {
+    let replication_broken = found.replication.iter().find(|replication| !replication.normal).map(|broken| {
         let message = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
-        if let Some(fields) = read_back.as_object_mut() {
-            fields.insert(REPLICATION_BROKEN.to_owned(), json!(format!("{}{message}", broken.status)));
-        }
-    }
-    Observation::Satisfied { read_back: read_back.to_string() }
+        format!("{}{message}", broken.status)
+    });
+    let findings = Findings { standalone: found.source.is_none(), replication_broken, ..Findings::default() };
+    let read_back = crate::read_back::with(&findings, json!({ "status": found.status, "source": found.source }));
+    Observation::Satisfied { read_back }
 }
 
-fn standalone(source: &ResourceId, standalone_ok: bool, former: Option<&ResourceId>) -> String {
-    let (what, why) = match former {
-        _ if !standalone_ok => {
-            ("the target is no replica", "it was the writer before and has the data of that time".to_owned())
-        }
-        Some(former) if former != source => {
-            (WRITES_ALONE, format!("it was promoted, and replicated from {former} before"))
-        }
-        Some(_) | None => (WRITES_ALONE, "this agent never saw it replicate, so it may be any database".to_owned()),
+fn standalone(source: &ResourceId, standalone_ok: bool, former: Option<&ResourceId>) -> Observation {
+    let mend = format!("create a replica of {source} there first");
+    if !standalone_ok {
+        let reason =
+            format!("the target is no replica: it was the writer before and has the data of that time; {mend}");
+        return Observation::Blocked { reason };
+    }
+    let why = match former.filter(|former| *former != source) {
+        Some(former) => format!("it was promoted, and replicated from {former} before"),
+        None => "this agent never saw it replicate, so it may be any database".to_owned(),
     };
-    format!("{what}: {why}; create a replica of {source} there first")
+    Observation::WritesAlone { reason: format!("the target accepts writes of its own: {why}; {mend}") }
 }

@@ -1,7 +1,10 @@
 //! Promotion. What is promoted already is done, whoever did it.
 
+use std::time::Duration;
+
 use mesh_core::execute::Observation;
-use mesh_core::time::duration_millis;
+use mesh_core::findings::Findings;
+use mesh_core::time::Timestamp;
 use serde_json::json;
 
 use super::{Readiness, passing, readiness, ready, stuck};
@@ -30,22 +33,19 @@ pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> 
             accepted,
         ),
         (Readiness::Ready, None) => {
+            let findings = Findings { replica_lag: newest(lag), ..Findings::default() };
             let read_back = json!({
                 "source": null,
                 "status": instance.status,
                 "backup_retention_days": instance.backup_retention_days,
                 "provider_time_ms": instance.seen_at,
-                "replica_lag": told(lag),
             });
-            Observation::Satisfied { read_back: read_back.to_string() }
+            Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
         }
     }
 }
 
-/// `AT:LAG`, in milliseconds, for whoever knows since when the lag means nothing.
-fn told(lag: &[LagPoint]) -> Option<String> {
-    let newest = lag.iter().rev().take(POINTS_MAX).rev();
-    let points: Vec<String> =
-        newest.map(|point| format!("{}:{}", point.at.as_millis(), duration_millis(point.lag))).collect();
-    (!points.is_empty()).then(|| points.join(" "))
+/// The coordinators know since when the lag means nothing.
+fn newest(lag: &[LagPoint]) -> Vec<(Timestamp, Duration)> {
+    lag.iter().rev().take(POINTS_MAX).rev().map(|point| (point.at, point.lag)).collect()
 }

@@ -51,7 +51,7 @@ fn kind(observation: &Observation) -> &'static str {
         Observation::Satisfied { .. } => "satisfied",
         Observation::Ready { .. } => "ready",
         Observation::Pending { .. } => "pending",
-        Observation::Blocked { .. } => "blocked",
+        Observation::Blocked { .. } | Observation::Denied { .. } | Observation::WritesAlone { .. } => "blocked",
         Observation::Superseded { .. } => "superseded",
         Observation::Ambiguous { .. } => "ambiguous",
         Observation::Unreadable { .. } => "unreadable",
@@ -309,6 +309,7 @@ fn a_standalone_target_counts_only_if_it_was_seen_to_replicate_from_the_old_prim
         let found = open(instance("available"));
         let seen = check_replica::observe(&found, &wanted, "sg-closed", standalone_ok, former.as_ref());
         assert_eq!(kind(&seen), expected, "{former:?}: {seen:?}");
+        assert_eq!(crate::test_jobs::shows_standalone(&seen), standalone_ok, "clients may write there: {seen:?}");
     }
 }
 

@@ -124,7 +124,7 @@ pub(super) fn judge(subject: String, observation: Observation) -> (Finding, Opti
         Observation::Pending { note } => {
             Finding::warning(subject, format!("is changing: {note}"), "wait until it has settled, then ask again")
         }
-        Observation::Blocked { reason } => {
+        Observation::Blocked { reason } | Observation::Denied { reason } | Observation::WritesAlone { reason } => {
             let (text, mend) = blocked(&reason);
             Finding::problem(subject, text, mend)
         }

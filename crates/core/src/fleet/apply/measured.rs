@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::leases::consented;
 use super::runs::closes_old_region;
 use crate::decide::loss;
+use crate::findings::Findings;
 use crate::fleet::Service;
 use crate::plan::{Action, PostgresStep, PredictedLoss, Role, Step, System};
 use crate::run::{Cause, MeasuredLoss, OutcomeResult, Run, WorkState};
@@ -41,20 +42,16 @@ fn had_caught_up(run: &Run) -> bool {
 
 /// Of a PostgreSQL server the wait compares positions, also with one that somebody promoted. RDS shows none.
 fn was_promoted_before(run: &Run, step: &Step) -> bool {
-    let is_rds = step.action.system() == System::Rds;
-    is_rds
-        && read_back(run, step)
-            .and_then(|read_back| value(read_back, "standalone"))
-            .is_some_and(|it| it.starts_with("true"))
+    step.action.system() == System::Rds && findings(run, step).is_some_and(|found| found.standalone)
 }
 
 fn counted_by(run: &Run, step: &Step) -> Option<(u64, MeasuredLoss)> {
-    let read_back = read_back(run, step)?;
+    let found = findings(run, step)?;
     let source = step.id.to_string();
-    if let Some(ms) = number(read_back, "measured_loss_ms") {
+    if let Some(ms) = found.measured_loss_ms {
         return Some((ms, MeasuredLoss::Time { lost: Duration::from_millis(ms), source }));
     }
-    let lost = number(read_back, "measured_loss_bytes")?;
+    let lost = found.measured_loss_bytes?;
     Some((lost, MeasuredLoss::Bytes { lost, source }))
 }
 
@@ -73,7 +70,7 @@ fn after(run: &Run, promotions: &[&Step], service: Option<&Service>, now: Timest
                 .to_owned(),
         };
     };
-    let bytes = promotions.iter().filter_map(|step| number(read_back(run, step)?, "lost_bytes_at_least"));
+    let bytes = promotions.iter().filter_map(|step| findings(run, step)?.lost_bytes_at_least);
     let bytes_at_least = bytes.reduce(u64::saturating_add).filter(|bytes| *bytes > 0);
     MeasuredLoss::After { through, outage, closed: closed(run, service, now), bytes_at_least, source }
 }
@@ -96,17 +93,13 @@ fn expected_by(loss: &PredictedLoss) -> String {
 
 /// Up to when the promoted database has everything, as its promotion shows.
 fn shown_by(run: &Run, step: &Step, lived: Timestamp) -> Option<(Timestamp, String)> {
-    let read_back = read_back(run, step)?;
-    if let Some(ms) = number(read_back, "replicated_through_ms") {
+    let found = findings(run, step)?;
+    if let Some(through) = found.replicated_through_ms {
         let source =
             format!("{}: the old primary's WAL positions as last read, and where the target left them", step.id);
-        return Some((Timestamp::from_millis(ms), source));
+        return Some((through, source));
     }
-    let points = text(read_back, "replica_lag")?.split_whitespace().filter_map(|point| {
-        let (at, lag) = point.split_once(':')?;
-        Some((Timestamp::from_millis(at.parse().ok()?), Duration::from_millis(lag.parse().ok()?)))
-    });
-    let (at, lag) = points.filter(|(at, _)| *at <= lived).max()?;
+    let (at, lag) = found.replica_lag.into_iter().filter(|(at, _)| *at <= lived).max()?;
     Some((at.minus(lag), format!("{}: the last ReplicaLag published from before the outage", step.id)))
 }
 
@@ -136,54 +129,24 @@ pub(super) fn bytes_beyond(closing: &Run, failover: &Run) -> Option<u64> {
         let promotion = failover.plan.steps.iter().find(|step| {
             step.action.is_promotion() && step.id.as_str().strip_prefix(step.action.name()) == Some(name)
         })?;
-        let (old, new) = (read_back(closing, fence)?, read_back(failover, promotion)?);
-        let same_history = number(old, "timeline")? == number(new, "from_timeline")?;
-        let beyond = number(old, "last_lsn")?.saturating_sub(position(text(new, "left_at")?)?);
+        let (old, new) = (findings(closing, fence)?, findings(failover, promotion)?);
+        let same_history = old.timeline? == new.from_timeline?;
+        let beyond = old.last_lsn?.saturating_sub(new.left_at?.0);
         total = Some(u64::saturating_add(total.unwrap_or_default(), beyond)).filter(|_| same_history);
         total?;
     }
     total
 }
 
-/// A position of PostgreSQL's log, `16/B374D848`: two hexadecimal halves of 32 bits.
-fn position(lsn: &str) -> Option<u64> {
-    let (high, low) = lsn.split_once('/')?;
-    Some((u64::from(u32::from_str_radix(high, 16).ok()?) << 32) | u64::from(u32::from_str_radix(low, 16).ok()?))
-}
-
-/// Did the look find that the target's database has no primary? Somebody has promoted it by hand.
-pub(super) fn stands_alone(step: &Step, read_back: &str) -> bool {
-    let says = |key: &str, what: &str| value(read_back, key).is_some_and(|it| it.starts_with(what));
-    let is_rds = step.action.system() == System::Rds;
-    says("standalone", "true") || says("in_recovery", "false") || (is_rds && says("source", "null"))
-}
-
 /// The copy that the provider kept of what a closed region had.
-pub(super) fn kept<'r>(run: &'r Run, step: &Step) -> Option<&'r str> {
-    text(read_back(run, step)?, "snapshot")
+pub(super) fn kept(run: &Run, step: &Step) -> Option<String> {
+    findings(run, step)?.snapshot
 }
 
-fn read_back<'r>(run: &'r Run, step: &Step) -> Option<&'r str> {
+fn findings(run: &Run, step: &Step) -> Option<Findings> {
     let intents = &run.steps.get(&step.id)?.forward.intents;
     intents.iter().rev().find_map(|intent| {
         let outcome = intent.outcome.as_ref().filter(|outcome| outcome.result == OutcomeResult::Done);
-        outcome.map(|outcome| outcome.read_back.as_str())
+        outcome.map(|outcome| Findings::read(&outcome.read_back))
     })
-}
-
-/// A whole number of a flat JSON document.
-fn number(json: &str, key: &str) -> Option<u64> {
-    let rest = value(json, key)?;
-    let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
-    rest.get(..end)?.parse().ok()
-}
-
-/// A text without escapes of a flat JSON document.
-fn text<'j>(json: &'j str, key: &str) -> Option<&'j str> {
-    value(json, key)?.strip_prefix('"')?.split('"').next()
-}
-
-fn value<'j>(json: &'j str, key: &str) -> Option<&'j str> {
-    let (_, rest) = json.split_once(&format!("\"{key}\""))?;
-    Some(rest.trim_start().strip_prefix(':')?.trim_start())
 }

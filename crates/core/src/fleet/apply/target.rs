@@ -6,13 +6,12 @@
 use std::collections::BTreeMap;
 
 use super::leases::go_on_without_fence;
-use super::measured::stands_alone;
 use super::orders::{begin_windows, make_room};
 use super::runs::note;
 use super::steps::calls_left_open;
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
 use crate::decide::RuleRecord;
-use crate::execute::WRITES_ALONE;
+use crate::findings::Findings;
 use crate::fleet::{AuthorityState, Entity, Fleet, Refusal, Reply, Service};
 use crate::ids::{AgentId, Hash32, IntentSeq, RunId, ServiceId, StepId};
 use crate::lease::Proof;
@@ -151,7 +150,7 @@ fn was_promoted_by_hand(run: &Run) -> bool {
         let Some(work) = run.work(&step.id, Direction::Forward) else { return false };
         let mut outcomes = work.intents.iter().rev().filter_map(|intent| intent.outcome.as_ref());
         let last = outcomes.find(|outcome| outcome.result != OutcomeResult::Unknown);
-        last.is_some_and(|last| last.detail.starts_with(WRITES_ALONE) || stands_alone(step, &last.read_back))
+        last.is_some_and(|last| Findings::read(&last.read_back).standalone)
     })
 }
 

@@ -9,7 +9,7 @@ use crate::decide;
 use crate::decide::tests::stand::{EU, NOW, Stand, down, verdict};
 use crate::detect::{Evidence, Pattern, Verdict};
 use crate::engine;
-use crate::execute::WRITES_ALONE;
+use crate::execute::{Next, Observation, Progress};
 use crate::fixtures::{EAST, HASH, WEST, at, region, service, start, view};
 use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet, RefusalCode};
@@ -17,7 +17,7 @@ use crate::ids::{Generation, RunId, StepId};
 use crate::manifest::{LossPolicy, Resource, Standby};
 use crate::plan::Action;
 use crate::protection::{Cause, Fitness, Looks, Obstacle};
-use crate::run::{Direction, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
+use crate::run::{Direction, Need, OutcomeResult, Run, RunState, WorkState};
 
 fn run_id() -> RunId {
     RunId::new("maip-g1").expect("a run")
@@ -208,17 +208,19 @@ fn a_run_does_not_go_on_to_a_standby_that_could_not_take_over_when_it_was_last_l
 
 #[test]
 fn a_target_that_somebody_promoted_by_hand_is_never_exchanged() {
-    let saw = |read_back: &str| Outcome { read_back: read_back.to_owned(), ..outcome(OutcomeResult::Done) };
-    let stopped =
-        Outcome { detail: format!("{WRITES_ALONE}: why"), ..outcome(OutcomeResult::Refused { retry: false }) };
+    let saw = |read_back: &str| Observation::Satisfied { read_back: read_back.to_owned() };
     for (looked, goes_on) in [
         (saw(r#"{"source":"maip-prod-postgres","status":"available"}"#), true),
-        (saw(r#"{"source":null,"status":"available"}"#), false),
-        (stopped, false),
+        (saw(r#"{"source":null,"standalone":true,"status":"available"}"#), false),
+        (Observation::WritesAlone { reason: "in any words".to_owned() }, false),
+        (Observation::Blocked { reason: "the target accepts writes of its own".to_owned() }, true),
     ] {
         let mut stand = begun(Duration::from_secs(5));
         let rested = play(&mut stand.fleet, NOW + 1, &[], &mut |_, _, job| match job.action.name() {
-            "rds-check-replica" => Some(looked.clone()),
+            "rds-check-replica" => match crate::execute::next(job, &Progress::default(), &looked, true) {
+                Next::Finish(outcome) => Some(outcome),
+                Next::Call { .. } | Next::Wait(_) => None,
+            },
             "rds-fence" => Some(outcome(OutcomeResult::Refused { retry: false })),
             _ => Some(outcome(OutcomeResult::Done)),
         });

@@ -47,7 +47,7 @@ fn kind(observation: &Observation) -> &'static str {
         Observation::Satisfied { .. } => "satisfied",
         Observation::Ready { .. } => "ready",
         Observation::Pending { .. } => "pending",
-        Observation::Blocked { .. } => "blocked",
+        Observation::Blocked { .. } | Observation::Denied { .. } | Observation::WritesAlone { .. } => "blocked",
         Observation::Superseded { .. } => "superseded",
         Observation::Ambiguous { .. } => "ambiguous",
         Observation::Unreadable { .. } => "unreadable",

@@ -187,7 +187,7 @@ async fn a_role_that_may_not_is_told_what_it_lacks() {
     assert!(matches!(&result, CallResult::Rejected { reason } if reason.contains("403")), "{result:?}");
     let stranger = providers(&rig.double, ("AKIAMESHUSW2B", "secret-of-usw2-b")).await;
     let seen = stranger.observe(&look(), None).await;
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("access entry")), "{seen:?}");
+    assert!(matches!(&seen, Observation::Denied { reason } if reason.contains("access entry")), "{seen:?}");
 }
 
 #[tokio::test]

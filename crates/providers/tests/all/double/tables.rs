@@ -77,7 +77,7 @@ async fn a_throttled_or_forbidden_look_does_not_open_the_gate() {
         "service": "cloudwatch", "kind": "error", "code": "AccessDenied", "status": 403
     }));
     let seen = rig.observe(&gate(Duration::from_secs(60))).await;
-    assert!(matches!(seen, Observation::Blocked { .. }), "{seen:?}");
+    assert!(matches!(seen, Observation::Denied { .. }), "{seen:?}");
     assert_eq!((rig.fired(throttle), rig.fired(denied)), (1, 1));
 }
 

@@ -111,12 +111,13 @@ async fn a_look_that_fails_blocks_only_when_a_person_has_to_act() {
         (400, "Throttling", "unreadable"),
         (500, "InternalFailure", "unreadable"),
         (404, "DBInstanceNotFound", "blocked"),
-        (403, "AccessDenied", "blocked"),
+        (403, "AccessDenied", "denied"),
     ] {
         let stub = Stub::start(move |_| Reply::Text(status, error(code))).await;
         let seen = match stub.providers().await.observe(&jobs::fence(), None).await {
             Observation::Unreadable { .. } => "unreadable",
             Observation::Blocked { .. } => "blocked",
+            Observation::Denied { .. } => "denied",
             _ => "other",
         };
         assert_eq!(seen, expected, "{status} {code}");

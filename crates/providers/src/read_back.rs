@@ -1,0 +1,54 @@
+//! Writes a read-back that the mesh decides on.
+
+use mesh_core::findings::Findings;
+use serde_json::{Value, json};
+
+/// One JSON object with the findings and with `rest`, which is for people and for later steps of the same provider.
+pub(crate) fn with(findings: &Findings, mut rest: Value) -> String {
+    if let (Some(all), Value::Object(found)) = (rest.as_object_mut(), json!(findings)) {
+        all.extend(found);
+    }
+    rest.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mesh_core::findings::Lsn;
+    use mesh_core::plan::{Action, RdsStep};
+    use mesh_core::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn the_core_reads_every_finding_as_it_was_written() {
+        let at = Timestamp::from_millis;
+        let all = Findings {
+            standalone: true,
+            replication_broken: Some(r#"error: slot "a\b", {lost}"#.to_owned()),
+            snapshot: Some("kept".to_owned()),
+            timeline: Some(1),
+            last_lsn: Some(u64::MAX),
+            from_timeline: Some(2),
+            left_at: Some(Lsn(0x16_B374_D848)),
+            measured_loss_ms: Some(3),
+            measured_loss_bytes: Some(0),
+            lost_bytes_at_least: Some(4),
+            replicated_through_ms: Some(at(5)),
+            replica_lag: vec![(at(6), Duration::from_millis(7)), (at(8), Duration::ZERO)],
+        };
+        for findings in [all, Findings::default()] {
+            let rest = json!({ "a": "snapshot", "b": { "standalone": true }, "note": "\"timeline\":9," });
+            assert_eq!(Findings::read(&with(&findings, rest)), findings);
+        }
+    }
+
+    #[test]
+    fn a_step_of_a_database_is_flat_in_json_like_any_other_action() {
+        let reboot = Action::Rds(RdsStep::Reboot { instance: "db".to_owned() });
+        let flat = json!({ "type": "rds-reboot", "instance": "db" });
+        assert_eq!(json!(reboot), flat);
+        assert_eq!(serde_json::from_value::<Action>(flat).expect("an action"), reboot);
+    }
+}
