@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use mesh_core::access::denied::Holder;
 use mesh_core::attention::{Item, Wait};
-use mesh_core::fleet::apply::run_id;
 use mesh_core::fleet::{EnrolledKey, Service};
 use mesh_core::ids::{AgentId, Hash32, KeyId, RegionId, RunId, ServiceId};
 use mesh_core::manifest::Manifest;
-use mesh_core::plan::{Plan, PlanKind};
-use mesh_core::planner::MIGRATION;
+use mesh_core::plan::{MIGRATION, Plan, PlanKind};
 use mesh_core::rollout;
-use mesh_core::run::{Approval, Run};
+use mesh_core::run::{Approval, Run, run_id};
 use mesh_core::shift::Shares;
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;

@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 
 use futures::future::{BoxFuture, FutureExt, join, join_all};
-use mesh_core::engine;
+use mesh_core::ahead;
 use mesh_core::fleet::{Command, Reply};
 use mesh_core::ids::ServiceId;
 use mesh_core::proposals::{kind, subject};
@@ -38,7 +38,7 @@ pub async fn commit(node: &Node, command: Command) -> Committed {
 }
 
 fn propose(node: &Node, command: Command) -> BoxFuture<'_, Committed> {
-    let Some(service) = node.replica.with_fleet(|fleet| engine::ahead::service_of(fleet, &command)) else {
+    let Some(service) = node.replica.with_fleet(|fleet| ahead::service_of(fleet, &command)) else {
         return node.replica.propose(command);
     };
     let due = foresee(node, &service, &command);
@@ -68,7 +68,7 @@ fn foresee(node: &Node, service: &ServiceId, command: &Command) -> Vec<Command> 
     let (calls, now) = (&node.sessions.ahead.calls, Instant::now());
     node.replica.with_fleet(|fleet| {
         calls.note(fleet, now);
-        engine::ahead::after(fleet, &view, &flying, command, |ahead, command| calls.bars(ahead, command, now))
+        ahead::after(fleet, &view, &flying, command, |ahead, command| calls.bars(ahead, command, now))
     })
 }
 

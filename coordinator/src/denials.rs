@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mesh_core::access::denied::{Denied, Holder};
 use mesh_core::access::{Identity, Role};
-use mesh_core::fleet::apply::coordinators_due;
+use mesh_core::apply::coordinators_due;
 use mesh_core::fleet::{Command, Reply};
 use mesh_proto::v1;
 use tonic::Status;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::decide::safety::ITEMS_FRESH;
 use mesh_core::detect::hysteresis::{Hysteresis, Seen};
 use mesh_core::ids::RegionId;
+use mesh_core::safety::ITEMS_FRESH;
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 use mesh_providers::Count;

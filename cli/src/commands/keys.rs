@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mesh_core::access::{enroll_subject, loss_subject, proceed_subject, revoke_subject, skip_subject, step_subject};
-use mesh_core::fleet::apply::{closes_old_region, questions, stalled, unanswered_fence};
 use mesh_core::ids::StepId;
 use mesh_core::manifest::steps::Question;
 use mesh_core::plan::{Action, Step};
+use mesh_core::progress::fence::{closes_old_region, unanswered_fence};
+use mesh_core::progress::{questions, stalled};
 use mesh_core::run::{Approval, Direction, Need, Run, RunState, WorkState};
 use mesh_runtime::clock::unix_now;
 use serde_json::json;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{RunId, ServiceId, StepId};
 use mesh_core::migration::{self, CUTOVER, FINISH, MOVE};
-use mesh_core::plan::PlanKind;
-use mesh_core::planner::MIGRATION;
+use mesh_core::plan::{MIGRATION, PlanKind};
 use mesh_core::run::{Run, RunState};
 use serde_json::json;
 

@@ -4,7 +4,8 @@ use mesh_core::attention::{Item, Kind};
 use mesh_core::clients::{Forecast, forecast, stay_connected};
 use mesh_core::drill::days;
 use mesh_core::fleet::Service;
-use mesh_core::manifest::{AutomaticMode, Manifest, profile};
+use mesh_core::manifest::{AutomaticMode, Manifest};
+use mesh_core::profile;
 use mesh_core::survey::Finding;
 use mesh_core::time::Timestamp;
 

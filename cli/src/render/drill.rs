@@ -1,9 +1,8 @@
 //! Drills: the way of one that begins, how it goes, and what came of the earlier ones.
 
 use mesh_core::drill::{Drill, Outcome, Stage, days};
-use mesh_core::fleet::Service;
+use mesh_core::fleet::{Service, has_databases};
 use mesh_core::ids::{RegionId, RunId, ServiceId};
-use mesh_core::planner::has_databases;
 use mesh_core::time::Timestamp;
 
 use crate::output::Paint;

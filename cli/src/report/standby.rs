@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use mesh_core::attention::Kind;
-use mesh_core::fleet::Service;
+use mesh_core::fleet::{Service, has_databases};
 use mesh_core::plan::PlanKind;
-use mesh_core::planner::has_databases;
 use mesh_core::run::{Run, RunState};
 use mesh_core::time::Timestamp;
 

@@ -8,12 +8,12 @@ use mesh_core::attention;
 use mesh_core::decide::{Conclusion, JudgementRecord, RuleRecord, RuleState};
 use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
 use mesh_core::drill::{Drill, Kind};
-use mesh_core::fleet::apply::can_be_skipped;
 use mesh_core::fleet::{Command, Fleet, Freeze, Service};
 use mesh_core::ids::{AgentId, Generation, Hash32, IntentSeq, RegionId, RunId, StepId};
 use mesh_core::manifest::AutomaticMode;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Step};
 use mesh_core::planner::{Evidence, plan_failover};
+use mesh_core::progress::can_be_skipped;
 use mesh_core::protection::{self, Protection};
 use mesh_core::rollout::{Phase, Rollout};
 use mesh_core::run::{

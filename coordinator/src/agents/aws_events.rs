@@ -1,7 +1,7 @@
 //! An agent has heard of an event of AWS Health: it is committed once, together with who sends its notices, and then acknowledged.
 
+use mesh_core::apply::report_of_aws_event;
 use mesh_core::aws_event::AwsFacts;
-use mesh_core::fleet::apply::report_of_aws_event;
 use mesh_core::fleet::{RefusalCode, Reply};
 use mesh_core::time::duration_millis;
 use mesh_proto::v1;

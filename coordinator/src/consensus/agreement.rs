@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::fleet::apply::replicas_due;
+use mesh_core::apply::replicas_due;
 use mesh_core::ids::Hash32;
 use mesh_proto::v1;
 use mesh_runtime::blocking;

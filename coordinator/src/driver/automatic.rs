@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::ahead;
 use mesh_core::decide::next::may_command;
 use mesh_core::decide::{self, Judgement};
 use mesh_core::engine::procedures;
@@ -165,7 +166,7 @@ fn due(node: &Node, led_since: Timestamp) -> Vec<Command> {
         let mut due =
             decide::commands(fleet, &judged, &seen.evidence(node, wanted), &|plan| mesh_proto::plan_hash(plan));
         due.retain(|command| {
-            let calls = decide::in_the_way(fleet, command);
+            let calls = ahead::in_the_way(fleet, command);
             let is_free = calls.is_empty();
             in_the_way.extend(calls);
             is_free

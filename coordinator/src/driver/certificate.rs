@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::fleet::apply::certificate_due;
+use mesh_core::apply::certificate_due;
 use mesh_core::time::Timestamp;
 use tokio::time::sleep;
 use tracing::info;

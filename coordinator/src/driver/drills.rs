@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::decide::next::BY_ITSELF;
 use mesh_core::drill::{self, Drill, Due, Kind, Outcome};
 use mesh_core::fleet::Command;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::plan::{Action, Plan, PlanKind, Role};
 use mesh_core::planner::{self, Evidence};
+use mesh_core::run::BY_ITSELF;
 use mesh_proto::v1::{CheckVerdict, StepCheck};
 use serde_json::Value;
 use tokio::time::sleep;

@@ -10,15 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::decide::loss::{self, Onset};
-use mesh_core::decide::next::BY_ITSELF;
 use mesh_core::detect::Verdict;
 use mesh_core::fleet::{Command, Fleet, Reply, Service};
 use mesh_core::ids::{Generation, RegionId, ServiceId};
+use mesh_core::loss::{self, Onset};
 use mesh_core::plan::{Plan, PlanKind, Step};
 use mesh_core::planner::{self, Evidence, PlanError};
 use mesh_core::protection::{self as standby, Again, Fitness, Looks, Protection, Seen, Watch};
-use mesh_core::run::RunState;
+use mesh_core::run::{BY_ITSELF, RunState};
 use mesh_core::time::Timestamp;
 use mesh_runtime::backoff::jittered;
 use rand::SeedableRng;

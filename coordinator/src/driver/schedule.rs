@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::decide::next::BY_ITSELF;
 use mesh_core::fleet::Command;
 use mesh_core::ids::ServiceId;
 use mesh_core::plan::PlanKind;
+use mesh_core::run::BY_ITSELF;
 use mesh_core::schedule;
 use mesh_core::time::Timestamp;
 use tokio::time::sleep;

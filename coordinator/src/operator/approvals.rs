@@ -3,10 +3,10 @@
 use mesh_core::access::{
     APPROVALS_NEEDED, Identity, enroll_subject, loss_subject, proceed_subject, revoke_subject, step_subject,
 };
-use mesh_core::fleet::apply::consents_missing;
 use mesh_core::fleet::{Command, EnrolledKey, Fleet};
 use mesh_core::ids::KeyId;
 use mesh_core::plan::Action;
+use mesh_core::progress::consent::consents_missing;
 use mesh_core::run::{Approval, Need, Run, RunState};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use mesh_core::access::{Identity, erase_subject};
+use mesh_core::apply::ERASED_AT_ONCE;
 use mesh_core::fleet::Command;
-use mesh_core::fleet::apply::ERASED_AT_ONCE;
 use mesh_core::ids::RunId;
 use mesh_proto::v1;
 use tokio::sync::mpsc;

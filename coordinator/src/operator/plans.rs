@@ -6,11 +6,13 @@ use std::time::Duration;
 use mesh_core::access::Identity;
 use mesh_core::decide::{self, RuleRecord};
 use mesh_core::detect;
-use mesh_core::fleet::{Command, Fleet, Reply, Service};
+use mesh_core::fleet::{Command, Fleet, Reply, Service, WAVE_SIZE};
 use mesh_core::ids::{Hash32, RegionId, RunId, ServiceId};
-use mesh_core::plan::{Plan, PlanKind, PredictedLoss};
-use mesh_core::planner::{self, Evidence, MIGRATION, PlanError};
+use mesh_core::loss;
+use mesh_core::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
+use mesh_core::planner::{self, Evidence, PlanError};
 use mesh_core::run::Cause;
+use mesh_core::safety;
 use mesh_core::shift::Shares;
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
@@ -21,8 +23,6 @@ use super::{approvals, reads};
 use crate::evidence::Snapshot;
 use crate::node::Node;
 use crate::refusal;
-
-pub use mesh_core::decide::WAVE_SIZE;
 
 const ALTERED: &str = "the plan does not fit the present state of the service: make the plan again";
 
@@ -271,12 +271,12 @@ fn measure(node: &Node, plan: &Plan) -> (Option<PredictedLoss>, Vec<RuleRecord>)
         let verdicts = detect::assess(service, &seen);
         let Evidence { onset, lag } = Evidence::of(service, &seen);
         if plan.kind == PlanKind::Switchover {
-            let safety = decide::safety::evaluate(fleet, service, &plan.to, onset, &verdicts, &seen);
+            let safety = safety::evaluate(fleet, service, &plan.to, onset, &verdicts, &seen);
             return (Some(PredictedLoss::Nothing), safety);
         }
-        let loss = decide::loss::expected(&service.manifest, &plan.to, onset, &lag);
+        let loss = loss::expected(&service.manifest, &plan.to, onset, &lag);
         let loss = if loss == PredictedLoss::Unknown { lately_stated(&plan.loss, seen.now) } else { loss };
-        (Some(loss), decide::safety::evaluate(fleet, service, &plan.to, onset, &verdicts, &seen))
+        (Some(loss), safety::evaluate(fleet, service, &plan.to, onset, &verdicts, &seen))
     })
 }
 

@@ -10,7 +10,7 @@ use mesh_core::fleet::Service;
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::Manifest;
 use mesh_core::manifest::check;
-use mesh_core::shift::measured::Measure;
+use mesh_core::survey::shares::Measure;
 use mesh_core::survey::{Answer, Depth, Examination, Question};
 use mesh_proto::v1;
 use prost::Message;

@@ -2,7 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use mesh_core::lease::{Ledger, Mono};
+use mesh_core::lease::Mono;
+use mesh_core::ledger::Ledger;
 use tokio::time::Instant;
 
 pub struct LeaseBook {

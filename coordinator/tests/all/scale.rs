@@ -323,7 +323,7 @@ async fn start_up_snapshots_and_memory_do_not_grow_with_the_history() {
     let mut disk = Disk::new(&site.path("made"), &site.address);
     disk.services(services);
     // From here on every service has as many ended runs in the state as it keeps, or more than it ever will.
-    let first = (services * (mesh_core::fleet::apply::ENDED_RUNS_KEPT + 1)).max(runs / 10);
+    let first = (services * (mesh_core::apply::ENDED_RUNS_KEPT + 1)).max(runs / 10);
     let mut measured = Vec::new();
     for run in 0..runs {
         let service = ServiceId::new(format!("service-{:03}", run % services)).expect("a name");

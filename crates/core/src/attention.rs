@@ -2,18 +2,19 @@
 //! notifications say about it.
 //!
 //! Every item follows from the replicated state, so all coordinators and each new leader name the same ones. What only a
-//! leader can see (a verdict, a lag) is committed first, as an [`crate::notice::Episode`], and shown from there. A new kind is
+//! leader can see (a verdict, a lag) is committed first, as an [`crate::episode::Episode`], and shown from there. A new kind is
 //! one variant of [`Kind`] and one function that finds it.
 
 use serde::{Deserialize, Serialize};
 
-use crate::drill;
+use crate::episode::Episode;
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, RunId, ServiceId};
-use crate::notice::Episode;
 use crate::run::Run;
 use crate::time::Timestamp;
 
+pub mod aws_events;
+pub mod drills;
 mod held;
 mod missed;
 pub mod stall;
@@ -24,60 +25,9 @@ mod unconfirmed;
 mod unprotected;
 pub mod wait;
 
+pub use crate::episode::Kind;
 pub use held::held;
 pub use wait::{Wait, waits};
-
-/// Longest quotation of a provider's or a rule's words in one sentence.
-const QUOTED_MAX: usize = 300;
-
-/// In the order of urgency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Kind {
-    /// Nobody may write before a person has said which region does.
-    Unconfirmed,
-    /// The old region is not proven closed, and the run needs two people for it: now, or soon.
-    Consent,
-    /// A run of mode `fence` waits before its first step that cannot be undone.
-    Approval,
-    /// A step failed, and a person decides how the run goes on.
-    Decision,
-    /// A region that lost its write authority without proof may still accept writes.
-    Unclosed,
-    /// The service is down, and a rule keeps the mesh from moving it.
-    Blocked,
-    /// Mode `notify`: the service is down, and a person moves it.
-    ShouldMove,
-    /// The service is down, and mode `off` leaves it to people.
-    Down,
-    /// A scheduled switchover did not start.
-    Missed,
-    /// No standby could take over for longer than the manifest allows.
-    Overdue,
-    /// No standby could take over now.
-    Unprotected,
-    /// A drill left the service in the other region, or none has passed in time.
-    Drill,
-    /// A run that moves the service has begun. People are notified; nobody has to act.
-    Began,
-    /// A run has moved the service. People are notified; nobody has to act.
-    Moved,
-    /// A run was given up, and what could be undone is as it was. People are notified; nobody has to act.
-    RolledBack,
-    /// A standby could take over again. People are notified; nobody has to act.
-    ProtectedAgain,
-    /// The service is healthy again in the region that was down, and was not moved. Nobody has to act.
-    Recovered,
-    /// A coordinator held another state than the others. It concerns no service: `status` shows it with the coordinators.
-    Replica,
-    /// The authority that issues the mesh's certificates ends soon, or a program's certificate was not renewed. It concerns no
-    /// service: `doctor` shows it.
-    Certificate,
-    /// AWS Health has an event. People are notified; nobody has to act.
-    Health,
-    /// A person tries every channel.
-    Test,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
@@ -99,121 +49,6 @@ pub struct Item {
 pub struct Remedy {
     pub does: String,
     pub command: String,
-}
-
-impl Kind {
-    pub const ALL: [Self; 21] = [
-        Self::Unconfirmed,
-        Self::Consent,
-        Self::Approval,
-        Self::Decision,
-        Self::Unclosed,
-        Self::Blocked,
-        Self::ShouldMove,
-        Self::Down,
-        Self::Missed,
-        Self::Overdue,
-        Self::Unprotected,
-        Self::Drill,
-        Self::Began,
-        Self::Moved,
-        Self::RolledBack,
-        Self::ProtectedAgain,
-        Self::Recovered,
-        Self::Replica,
-        Self::Certificate,
-        Self::Health,
-        Self::Test,
-    ];
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Unconfirmed => "unconfirmed",
-            Self::Consent => "consent",
-            Self::Approval => "approval",
-            Self::Decision => "decision",
-            Self::Unclosed => "unclosed",
-            Self::Blocked => "blocked",
-            Self::ShouldMove => "should-move",
-            Self::Down => "down",
-            Self::Missed => "missed",
-            Self::Overdue => "overdue",
-            Self::Unprotected => "unprotected",
-            Self::Drill => "drill",
-            Self::Began => "began",
-            Self::Moved => "moved",
-            Self::RolledBack => "rolled-back",
-            Self::ProtectedAgain => "protected-again",
-            Self::Recovered => "recovered",
-            Self::Replica => "replica",
-            Self::Certificate => "certificate",
-            Self::Health => "health",
-            Self::Test => "test",
-        }
-    }
-
-    /// Does it follow from the replicated state alone? Others begin and end by a leader's command.
-    pub const fn is_derived(self) -> bool {
-        match self {
-            Self::Unconfirmed
-            | Self::Consent
-            | Self::Approval
-            | Self::Decision
-            | Self::Unclosed
-            | Self::Missed
-            | Self::Drill => true,
-            Self::Blocked
-            | Self::ShouldMove
-            | Self::Down
-            | Self::Overdue
-            | Self::Unprotected
-            | Self::Began
-            | Self::Moved
-            | Self::RolledBack
-            | Self::ProtectedAgain
-            | Self::Recovered
-            | Self::Replica
-            | Self::Certificate
-            | Self::Health
-            | Self::Test => false,
-        }
-    }
-
-    pub const fn needs_a_person(self) -> bool {
-        match self {
-            Self::Unconfirmed
-            | Self::Consent
-            | Self::Approval
-            | Self::Decision
-            | Self::Unclosed
-            | Self::Blocked
-            | Self::ShouldMove
-            | Self::Down
-            | Self::Missed
-            | Self::Overdue
-            | Self::Unprotected
-            | Self::Drill => true,
-            Self::Began
-            | Self::Moved
-            | Self::RolledBack
-            | Self::ProtectedAgain
-            | Self::Recovered
-            | Self::Replica
-            | Self::Certificate
-            | Self::Health
-            | Self::Test => false,
-        }
-    }
-
-    /// An overdue drill waits for the morning: the service works.
-    pub const fn needs_a_person_now(self) -> bool {
-        self.needs_a_person() && !matches!(self, Self::Drill)
-    }
-
-    /// Is a notice sent for it that is only for what is urgent?
-    pub const fn pages(self) -> bool {
-        self.needs_a_person_now() || matches!(self, Self::Replica | Self::Certificate | Self::Test)
-    }
 }
 
 impl Remedy {
@@ -276,7 +111,7 @@ pub(crate) fn derived(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<I
     items.extend(unclosed::items(fleet, service, now));
     items.extend(unconfirmed::item(service, now));
     items.extend(missed::item(service, now));
-    items.extend(drill::item(service, now));
+    items.extend(drills::item(service, now));
     for item in &mut items {
         let known = service.episodes.get(&item.kind).filter(|episode| episode.is_about(&item.subject));
         item.since = known.map_or(now, |episode| episode.at);
@@ -322,13 +157,4 @@ pub fn of_run(fleet: &Fleet, id: &RunId, now: Timestamp) -> Vec<Item> {
     let of_service = |item: &Item| matches!(item.kind, Kind::Unclosed | Kind::Unconfirmed | Kind::Missed | Kind::Drill);
     let is_about = |item: &Item| !of_service(item) && item.subject.split('/').next() == Some(id.as_str());
     items.into_iter().filter(is_about).collect()
-}
-
-pub(crate) fn quoted(text: &str) -> String {
-    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let line = line.trim_end_matches('.');
-    if line.chars().count() <= QUOTED_MAX {
-        return line.to_owned();
-    }
-    line.chars().take(QUOTED_MAX).chain(std::iter::once('…')).collect()
 }

@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::attention::Kind;
+use crate::episode::{self, Episode, Kind, NOT_TO, Telling};
 use crate::execute::Job;
-use crate::fleet::Service;
 use crate::ids::{AgentId, Generation, IntentSeq, RegionId, ServiceId, StepId, Token};
 use crate::manifest::{Channel, Manifest, Notice};
-use crate::notice::{self, Episode, NOT_TO, Telling};
 use crate::plan::{Action, Alert, Retry};
 use crate::run::Direction;
 use crate::time::Timestamp;
@@ -43,10 +41,6 @@ pub const EVENTS_MAX: usize = 2_000;
 const HEARD_TWICE_WITHIN: Duration = Duration::from_secs(3600);
 /// Services that one event is sent by, each with the channels that no other has: more do not fit its record.
 pub const CARRIERS_MAX: usize = 200;
-/// For so long an event that AWS has not closed explains what is seen.
-const EXPLAINS: Duration = Duration::from_secs(24 * 3600);
-/// AWS said it at most so long after what it explains.
-const SAID_WITHIN: Duration = Duration::from_secs(2 * 3600);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwsEvent {
@@ -143,7 +137,7 @@ impl AwsEvent {
 
     /// Is nothing left to send?
     fn is_settled(&self) -> bool {
-        self.notes.values().flat_map(|episode| episode.told.values()).all(notice::is_settled)
+        self.notes.values().flat_map(|episode| episode.told.values()).all(episode::is_settled)
     }
 
     /// People have heard of it, and it does not come again as a new one.
@@ -151,25 +145,6 @@ impl AwsEvent {
         let age = now.since(self.at);
         age >= KEPT || ((self.heard_in.len() > 1 || age >= HEARD_TWICE_WITHIN) && self.is_settled())
     }
-
-    /// May it explain what was seen of the service then?
-    pub fn explains(&self, service: &Service, then: Timestamp) -> bool {
-        // AWS often speaks of it only after others have seen it.
-        let lasts =
-            self.facts.status != "closed" && then.since(self.at) < EXPLAINS && self.at.since(then) < SAID_WITHIN;
-        lasts && self.facts.category == "issue" && self.facts.concerns(&service.manifest)
-    }
-
-    /// Had AWS reported the same event again by `then`? Only its newest report says whether it is closed.
-    fn is_outdated(&self, by: &Self, then: Timestamp) -> bool {
-        !self.facts.arn.is_empty() && self.facts.arn == by.facts.arn && self.at < by.at && by.at <= then
-    }
-}
-
-/// Those of all known events that may explain what was seen of the service then.
-pub fn explaining<'e>(events: &[&'e AwsEvent], service: &Service, then: Timestamp) -> Vec<&'e AwsEvent> {
-    let explain = events.iter().copied().filter(|event| event.explains(service, then));
-    explain.filter(|event| !events.iter().any(|other| event.is_outdated(other, then))).collect()
 }
 
 /// What an agent sends itself when there is no quorum that could have it sent: to each channel once, SNS in its own region.
@@ -182,14 +157,14 @@ pub fn alone<'m>(
 ) -> Vec<Job> {
     let facts = if repeated { facts.repeated() } else { facts.clone() };
     let (subject, message) = (facts.subject(), facts.message());
-    let channels = notice::channels(manifests, Kind::Health).into_iter();
+    let channels = episode::channels(manifests, Kind::Health).into_iter();
     channels.filter_map(|(manifest, notice)| job(manifest, notice, region, id, &subject, &message)).collect()
 }
 
 /// What table and mesh record of an agent that notified people itself: its name, and the channels that did not confirm the
 /// notice. The mesh sends to those when it has a quorum again. `accepted`: the jobs of [`alone`] that were confirmed.
 pub fn sent_by<'m>(agent: &str, manifests: impl Iterator<Item = &'m Manifest>, accepted: &[Job]) -> String {
-    let channels = notice::channels(manifests, Kind::Health).into_iter();
+    let channels = episode::channels(manifests, Kind::Health).into_iter();
     let channels = channels.filter_map(|(manifest, notice)| Some((&manifest.service, notice.step()?)));
     let missed =
         channels.filter(|(service, step)| !accepted.iter().any(|job| job.service == **service && job.step == *step));
@@ -227,7 +202,7 @@ fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, subjec
     };
     let step = notice.step()?;
     Some(Job {
-        run: notice::run_name(&service)?,
+        run: episode::run_name(&service)?,
         key: format!("{service}/{}/{step}/{id}", Kind::Health.name()),
         service,
         step,

@@ -6,12 +6,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::facts::elb;
 use crate::ids::RegionId;
 use crate::manifest::steps::CustomStep;
 use crate::manifest::{Manifest, RecordData, ResourceKind, TrafficRecord, WriterMode};
+
+pub use crate::manifest::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, Moved};
 
 /// Beyond this, people ask what is wrong: a client that takes longer is worth a warning.
 pub const SOON: Duration = Duration::from_secs(60);
@@ -19,27 +21,6 @@ pub const SOON: Duration = Duration::from_secs(60);
 const ALIAS_TTL: Duration = Duration::from_secs(60);
 /// Of the names in the measurements.
 const MEASURED_TTL: Duration = Duration::from_secs(5);
-pub const MOVED_PERCENT_DEFAULT: u32 = 99;
-/// Load balancers publish their requests up to three minutes late, and four quiet minutes are wanted.
-pub const MOVED_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
-
-/// The manifest's word on who uses the service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Clients {
-    /// Names out of [`CLIENTS`].
-    pub kinds: Vec<String>,
-    /// None: nobody looks who is left in the old region after a move.
-    pub moved: Option<Moved>,
-}
-
-/// When clients count as moved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
-    /// Of the requests, or sessions, that the old region had before, so many in a hundred are gone from it.
-    pub percent: u32,
-    /// After this the run ends all the same, and says who is left.
-    pub within: Duration,
-}
 
 /// One kind of client, as it was measured.
 #[derive(Debug)]
@@ -289,6 +270,7 @@ fn words(time: Duration) -> String {
 mod tests {
     use super::*;
     use crate::fixtures::maip;
+    use crate::manifest::clients::Clients;
 
     fn named(kinds: &[&str]) -> Manifest {
         let kinds = kinds.iter().map(|name| (*name).to_owned()).collect();

@@ -1,99 +1,37 @@
 //! The decision to act: replicated state, verdicts and evidence in; a judgement, rule by rule, and commands out.
 //!
 //! Every rule is evaluated every time, also while nothing is wrong, so that `why-not` can say what would be in the way.
-//! What a leader decides here is checked again when it is committed ([`crate::fleet::apply`]), as far as it stands in the
+//! What a leader decides here is checked again when it is committed ([`crate::apply`]), as far as it stands in the
 //! replicated state. Whatever blocks is in that state and expires, or is evidence that a new leader gathers itself:
 //! a leader that dies with the primary blocks nobody.
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use self::loss::Onset;
-use crate::attention::Kind;
-use crate::detect::{Evidence, RegionVerdict, Verdict};
+use crate::detect::Evidence;
+use crate::episode::{Episode, Kind};
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, ServiceId};
+use crate::loss::Onset;
 use crate::manifest::AutomaticMode;
-use crate::notice::Episode;
 use crate::plan::PredictedLoss;
-use crate::protection;
+use crate::progress::standby;
 use crate::time::Timestamp;
+use crate::verdict::{RegionVerdict, Verdict};
+use crate::{loss, safety, wording};
 
 pub mod last_look;
-pub mod loss;
 pub mod next;
 pub(crate) mod next_standby;
 pub mod order;
-mod record;
 pub(crate) mod rules;
-pub mod safety;
 mod target;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use crate::judgement::record::{JudgementRecord, RuleRecord};
+pub use crate::judgement::{Conclusion, Judgement, RuleResult, RuleState};
 pub use next::{commands, may_command, next};
-pub use next_standby::in_the_way;
-pub use record::{JudgementRecord, RuleRecord};
 pub use target::{left_standing, recommended};
-
-/// Automatic runs that move at a time, and services of one wave of a plan: as many as a person can watch, and few enough
-/// that their calls stay below Route 53's five requests a second.
-pub const WAVE_SIZE: usize = 4;
-
-/// What the mesh makes of one service now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judgement {
-    pub service: ServiceId,
-    pub at: Timestamp,
-    pub regions: BTreeMap<RegionId, RegionVerdict>,
-    /// In the order in which they were asked.
-    pub rules: Vec<RuleResult>,
-    pub conclusion: Conclusion,
-    /// When it could change without any news.
-    pub next_look: Option<Timestamp>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RuleResult {
-    pub rule: &'static str,
-    pub state: RuleState,
-    /// What was measured, against what, and what to do: for a person at three in the morning.
-    pub text: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum RuleState {
-    /// It holds: nothing is in the way.
-    Held,
-    Blocks,
-    /// It could not be evaluated: blocks, until it can.
-    Missing,
-    NotApplicable,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", tag = "conclusion")]
-pub enum Conclusion {
-    /// There is nothing to do, and why.
-    Nothing {
-        text: String,
-    },
-    /// It would act, were it not for this.
-    Blocked {
-        text: String,
-    },
-    /// Mode `notify`: a person is told.
-    Notify {
-        to: RegionId,
-        text: String,
-    },
-    Act {
-        to: RegionId,
-        mode: AutomaticMode,
-    },
-}
 
 /// What should be done about one service, by its present verdicts. Pure.
 pub fn judge(
@@ -156,7 +94,7 @@ impl<'a> Case<'a> {
         let onset = active.map_or(Onset::now(evidence.now), |active| loss::onset(service, active, evidence.now));
         let wanted = to.filter(|to| **to != service.active && service.manifest.regions.contains_key(*to)).cloned();
         let samples = loss::samples(service, evidence, onset);
-        let others = protection::targets(service);
+        let others = standby::targets(service);
         let to = wanted.or_else(|| target::choose(fleet, service, onset, verdicts, evidence, &samples, others));
         let loss = match &to {
             Some(to) => loss::expected(&service.manifest, to, onset, &samples),
@@ -216,7 +154,7 @@ impl<'a> Case<'a> {
         }
         let told = service.episodes.get(&Kind::ShouldMove).filter(|episode| episode.lasts(now));
         if let Some(episode) = told {
-            let ago = loss::words(now.since(episode.at));
+            let ago = wording::words(now.since(episode.at));
             let text = format!("people were notified {ago} ago: {}. {}", episode.text, episode.telling());
             return Conclusion::Nothing { text };
         }

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::access;
-use crate::fleet::apply::{GENERATION_MARGIN, run_id};
+use crate::apply::GENERATION_MARGIN;
 use crate::fleet::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Removed, Reply, Service};
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId};
 use crate::lease::stretched;
 use crate::manifest::{Manifest, Steer, WriterMode};
 use crate::plan::{Plan, PlanKind};
 use crate::planner::{self, Evidence};
-use crate::run::{Approval, Cause, Need, Run, RunState};
+use crate::run::{Approval, Cause, Need, Run, RunState, run_id};
 use crate::time::Timestamp;
 
 /// For people to look at a plan, wake a second one and sign. What was true then may not be later.

@@ -7,19 +7,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::decide::next_standby;
-use crate::detect::Verdict;
 use crate::execute::{Job, NOTICE_LOSS};
-use crate::fleet::apply::{consents_missing, is_held_back, predecessors_settled, was_given_up};
 use crate::fleet::{Authority, AuthorityState, Command, Fleet, OpenCall, Service};
 use crate::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::plan::{Action, PlanKind, Role, Step, System};
+use crate::progress::consent::consents_missing;
+use crate::progress::fence::was_given_up;
+use crate::progress::standby::has_next_standby;
+use crate::progress::{is_held_back, predecessors_settled};
 use crate::run::{
     Direction, INTENTS_MAX, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Run, RunState, Work, WorkState,
 };
 use crate::time::Timestamp;
+use crate::verdict::Verdict;
 
-pub mod ahead;
 pub mod first_change;
 pub mod gives_back;
 pub mod procedures;
@@ -107,7 +108,7 @@ pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
         for (step, direction, work) in candidates(fleet, run) {
             let ready = ready_at(run, step, direction, work).max(thawed.unwrap_or_default());
             times.push(ready.plus(step.timeout));
-            if step.action == Action::Grant && next_standby::exists(service, run) {
+            if step.action == Action::Grant && has_next_standby(service, run) {
                 times.push(ready.plus(GRANT_HELD_BACK));
             }
             times.push(ready.max(view.led_since).plus(view.agent_silence));
@@ -370,7 +371,7 @@ fn due_step(
     if step.action == Action::Grant
         && service.manifest.fence.is_leased()
         && service.authority.get(&run.plan.from).is_some_and(unproven)
-        && !crate::fleet::apply::leases::consented(run, view.now)
+        && !crate::progress::consent::consented(run, view.now)
     {
         return None;
     }
@@ -384,7 +385,7 @@ fn due_step(
         };
         let is_held_back = !view.agents.values().any(is_there)
             && view.now.since(ready) < GRANT_HELD_BACK
-            && next_standby::exists(service, run);
+            && has_next_standby(service, run);
         return (!is_held_back).then(|| Command::Grant { run: run.id.clone(), step: step.id.clone() });
     }
     match choose_agent(step, work, view, may_act) {

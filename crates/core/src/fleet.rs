@@ -8,30 +8,38 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::drill::Drill;
+use self::rollout::Rollout;
 use crate::access::denied::{Denied, Holder};
-use crate::attention::Kind;
 use crate::audit::AuditNote;
 use crate::aws_event::{Ask, AwsFacts, Events};
-use crate::decide::RuleRecord;
-use crate::drill::{self, Drill};
+pub use crate::episode::Episodes;
+use crate::episode::{Kind, Telling};
+use crate::fitness;
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId};
+use crate::judgement::record::RuleRecord;
 use crate::lease::{AskList, MergedAsks, Proof};
-use crate::manifest::Manifest;
-pub use crate::notice::Episodes;
-use crate::notice::Telling;
+use crate::manifest::{Manifest, drills, promotes};
 use crate::plan::{Plan, PredictedLoss};
-use crate::protection;
-use crate::rollout::{self, Rollout};
 use crate::run::{Approval, Cause, Direction, Outcome, Run, Stall};
-use crate::schedule::{Scheduled, Ttls};
 use crate::shift::Shares;
 use crate::time::Timestamp;
+use schedule::{Scheduled, Ttls};
 
-pub mod apply;
+mod authority;
+pub mod drill;
 mod facts;
+mod freezes;
 pub mod level;
+pub mod rollout;
+pub mod schedule;
+pub mod shares;
 #[cfg(test)]
 mod tests;
+
+/// Automatic runs that move at a time, and services of one wave of a plan: as many as a person can watch, and few enough
+/// that their calls stay below Route 53's five requests a second.
+pub const WAVE_SIZE: usize = 4;
 
 /// Everything that the coordinators agree on, Raft's own membership apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -512,7 +520,7 @@ pub enum Command {
     /// Starts a drill.
     StartDrill {
         service: ServiceId,
-        kind: drill::Kind,
+        kind: drills::Kind,
         to: RegionId,
         /// It does not leave its region after this.
         until: Timestamp,
@@ -542,7 +550,7 @@ pub enum Command {
         to: RegionId,
         /// When a look first found it.
         since: Timestamp,
-        cause: protection::Cause,
+        cause: fitness::Cause,
         text: String,
     },
     /// Leader: what [`Command::NoteAutomatic`] or [`Command::NoteUnprotected`] began is over.
@@ -711,4 +719,9 @@ pub enum RefusalCode {
     Precondition,
     /// It needs approvals that are not there.
     NeedsApproval,
+}
+
+/// Does another region have to replicate what the active one writes?
+pub fn has_databases(service: &Service) -> bool {
+    promotes(&service.manifest)
 }

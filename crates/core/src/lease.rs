@@ -7,7 +7,7 @@
 //! ```
 //! Who holds counts the greatest advance of its clocks, from the earliest moment that may count. Who waits counts the
 //! least advance, from the latest, and longer by [`DRIFT_PERCENT`] and a margin. Nothing here reads a clock: [`Holder`]
-//! is an agent's side, [`Ledger`] and [`closing`] the leader's. `tests/models` drives exactly these.
+//! is an agent's side, [`crate::ledger`] the leader's. `tests/models` drives exactly these.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,17 +17,11 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AgentId, Generation};
 use crate::time::{Timestamp, duration_millis};
 
-pub mod closing;
-pub mod due;
 pub mod fence;
 pub mod holder;
-pub mod ledger;
-pub mod naming;
 
-pub use closing::{Case, Closing, closing};
 pub use fence::{ApiStage, Fence, Fencing, Throttle};
 pub use holder::{Holder, NoRight, Record, Refused, Standing, StandingKind};
-pub use ledger::{Ledger, Mono};
 
 /// How much faster or slower than another clock one may run: a hundred times what the kernel's clock discipline slews
 /// by itself (500 ppm, adjtimex(2)), and more than a quartz drifts.
@@ -45,7 +39,7 @@ pub const ASK_MEMBERS_MAX: usize = 64;
 /// Agents that are kept of the lists which became one.
 const MERGED_MEMBERS_MAX: usize = 256;
 /// Agents that a proof names, of those that it is made of.
-const PROOF_AGENTS_MAX: usize = 256;
+pub(crate) const PROOF_AGENTS_MAX: usize = 256;
 /// Agents on one ask list of a region that the service does not have. They only promise: two let a region go on writing while
 /// the service's other regions are lost, and each further one is one more that has to answer.
 pub const ASK_WITNESSES_MAX: usize = 2;
@@ -216,6 +210,9 @@ impl std::fmt::Display for Proof {
         }
     }
 }
+
+/// The leader's monotonic clock: time since a moment before its election that is the same all along.
+pub type Mono = Duration;
 
 #[cfg(test)]
 mod tests;

@@ -8,28 +8,29 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::clients::Clients;
-use crate::drill::DrillPolicy;
+use self::clients::Clients;
+use self::drills::DrillPolicy;
+use self::rollouts::RolloutSpec;
 use crate::ids::{RegionId, ServiceId};
 use crate::kinds::Declared;
 use crate::lease::Fencing;
-use crate::rollout::RolloutSpec;
 
 pub mod check;
+pub mod clients;
+pub mod drills;
 pub mod infrastructure;
 pub mod keys;
 pub mod migration;
 mod notice;
-pub mod profile;
 pub mod safety;
 pub mod steps;
 pub mod window;
 
 pub use notice::{Channel, Notice, Outlet, Payload, Severity};
-pub use profile::Profile;
 pub use safety::{Predicate, PredicateError, RuleScope, SafetyRule};
 pub use window::Window;
 mod probe;
+pub mod rollouts;
 
 pub use probe::{
     Alarm, Check, Decimal, DecimalError, DnsRecord, Metric, Missing, PostgresqlRole, Probe, Threshold, Vantage,
@@ -436,4 +437,8 @@ impl Manifest {
         let rds = self.databases().map(|(name, _, _)| name);
         rds.chain(self.postgres().map(|(name, _)| name)).chain(declared)
     }
+}
+
+pub(crate) fn promotes(manifest: &Manifest) -> bool {
+    manifest.writer == WriterMode::Single && manifest.promoted().next().is_some()
 }

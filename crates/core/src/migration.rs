@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::fleet::apply::questions;
 use crate::ids::{RunId, StepId};
 use crate::manifest::steps::Question;
 use crate::plan::{Action, Role, Step};
+use crate::progress::questions;
 use crate::run::{Direction, Run, WorkState};
 use crate::time::Timestamp;
 

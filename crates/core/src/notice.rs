@@ -13,19 +13,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::attention::{self, Item, Kind};
+use crate::attention::{self, Item};
 use crate::aws_event::{self, Ask, AwsEvent};
-use crate::decide::loss::words;
 use crate::engine::{AgentPresence, View};
+use crate::episode::{HANDED_ON_AFTER, IN_DOUBT, Kind, ROUND, closes, is_settled, reminds, times_passed};
 use crate::execute::Job;
 use crate::fleet::{Command, Fleet, Service};
-use crate::ids::{AgentId, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
-use crate::manifest::{Channel, Manifest, Notice, Outlet, Severity};
+use crate::ids::{AgentId, IntentSeq, RegionId, ServiceId, StepId, Token};
+use crate::manifest::{Notice, Outlet};
 use crate::plan::{Action, Alert, Retry};
 use crate::run::Direction;
-use crate::time::{Timestamp, duration_millis};
+use crate::time::Timestamp;
+use crate::wording::words;
+
+pub use crate::episode::{Episode, Episodes, NOT_TO, Telling, drops_repeats, is_end, run_name, sent_as};
 
 /// After this time without success another agent, or the topic of another region, is tried.
 const TIME: Duration = Duration::from_secs(60);
@@ -36,18 +37,8 @@ const RETRY: Retry =
 const RETRY_TEST: Retry = Retry { attempts_max: 5, ..RETRY };
 /// An agent that has had a notice for so long, and is gone, will not say what came of it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(180);
-/// An agent that was restarted goes on with its notice within this time.
-const HANDED_ON_AFTER: Duration = Duration::from_secs(20);
-/// A FIFO topic drops repeats for five minutes. By clocks that may be wrong an agent repeats a notice for two
-/// ([`crate::execute::repeat`]), and waits for some seconds before it does.
-const HANDED_ON_WITHIN: Duration = Duration::from_secs(100);
-/// A notice that every agent or topic refused is tried again after this time: a receiver may be down for longer than the attempts
-/// of [`AGENTS_MAX`] agents take.
-const ROUND: Duration = Duration::from_secs(300);
 /// After an hour it is given up.
 const ROUNDS_MAX: u64 = 12;
-/// What comes back within this time after its end is the same episode: a link that flaps pages once.
-const SAME_WITHIN: Duration = Duration::from_secs(60);
 
 /// Agents that try one notice of a channel other than SNS, each with its own attempts.
 const AGENTS_MAX: usize = 4;
@@ -62,232 +53,9 @@ const BURST_MAX: usize = IN_HAND_MAX / 2;
 const FIRST_ASKS_MAX: usize = 16;
 /// Alerts of earlier episodes of the same kind that are still to be closed; the oldest are left to people.
 const UNCLOSED_MAX: usize = 8;
-/// Reminders of one notice. Who has not answered so many does not read the channel.
-const REMINDERS_MAX: u64 = 100;
 /// "Healthy again" is sent after this time, so that a service that flaps is not reported as healthy. Longer than
 /// [`SAME_WITHIN`], after which a new outage is committed and withdraws it.
 const RECOVERED_AFTER: Duration = Duration::from_secs(90);
-
-/// In a mail server's answer, and in the `topic` of [`Telling::Published`]: the receivers that the server refused follow.
-pub const NOT_TO: &str = "; not to ";
-
-/// Ends the entry of [`Episode::refused`] for a notice that is repeated with a mark.
-const IN_DOUBT: char = '?';
-
-/// The newest of each kind.
-pub type Episodes = BTreeMap<Kind, Episode>;
-
-/// Something that people are notified of once.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Episode {
-    pub at: Timestamp,
-    pub subject: String,
-    /// Where the service goes, or should go: agents there are asked first.
-    pub to: RegionId,
-    /// What is wrong, and the consequence.
-    pub text: String,
-    /// The notification, for each notice of the manifest, as steps of a run would be named.
-    pub told: BTreeMap<StepId, Telling>,
-    /// Topics that refused it, and agents that could not send it, each with the number of the round. Also the notices that may
-    /// have arrived, and are sent again with a mark.
-    pub refused: BTreeSet<String>,
-    pub ended: Option<Timestamp>,
-    /// The person who has said that they deal with it: nobody is reminded any more.
-    pub acknowledged: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", tag = "state")]
-pub enum Telling {
-    Due,
-    /// An agent may publish it.
-    Asked {
-        agent: AgentId,
-        seq: IntentSeq,
-        topic: String,
-        at: Timestamp,
-        /// When another agent had it first, which is lost and may have published it.
-        first_at: Option<Timestamp>,
-    },
-    Published {
-        agent: AgentId,
-        topic: String,
-    },
-    /// Certainly not published. The topic of another region is tried, if one is left.
-    Refused {
-        reason: String,
-    },
-    /// Nobody knows whether it was published; it is not tried again.
-    Failed {
-        reason: String,
-    },
-}
-
-impl Telling {
-    /// May another agent publish it again if the one that has it is lost?
-    fn may_be_handed_on(&self, now: Timestamp) -> bool {
-        let Self::Asked { topic, at, first_at, .. } = self else { return false };
-        let first = first_at.unwrap_or(*at);
-        is_fifo(topic) && now.since(*at) >= HANDED_ON_AFTER && now.since(first) < HANDED_ON_WITHIN
-    }
-}
-
-impl Episode {
-    pub fn new(kind: Kind, at: Timestamp, subject: &str, to: &RegionId, text: &str, manifest: &Manifest) -> Self {
-        let heard = manifest.notices.iter().filter(|notice| is_for(notice, kind));
-        let told = heard.filter_map(Notice::step).map(|step| (step, Telling::Due)).collect();
-        let (subject, text) = (subject.to_owned(), text.to_owned());
-        Self { at, subject, to: to.clone(), text, told, refused: BTreeSet::new(), ended: None, acknowledged: None }
-    }
-
-    /// For what a step of a run publishes to the topics of SNS, or nobody else needs to hear.
-    pub(crate) fn without_topics(&mut self, manifest: &Manifest) {
-        self.told.retain(|step, _| sent_as(manifest, step).is_none_or(|notice| notice.topics().is_none()));
-    }
-
-    /// The notice `step`, if this agent may be asked now to send it there.
-    pub(crate) fn due(
-        &mut self,
-        kind: Kind,
-        (step, topic): (&StepId, &str),
-        agent: &AgentId,
-        manifest: &Manifest,
-        now: Timestamp,
-    ) -> Option<&mut Telling> {
-        if self.was_refused(topic, now) || self.was_refused(&attempt(step, agent), now) {
-            return None;
-        }
-        if self.reminders_due(kind, manifest, now).any(|due| due == *step) {
-            self.begin_reminder(step);
-        }
-        if self.closing_due(manifest, now).any(|due| due == *step) {
-            self.told.insert(step.clone(), Telling::Due);
-        }
-        let telling = self.told.get_mut(step)?;
-        let is_due = match &*telling {
-            Telling::Due | Telling::Refused { .. } => true,
-            Telling::Asked { agent: last, topic: same, .. } => {
-                last != agent && same == topic && telling.may_be_handed_on(now)
-            }
-            Telling::Published { .. } | Telling::Failed { .. } => false,
-        };
-        is_due.then_some(telling)
-    }
-
-    /// Reminders that are due: the trouble lasts, and nobody has acknowledged it.
-    fn reminders_due<'a>(
-        &'a self,
-        kind: Kind,
-        manifest: &'a Manifest,
-        now: Timestamp,
-    ) -> impl Iterator<Item = StepId> + 'a {
-        let notices = self.reminded(kind, manifest);
-        notices.filter_map(move |(notice, every)| {
-            let nth = times_passed(self.at, every, now);
-            let step = reminder(&notice.name, nth).filter(|_| (1..=REMINDERS_MAX).contains(&nth))?;
-            let is_same = |known: &StepId| match reminds(known) {
-                Some((_, name)) => name == notice.name,
-                None => notice.step().as_ref() == Some(known),
-            };
-            let is_open = |telling: &Telling| matches!(telling, Telling::Due | Telling::Asked { .. });
-            let mut earlier = self.told.iter().filter(|(known, _)| is_same(known));
-            let waits = earlier.any(|(known, telling)| *known == step || is_open(telling));
-            (!waits).then_some(step)
-        })
-    }
-
-    /// The notices that are repeated now, and how often.
-    fn reminded<'a>(&'a self, kind: Kind, manifest: &'a Manifest) -> impl Iterator<Item = (&'a Notice, Duration)> + 'a {
-        let lasts = kind.needs_a_person_now() && self.ended.is_none() && self.acknowledged.is_none();
-        let notices = manifest.notices.iter().filter(move |notice| lasts && is_for(notice, kind));
-        notices.filter_map(|notice| Some((notice, notice.repeat.filter(|every| !every.is_zero())?)))
-    }
-
-    /// It takes the place of the reminder before it.
-    fn begin_reminder(&mut self, step: &StepId) {
-        let notice = reminds(step).map(|(_, name)| name);
-        self.told.retain(|known, _| reminds(known).is_none_or(|(_, name)| Some(name) != notice));
-        self.told.insert(step.clone(), Telling::Due);
-    }
-
-    /// While a notice was refused everywhere, all are asked anew in each round.
-    fn round(&self, now: Timestamp) -> u64 {
-        times_passed(self.at, ROUND, now)
-    }
-
-    /// Was anything refused in this round?
-    fn is_in_round(&self, now: Timestamp) -> bool {
-        let round = format!("#{}", self.round(now));
-        self.refused.iter().any(|place| place.ends_with(&round))
-    }
-
-    /// This topic, or this attempt of an agent, was refused.
-    pub(crate) fn note_refusal(&mut self, place: &str, now: Timestamp) {
-        let round = format!("#{}", self.round(now));
-        self.refused.retain(|known| known.ends_with(&round) || known.ends_with(IN_DOUBT));
-        self.refused.insert(format!("{place}{round}"));
-    }
-
-    /// Nobody knows whether this notice arrived. True if it is sent again, with a mark: to a FIFO topic always, since that drops
-    /// early repeats; elsewhere once, since a receiver that always answers late would show every attempt.
-    pub(crate) fn repeat_with_mark(&mut self, step: &StepId, topic: &str) -> bool {
-        self.refused.insert(format!("{step}{IN_DOUBT}")) || is_fifo(topic)
-    }
-
-    fn was_refused(&self, place: &str, now: Timestamp) -> bool {
-        self.refused.contains(&format!("{place}#{}", self.round(now)))
-    }
-
-    /// Alerts of this episode that are open at their receivers though it is over.
-    fn closing_due<'a>(&'a self, manifest: &'a Manifest, now: Timestamp) -> impl Iterator<Item = StepId> + 'a {
-        let over = self.over_at().is_some_and(|over| over <= now);
-        self.open_alerts(manifest).filter(move |_| over)
-    }
-
-    fn open_alerts<'a>(&'a self, manifest: &'a Manifest) -> impl Iterator<Item = StepId> + 'a {
-        let keyed = manifest.notices.iter().filter(|notice| notice.outlet().is_some_and(Outlet::knows_keys));
-        let sent = keyed.filter(|notice| {
-            let telling = notice.step().and_then(|step| self.told.get(&step));
-            telling.is_some_and(|telling| !matches!(telling, Telling::Due))
-        });
-        let steps = sent.filter_map(|notice| closed_by(&notice.name, self.at));
-        steps.filter(|step| !self.told.contains_key(step))
-    }
-
-    /// Has no agent had any notice of it yet?
-    pub(crate) fn is_unheard(&self) -> bool {
-        self.told.values().all(|telling| *telling == Telling::Due)
-    }
-
-    pub fn is_about(&self, subject: &str) -> bool {
-        self.subject == subject
-    }
-
-    /// Has it not ended, or so recently that the same trouble would be a part of it?
-    pub fn lasts(&self, now: Timestamp) -> bool {
-        self.ended.is_none_or(|ended| now.since(ended) < SAME_WITHIN)
-    }
-
-    /// When the same trouble would be a new episode.
-    pub fn over_at(&self) -> Option<Timestamp> {
-        self.ended.map(|ended| ended.plus(SAME_WITHIN))
-    }
-
-    /// For people: who was notified.
-    pub fn telling(&self) -> String {
-        let one = |(step, telling): (&StepId, &Telling)| match telling {
-            Telling::Due => format!("{step} is due"),
-            Telling::Asked { agent, topic, .. } => format!("{agent} publishes it to {topic}"),
-            Telling::Published { agent, topic } => format!("{agent} has published it to {topic}"),
-            Telling::Refused { reason } | Telling::Failed { reason } => format!("{step} failed: {reason}"),
-        };
-        let mut notices = self.told.iter().filter(|(step, _)| closes(step).is_none()).peekable();
-        if notices.peek().is_none() {
-            return "nobody: the manifest has no `notices`".to_owned();
-        }
-        notices.map(one).collect::<Vec<_>>().join("; ")
-    }
-}
 
 /// Puts a new episode in the place of the last one of its kind. Alerts that the last one left open are closed all the same.
 pub(crate) fn begin(service: &mut Service, kind: Kind, mut episode: Episode) {
@@ -300,108 +68,6 @@ pub(crate) fn begin(service: &mut Service, kind: Kind, mut episode: Episode) {
         episode.told.extend(newest.map(|step| (step, Telling::Due)));
     }
     service.episodes.insert(kind, episode);
-}
-
-/// Every channel once that wants to hear of this kind, however many services share it. One that reaches anybody else as well is
-/// another channel: some people may be notified twice, and nobody is left out.
-pub(crate) fn channels<'m>(
-    manifests: impl Iterator<Item = &'m Manifest>,
-    kind: Kind,
-) -> Vec<(&'m Manifest, &'m Notice)> {
-    let mut covered = BTreeSet::new();
-    let notices = manifests.flat_map(|manifest| manifest.notices.iter().map(move |notice| (manifest, notice)));
-    let heard = notices.filter(|(_, notice)| is_for(notice, kind));
-    heard
-        .filter(|(_, notice)| {
-            let places = places(notice);
-            let is_new = places.iter().any(|place| !covered.contains(place));
-            covered.extend(places);
-            is_new
-        })
-        .collect()
-}
-
-/// Does the notice want to hear of this kind?
-pub(crate) fn is_for(notice: &Notice, kind: Kind) -> bool {
-    notice.severity == Severity::Info || kind.pages()
-}
-
-pub(crate) fn is_settled(telling: &Telling) -> bool {
-    matches!(telling, Telling::Published { .. } | Telling::Failed { .. })
-}
-
-/// The step that closes the alert of an episode that began at `of`.
-fn closed_by(notice: &str, of: Timestamp) -> Option<StepId> {
-    StepId::new(format!("close-{:013}-{notice}", of.as_millis())).ok()
-}
-
-/// When the episode began whose alert `step` closes, and the name of the notice.
-fn closes(step: &StepId) -> Option<(Timestamp, &str)> {
-    let (of, notice) = step.as_str().strip_prefix("close-")?.split_once('-')?;
-    Some((Timestamp::from_millis(of.parse().ok()?), notice))
-}
-
-/// How many times `every` has passed since `began`.
-fn times_passed(began: Timestamp, every: Duration, now: Timestamp) -> u64 {
-    duration_millis(now.since(began)).checked_div(duration_millis(every)).unwrap_or_default()
-}
-
-fn reminder(notice: &str, nth: u64) -> Option<StepId> {
-    StepId::new(format!("again-{nth:03}-{notice}")).ok()
-}
-
-/// The number of the reminder that `step` sends, and the name of the notice.
-fn reminds(step: &StepId) -> Option<(u64, &str)> {
-    let (nth, notice) = step.as_str().strip_prefix("again-")?.split_once('-')?;
-    Some((nth.parse().ok()?, notice))
-}
-
-/// Does `step` only close an alert?
-pub fn is_end(step: &StepId) -> bool {
-    closes(step).is_some()
-}
-
-/// The notice of the manifest that `step` sends or closes.
-pub fn sent_as<'m>(manifest: &'m Manifest, step: &StepId) -> Option<&'m Notice> {
-    if let Some((_, name)) = reminds(step) {
-        return manifest.notices.iter().find(|notice| notice.name == name);
-    }
-    let closed = closes(step).map(|(_, name)| name);
-    manifest.notices.iter().find(|notice| match closed {
-        Some(name) => notice.name == name && notice.outlet().is_some_and(Outlet::knows_keys),
-        None => notice.step().as_ref() == Some(step),
-    })
-}
-
-/// Where it arrives, as far as the manifest says so: two notices with an equal place reach the same people.
-pub(crate) fn places(notice: &Notice) -> Vec<String> {
-    match &notice.channel {
-        Channel::Sns(topics) => topics.values().cloned().collect(),
-        Channel::Outlet(Outlet::Webhook { payload, secret }) => vec![format!("{} {secret}", payload.name())],
-        Channel::Outlet(Outlet::Email { to, .. }) => to.iter().map(|address| format!("email {address}")).collect(),
-    }
-}
-
-pub(crate) fn may_go_to(notice: &Notice, topic: &str) -> bool {
-    match notice.topics() {
-        Some(topics) => topics.values().any(|known| known == topic),
-        None => notice.label() == topic,
-    }
-}
-
-/// For [`Episode::note_refusal`]: this agent could not send this notice.
-pub(crate) fn attempt(step: &StepId, agent: &AgentId) -> String {
-    format!("{step} {agent}")
-}
-
-/// Does the receiver know a repeat of this notice by its key?
-pub fn drops_repeats(action: &Action) -> bool {
-    matches!(action, Action::SnsNotify { topic_arn, .. } if is_fifo(topic_arn))
-        || matches!(action, Action::Notify { outlet, .. } if outlet.knows_keys())
-}
-
-fn is_fifo(topic: &str) -> bool {
-    topic.ends_with(".fifo")
 }
 
 /// What is committed of a notice of which nobody knows whether it arrived.
@@ -436,11 +102,6 @@ pub(crate) fn follow(service: &mut Service, items: &[Item], now: Timestamp) -> b
         }
     }
     changed
-}
-
-/// The name under which agents know it: no run has it, since theirs end in a generation.
-pub fn run_name(service: &ServiceId) -> Option<RunId> {
-    RunId::new(format!("{service}-note")).ok()
 }
 
 /// Is it a notice beside the runs? It carries its service's generation and belongs to none: taking it ends no older lease, and
@@ -661,7 +322,7 @@ impl InHand {
         *count = count.saturating_add(1);
     }
 
-    fn all(&self, agent: &AgentId) -> usize {
+    pub(crate) fn all(&self, agent: &AgentId) -> usize {
         self.0.get(agent).map_or(0, |channels| channels.values().sum())
     }
 

@@ -12,7 +12,8 @@ use crate::lease::Throttle;
 use crate::manifest::steps::{OnFailure, Question};
 use crate::manifest::{Outlet, RecordSet};
 use crate::shift::Shares;
-use crate::time::Timestamp;
+use crate::time::{Timestamp, duration_millis};
+use crate::wording::words;
 
 mod database;
 mod role;
@@ -38,6 +39,11 @@ const POSTGRES_CALL_LIFETIME: Duration = Duration::from_secs(5);
 pub const PROGRAM_LIFETIME: Duration = Duration::from_secs(60);
 /// Longer than any election, and than a restart of all coordinators one by one.
 pub const PROGRAM_ALONE: Duration = Duration::from_secs(45);
+/// The name under which its plan is a procedure.
+pub const MIGRATION: &str = "migration";
+/// A plan may state a loss that is smaller than the present one by this much. CloudWatch reports the lag of a replica once a
+/// minute, so the expected loss of a healthy service rises and falls by more than a minute.
+pub(crate) const PLAN_TOLERANCE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
@@ -489,7 +495,7 @@ impl Plan {
 
     /// Is it a move for good to another region, in phases that take weeks?
     pub fn is_migration(&self) -> bool {
-        self.kind == PlanKind::Procedure && self.procedure.as_deref() == Some(crate::planner::MIGRATION)
+        self.kind == PlanKind::Procedure && self.procedure.as_deref() == Some(MIGRATION)
     }
 
     pub fn step(&self, id: &StepId) -> Option<&Step> {
@@ -518,5 +524,100 @@ impl Plan {
             }
         }
         Ok(())
+    }
+}
+
+impl PredictedLoss {
+    /// The writes of how long a time; absent when nobody knows.
+    pub fn total(&self) -> Option<Duration> {
+        match self {
+            Self::Nothing => Some(Duration::ZERO),
+            Self::Lag { lag, age, .. } => Some(lag.saturating_add(*age)),
+            Self::Unknown => None,
+        }
+    }
+
+    /// The target is known to have every write up to this moment.
+    pub fn through(&self) -> Option<Timestamp> {
+        match self {
+            Self::Lag { lag, measured_at, .. } if *measured_at > Timestamp::default() => Some(measured_at.minus(*lag)),
+            Self::Nothing | Self::Lag { .. } | Self::Unknown => None,
+        }
+    }
+
+    /// When the outage that it is counted to was first seen, or the plan was made.
+    pub fn counted_to(&self) -> Option<Timestamp> {
+        match self {
+            Self::Lag { age, measured_at, .. } if *measured_at > Timestamp::default() => Some(measured_at.plus(*age)),
+            Self::Nothing | Self::Lag { .. } | Self::Unknown => None,
+        }
+    }
+
+    /// Is it more than the other? What nobody knows is more than anything known.
+    pub fn exceeds(&self, other: &Self) -> bool {
+        match (self.total(), other.total()) {
+            (_, None) => false,
+            (None, Some(_)) => true,
+            (Some(mine), Some(others)) => mine > others,
+        }
+    }
+
+    /// Does it exceed the loss that a plan states by more than the tolerance? Then the plan is refused.
+    pub fn outgrows(&self, stated: &Self) -> bool {
+        match (self.total(), stated.total()) {
+            (Some(now), Some(stated)) if stated > Duration::ZERO => now > stated.saturating_add(PLAN_TOLERANCE),
+            (Some(_) | None, _) => self.exceeds(stated),
+        }
+    }
+
+    pub fn within(&self, objective: Duration) -> bool {
+        self.total().is_some_and(|total| total <= objective)
+    }
+
+    /// What is expected after `time` more, in which the old region may go on accepting writes.
+    pub fn after(&self, time: Duration) -> Self {
+        let mut later = self.clone();
+        if let Self::Lag { age, .. } = &mut later {
+            *age = age.saturating_add(time);
+        }
+        later
+    }
+
+    /// The word for it in the subjects of approvals.
+    pub fn bound(&self) -> String {
+        match self.total() {
+            Some(Duration::ZERO) => "nothing".to_owned(),
+            Some(total) => format!("at-most-{}ms", duration_millis(total)),
+            None => "unknown".to_owned(),
+        }
+    }
+
+    /// Does an approval that was given for `bound` cover it?
+    pub fn is_covered_by(&self, bound: &str) -> bool {
+        let accepted = match bound {
+            "unknown" => return true,
+            "nothing" => Some(0),
+            _ => bound.strip_prefix("at-most-").and_then(|rest| rest.strip_suffix("ms")).and_then(|ms| ms.parse().ok()),
+        };
+        let accepted: Option<u64> = accepted;
+        match (self.total(), accepted) {
+            (Some(total), Some(accepted)) => duration_millis(total) <= accepted,
+            (None, _) | (_, None) => false,
+        }
+    }
+
+    /// For people.
+    pub fn in_words(&self) -> String {
+        match self {
+            Self::Nothing => "nothing: no database is promoted".to_owned(),
+            Self::Lag { lag, age, observer, signal, .. } => format!(
+                "the writes of up to {} (lag {}{}, measured {} earlier by {observer})",
+                words(lag.saturating_add(*age)),
+                words(*lag),
+                if signal.is_empty() { String::new() } else { format!(" by {signal}") },
+                words(*age)
+            ),
+            Self::Unknown => "unknown: replication lag was never measured while both regions were up".to_owned(),
+        }
     }
 }

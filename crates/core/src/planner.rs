@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::decide::loss::{self, LagSample, Onset};
+use self::closing::closing_plan;
 use crate::detect;
 use crate::facts::partition;
 use crate::fleet::Service;
-use crate::fleet::apply::{closing_plan, needs_a_proof, run_id};
 use crate::ids::{RegionId, ServiceId, StepId};
+use crate::loss::{self, LagSample, Onset};
 use crate::manifest::{Manifest, RecordSet, Severity, Steer, TrafficRecord, WriterMode};
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Role, Step};
+use crate::progress::fence::needs_a_proof;
+use crate::run::run_id;
 use crate::shift::Shares;
 
 mod clients;
+pub(crate) mod closing;
 mod copies;
 mod custom;
 mod gateways;
@@ -27,8 +30,8 @@ mod switchover;
 mod writers;
 
 pub use custom::{custom_steps, in_words, misplaced, plan_procedure};
-pub use migration::{MIGRATION, plan_migration, unplannable};
-pub use protect::{has_databases, plan_protect, plan_rejoin};
+pub use migration::{plan_migration, unplannable};
+pub use protect::{plan_protect, plan_rejoin};
 pub use shift::plan_shift;
 pub use switchover::{LAG_MAX, advice, plan_switchover, reopens_within};
 use writers::Moved;

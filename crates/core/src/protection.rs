@@ -11,51 +11,28 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decide::loss::{LagSample, words};
-use crate::detect::Verdict;
 use crate::engine::first_change::changes;
 use crate::fleet::Service;
 use crate::ids::RegionId;
+use crate::loss::LagSample;
 use crate::manifest::{ResourceKind, WriterMode};
-use crate::plan::{Action, Plan, Step};
+use crate::plan::{Plan, Step};
 use crate::planner::PlanError;
 use crate::time::Timestamp;
+use crate::wording::words;
 
 mod again;
 #[cfg(test)]
 mod tests;
 mod watch;
 
+pub use crate::fitness::{Cause, Fitness, Looks, Obstacle};
+pub use crate::progress::standby::targets;
 pub use again::{Again, again, overdue};
 pub use watch::{LOOKS_NEEDED, Watch, due};
 
 /// CloudWatch publishes the lag of a replica once a minute. A lag that is older than this says nothing about now.
 const LAG_AGE_MAX: Duration = Duration::from_secs(900);
-
-/// What kind of thing stands in the way: it decides which command is recommended. In the order in which it is told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Cause {
-    /// The region gave its write authority up without proof, and is not closed since.
-    Unclosed,
-    /// There is no replica of the database, or it does not replicate.
-    Replica,
-    /// The replica is further behind than the loss objective allows.
-    Lag,
-    /// Nodes, pods, tasks or brokers.
-    Capacity,
-    /// The DNS records cannot be changed.
-    Names,
-    /// The manifest has no way to move the service there.
-    Manifest,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
-    pub cause: Cause,
-    /// What is wrong, and often what to do.
-    pub text: String,
-}
 
 /// What one look of a failover's plan saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,14 +40,6 @@ pub enum Seen {
     Well,
     Stops(String),
     /// Denied, throttled, or nobody there who could look.
-    Unknown(String),
-}
-
-/// Could this region take over?
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fitness {
-    Fit,
-    Unfit(Obstacle),
     Unknown(String),
 }
 
@@ -83,75 +52,6 @@ pub enum Protection {
     Unprotected { to: RegionId, cause: Cause, text: String },
     /// None is known to be able to, and not all are known to be unable.
     Unknown { text: String },
-}
-
-impl Cause {
-    pub const ALL: [Self; 6] = [Self::Unclosed, Self::Replica, Self::Lag, Self::Capacity, Self::Names, Self::Manifest];
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Unclosed => "unclosed",
-            Self::Replica => "replica",
-            Self::Lag => "lag",
-            Self::Capacity => "capacity",
-            Self::Names => "names",
-            Self::Manifest => "manifest",
-        }
-    }
-
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|cause| cause.name() == name)
-    }
-
-    /// What is missing where this look is stopped.
-    const fn of_look(action: &Action) -> Self {
-        if action.looks_at_replica() {
-            Self::Replica
-        } else if action.looks_at_name() {
-            Self::Names
-        } else {
-            // The planner's other looks are at nodes, pods, tasks and brokers.
-            Self::Capacity
-        }
-    }
-}
-
-/// One round of looks at the regions that a service could move to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Looks {
-    /// Version of the manifest, and the active region, that they were taken for.
-    pub version: u64,
-    pub active: RegionId,
-    pub regions: BTreeMap<RegionId, Fitness>,
-}
-
-impl Fitness {
-    /// Nobody can look at a region that is lost: there the observers' verdict counts. A standby whose looks pass may be down only
-    /// because it is idle.
-    #[must_use]
-    pub fn with_verdict(self, region: &RegionId, verdict: Option<Verdict>) -> Self {
-        match self {
-            Self::Unknown(text) if verdict == Some(Verdict::Down) => {
-                Self::Unfit(Obstacle { cause: Cause::Capacity, text: format!("{region} is DOWN: {text}") })
-            }
-            Self::Fit | Self::Unfit(_) | Self::Unknown(_) => self,
-        }
-    }
-}
-
-impl Looks {
-    /// Why `to` could not take over from the present active region. None: it could, or nobody knows.
-    pub fn against(&self, service: &Service, to: &RegionId) -> Option<&Obstacle> {
-        match self.regions.get(to).filter(|_| self.version == service.version && self.active == service.active)? {
-            Fitness::Unfit(obstacle) => Some(obstacle),
-            Fitness::Fit | Fitness::Unknown(_) => None,
-        }
-    }
-}
-
-/// Regions that the service could move to.
-pub fn targets(service: &Service) -> impl Iterator<Item = &RegionId> {
-    service.manifest.regions.keys().filter(|region| **region != service.active)
 }
 
 /// The looks with which the plan begins, in the region that would take over. They change nothing.
@@ -255,4 +155,14 @@ pub fn conclude(service: &Service, regions: BTreeMap<RegionId, Fitness>) -> Opti
     let text = obstacles.iter().map(|(_, obstacle)| obstacle.text.as_str()).collect::<Vec<_>>().join("; ");
     let (to, first) = obstacles.into_iter().next()?;
     Some(Protection::Unprotected { to, cause: first.cause, text })
+}
+
+impl Looks {
+    /// Why `to` could not take over from the present active region. None: it could, or nobody knows.
+    pub fn against(&self, service: &Service, to: &RegionId) -> Option<&Obstacle> {
+        match self.regions.get(to).filter(|_| self.version == service.version && self.active == service.active)? {
+            Fitness::Unfit(obstacle) => Some(obstacle),
+            Fitness::Fit | Fitness::Unknown(_) => None,
+        }
+    }
 }

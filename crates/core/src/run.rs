@@ -6,16 +6,20 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decide::{Conclusion, JudgementRecord};
-use crate::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId};
+use crate::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, ServiceId, StepId};
+use crate::judgement::Conclusion;
+use crate::judgement::record::JudgementRecord;
 use crate::manifest::AutomaticMode;
 use crate::plan::{Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
 use crate::time::Timestamp;
+use crate::wording::words;
 
 /// Most intents one direction of one step may use, whatever its retry says: a bound on the log.
 pub const INTENTS_MAX: usize = 64;
 /// Most lines a run's timeline keeps.
 pub const TIMELINE_MAX: usize = 1024;
+/// Who starts an automatic run, in the audit and in the run.
+pub const BY_ITSELF: &str = "mesh";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
@@ -461,4 +465,49 @@ pub fn effect_key(run: &RunId, step: &StepId, direction: Direction) -> String {
         Direction::Forward => format!("{run}/{step}"),
         Direction::Undo => format!("{run}/{step}/undo"),
     }
+}
+
+impl MeasuredLoss {
+    /// For people.
+    pub fn in_words(&self) -> String {
+        match self {
+            Self::Nothing { because } => format!("nothing: {because}"),
+            Self::Time { lost, source } => format!("the writes of {} (by {source})", words(*lost)),
+            Self::Bytes { lost, source } => format!("{lost} bytes of the old primary's log (by {source})"),
+            Self::After { through, outage, closed, bytes_at_least, source } => {
+                let before = outage.map_or_else(
+                    || format!("up to {through}"),
+                    |outage| format!("up to {} before the outage was first seen", words(outage.since(*through))),
+                );
+                let closed = closed.map_or_else(
+                    || "no proof of when the old region stopped accepting writes".to_owned(),
+                    |closed| {
+                        format!(
+                            "the old region was certainly closed {} after that moment",
+                            words(closed.since(*through))
+                        )
+                    },
+                );
+                let bytes = bytes_at_least.map(|bytes| format!("; at least {bytes} bytes of it were seen"));
+                format!(
+                    "not measurable exactly: the target has everything {before} ({source}), and lacks what was \
+                     accepted later; {closed}{}",
+                    bytes.unwrap_or_default()
+                )
+            }
+            Self::Unknown { reason } => reason.clone(),
+        }
+    }
+}
+
+impl Run {
+    /// Does it go on until the provider shows the result, whatever that takes?
+    pub fn is_endless(&self, direction: Direction) -> bool {
+        self.plan.kind == PlanKind::Fence && direction == Direction::Forward
+    }
+}
+
+/// `<service>-g<generation>`; fails only for a service name that the manifest check would have refused.
+pub fn run_id(service: &ServiceId, generation: Generation) -> Result<RunId, crate::ids::NameError> {
+    RunId::new(format!("{service}-g{generation}"))
 }

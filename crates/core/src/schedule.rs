@@ -3,91 +3,24 @@
 //! Whether the service can move is decided when it is due: by the planner, the verdicts and the rules of that moment. If the
 //! switchover cannot start in time, people are notified and it is not tried again.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
+use crate::fleet::schedule::is_changed;
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, ServiceId};
-use crate::manifest::{Manifest, RecordData, Steer};
-use crate::plan::PlanKind;
+use crate::manifest::{Manifest, RecordData};
 use crate::run::Run;
 use crate::time::Timestamp;
 
-/// Longest wait for a switchover that cannot start at its time. Later, people may have come to work, or clients may be back.
-pub const LATE_MAX: Duration = Duration::from_secs(15 * 60);
+pub use crate::fleet::schedule::{LATE_MAX, Scheduled, Ttls};
+
 /// Nobody remembers what was scheduled longer ago.
 pub const AHEAD_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Scheduled {
-    pub to: RegionId,
-    pub at: Timestamp,
-    /// The SPIFFE id of who scheduled it: the run begins in that name.
-    pub by: String,
-    /// Why it did not start. It stays until people schedule another one, cancel this one, or move the service.
-    pub missed: Option<String>,
-}
-
-impl Scheduled {
-    /// Is it too late to start it?
-    pub fn is_over(&self, now: Timestamp) -> bool {
-        now.since(self.at) > LATE_MAX
-    }
-}
 
 /// From so long before a scheduled switchover on, resolvers are to forget the names' answers soon: longer than almost any TTL.
 pub const TTLS_AHEAD: Duration = Duration::from_secs(24 * 3600);
 /// And for so long after any move: people may want to go back.
 pub const TTLS_KEPT: Duration = Duration::from_secs(3600);
-
-/// For how long resolvers may keep the answers of a service's names.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Ttls {
-    /// At most `policy.ttl-before-move`, whatever the records of the manifest say.
-    pub short: bool,
-    /// No run has written the names since that changed.
-    pub unwritten: bool,
-}
-
-impl Service {
-    /// As its names are published now.
-    pub fn published(&self) -> Cow<'_, Self> {
-        let Some(most) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {
-            return Cow::Borrowed(self);
-        };
-        let mut service = self.clone();
-        let names = service.manifest.traffic.iter_mut().filter(|record| is_changed(record.steer));
-        let sets = names.flat_map(|record| {
-            record.active.values_mut().chain(record.variants.values_mut().map(|variant| &mut variant.answers)).flatten()
-        });
-        for set in sets {
-            if let RecordData::Values { ttl_seconds, .. } = &mut set.data {
-                *ttl_seconds = (*ttl_seconds).min(u32::try_from(most.as_secs()).unwrap_or(u32::MAX));
-            }
-        }
-        Cow::Owned(service)
-    }
-
-    /// A run of this kind writes the names, as they are to be published.
-    pub(crate) fn sees_names_written(&mut self, kind: PlanKind) {
-        self.ttls.unwritten &= match kind {
-            PlanKind::Failover | PlanKind::Switchover | PlanKind::TrafficRepair | PlanKind::Shift => false,
-            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure => {
-                true
-            }
-        };
-    }
-}
-
-/// Health checks move the others, whose records stay as they were set up.
-const fn is_changed(steer: Steer) -> bool {
-    match steer {
-        Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => true,
-        Steer::Route53Health => false,
-    }
-}
 
 /// May resolvers keep any of its answers for longer than the policy wants before a move?
 fn keeps_long(manifest: &Manifest, most: Duration) -> bool {

@@ -9,12 +9,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fleet::Service;
 use crate::ids::RegionId;
 use crate::manifest::check::RECORD_SETS_MAX;
 use crate::manifest::{Manifest, RecordKind, RecordSet, Routing, StandbyServes, Steer, TrafficRecord, WriterMode};
-
-pub mod measured;
 
 /// Route 53's highest weight.
 pub const WEIGHT_MAX: u32 = 255;
@@ -80,7 +77,7 @@ impl Shares {
         &self.0
     }
 
-    fn total(&self) -> u32 {
+    pub(crate) fn total(&self) -> u32 {
         self.0.values().sum()
     }
 
@@ -91,7 +88,7 @@ impl Shares {
     }
 
     /// Does `destination` get a larger part here than in `before`?
-    fn gains(&self, destination: &str, before: &Self) -> bool {
+    pub(crate) fn gains(&self, destination: &str, before: &Self) -> bool {
         let weight = |of: &Self| u64::from(of.0.get(destination).copied().unwrap_or_default());
         weight(self) * u64::from(before.total()) > weight(before) * u64::from(self.total())
     }
@@ -133,39 +130,6 @@ impl Manifest {
     fn destinations(&self) -> BTreeSet<&str> {
         let variants = self.traffic.iter().flat_map(|record| record.variants.keys().map(String::as_str));
         self.regions.keys().map(RegionId::as_str).chain(variants).collect()
-    }
-}
-
-impl Service {
-    /// The shares as they are, with the active region's 100 % written out.
-    pub fn shares_now(&self) -> Shares {
-        if self.shares.is_empty() { Shares::whole(self.active.as_str()) } else { self.shares.clone() }
-    }
-
-    /// What the name answers now, if nobody else changed it.
-    pub fn answers_now(&self, record: &TrafficRecord) -> Result<Vec<RecordSet>, String> {
-        let published = self.published();
-        let same = |other: &&TrafficRecord| other.name == record.name;
-        let record = published.manifest.traffic.iter().find(same).unwrap_or(record);
-        if record.follows_writer {
-            return answers(&published.manifest, record, &Shares::whole(self.active.as_str()));
-        }
-        answers(&published.manifest, record, &self.shares_now())
-    }
-
-    /// The manifest as agents should find the names: during a shift they answer the mixture, not the active region alone; around
-    /// a planned move their TTLs are short.
-    pub fn watched_manifest(&self) -> Manifest {
-        let mut manifest = self.manifest.clone();
-        if self.shares.is_empty() && !self.ttls.short {
-            return manifest;
-        }
-        for (record, own) in manifest.traffic.iter_mut().zip(&self.manifest.traffic) {
-            if let Ok(sets) = self.answers_now(own) {
-                record.active.insert(self.active.clone(), sets);
-            }
-        }
-        manifest
     }
 }
 
@@ -213,13 +177,6 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
     manifest.shared_names().try_for_each(|record| answers(manifest, record, shares).map(drop))
 }
 
-/// The destinations, other than the active region itself, that get more than before.
-pub fn gaining<'s>(service: &Service, shares: &'s Shares) -> Vec<&'s str> {
-    let before = service.shares_now();
-    let names = shares.0.keys().map(String::as_str);
-    names.filter(|name| *name != service.active.as_str() && shares.gains(name, &before)).collect()
-}
-
 /// One record set of the mixture, with its exact part.
 struct Part {
     set: RecordSet,
@@ -262,7 +219,11 @@ pub fn answers(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> 
     Ok(all)
 }
 
-fn own_answers<'m>(manifest: &'m Manifest, record: &'m TrafficRecord, name: &str) -> Result<&'m [RecordSet], String> {
+pub(crate) fn own_answers<'m>(
+    manifest: &'m Manifest,
+    record: &'m TrafficRecord,
+    name: &str,
+) -> Result<&'m [RecordSet], String> {
     let variant = record.variants.get(name).map(|variant| &variant.answers);
     let of_region = || record.active.get(manifest.region_of(name)?);
     let sets = variant.or_else(of_region).map(Vec::as_slice);

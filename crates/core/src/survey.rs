@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::shares::Measure;
 use crate::ids::RegionId;
 use crate::manifest::keys::Written;
 use crate::manifest::{Manifest, RecordSet};
-use crate::shift::measured::Measure;
 
 pub mod alike;
+pub mod shares;
 mod sight;
 
 pub use sight::{Known, Sight};

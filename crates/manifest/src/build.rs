@@ -11,10 +11,11 @@ use mesh_core::kinds::{self, Declared};
 use mesh_core::manifest::keys::{Kind, Record, Written};
 use mesh_core::manifest::{
     AutomaticMode, Channel, Decimal, LossPolicy, Manifest, Notice, Objectives, Outlet, Payload, Placement, Policy,
-    PostgresInstance, Profile, ProtectPolicy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource,
+    PostgresInstance, ProtectPolicy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource,
     ResourceKind, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer, TrafficRecord, Variant,
     Verification, WriterMode,
 };
+use mesh_core::profile::Profile;
 use mesh_core::rollout::{RolloutSpec, Stage};
 
 use crate::read::{Value, Values};

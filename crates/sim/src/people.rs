@@ -6,14 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_core::access::{self, Role};
-use mesh_core::decide::{loss, safety};
 use mesh_core::detect;
 use mesh_core::fleet::{Applied, Command, Fleet, Reply, Service};
 use mesh_core::gate::PERMIT_FOR;
 use mesh_core::ids::{KeyId, RegionId, RunId, ServiceId};
+use mesh_core::loss;
 use mesh_core::plan::{Plan, PlanKind};
 use mesh_core::planner;
 use mesh_core::run::{Approval, Cause, Direction, Run};
+use mesh_core::safety;
 use mesh_core::time::Timestamp;
 
 use crate::consensus::{Role as Office, coordinator};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::attention::{Item, Remedy, Wait};
-use mesh_core::aws_event::{self, AwsEvent};
+use mesh_core::attention::{Item, Remedy, Wait, aws_events};
+use mesh_core::aws_event::AwsEvent;
 use mesh_core::decide::{JudgementRecord, left_standing};
 use mesh_core::detect::Verdict;
 use mesh_core::fleet::{Freeze, Service};
@@ -63,7 +63,7 @@ impl View {
         let line = |event: &AwsEvent| {
             format!("{}, heard {}: {}", event.facts.subject(), text::time(event.at), event.facts.code)
         };
-        aws_event::explaining(&events, service, then).into_iter().map(line).collect()
+        aws_events::explaining(&events, service, then).into_iter().map(line).collect()
     }
 
     pub fn of(status: v1::GetStatusResponse) -> Result<Self, Unreadable> {

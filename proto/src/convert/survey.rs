@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::manifest::keys::Written;
-use mesh_core::shift::measured::Measure;
+use mesh_core::survey::shares::Measure;
 use mesh_core::survey::{
     Answer, CLUSTERS_MAX, Cluster, DATABASES_MAX, DEPLOYMENTS_MAX, Database, Depth, Examination, FINDING_TEXT_MAX,
     FINDINGS_MAX, Finding, Inventory, Level, NAMES_MAX, NAMESPACES_MAX, NODE_GROUPS_MAX, NodeGroup, Question, SETS_MAX,

@@ -46,8 +46,8 @@ use mesh_core::run::{
 };
 use mesh_core::schedule::{Scheduled, Ttls};
 use mesh_core::shift::Shares;
-use mesh_core::shift::measured::Measure;
 use mesh_core::signal::{Reading, Signal};
+use mesh_core::survey::shares::Measure;
 use mesh_core::survey::{
     self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Level, NodeGroup, Sight, Zone, ZoneName,
 };

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use mesh_core::lease::stretched;
-use mesh_core::manifest::Profile;
+use mesh_core::profile::Profile;
 use mesh_core::run::Run;
 use mesh_core::time::{Timestamp, duration_millis};
 use mesh_demo::child::Programs;

@@ -65,7 +65,7 @@ impl Judge {
             self.effects.authority_at = index;
         }
         for (service, state) in &fleet.services {
-            let writers = mesh_core::fleet::apply::writers(&state.authority);
+            let writers = mesh_core::apply::writers(&state.authority);
             if writers.len() > 1 {
                 self.violated(at, "OneWriter", format!("{service}: {writers:?} are granted at {index}"));
             }

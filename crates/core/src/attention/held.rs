@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use super::wait::approvals;
-use super::{Item, Kind, Remedy, quoted};
+use super::{Item, Kind, Remedy};
 use crate::engine::gives_back;
-use crate::fleet::apply::{
-    abort_is_accepted, can_be_skipped, consents_missing, one_way_step_taken, questions, stalled, unanswered_fence,
-};
 use crate::fleet::{Fleet, Service};
 use crate::ids::StepId;
 use crate::manifest::steps::Question;
 use crate::migration;
 use crate::plan::{Plan, PlanKind, Step};
+use crate::progress::consent::consents_missing;
+use crate::progress::fence::unanswered_fence;
+use crate::progress::{abort_is_accepted, can_be_skipped, one_way_step_taken, questions, stalled};
 use crate::run::{Direction, Need, Run, RunState, Stall, WorkState};
 use crate::time::{Timestamp, countdown};
+use crate::wording::quoted;
 
 /// Pods, nodes and records need some time in every failover.
 const PATIENCE: Duration = Duration::from_secs(60);

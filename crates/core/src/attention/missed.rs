@@ -1,8 +1,9 @@
 //! A scheduled switchover that did not start.
 
-use super::{Item, Kind, Remedy, quoted};
+use super::{Item, Kind, Remedy};
 use crate::fleet::Service;
 use crate::time::Timestamp;
+use crate::wording::quoted;
 
 pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
     let scheduled = service.scheduled.as_ref()?;

@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
-use super::{Item, Kind, Remedy, quoted};
+use super::{Item, Kind, Remedy};
 use crate::fleet::{Closing, Fleet, Service};
 use crate::ids::RegionId;
 use crate::run::{Direction, WorkState};
 use crate::time::Timestamp;
+use crate::wording::quoted;
 
 /// The newest first: it is the one that people are notified of.
 pub(super) fn items(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<Item> {

@@ -1,8 +1,8 @@
 //! A service that no standby could take over.
 
 use super::Remedy;
+use crate::fitness::Cause;
 use crate::ids::ServiceId;
-use crate::protection::Cause;
 
 /// `cause` is the name of a [`Cause`].
 pub(super) fn remedies(service: &ServiceId, cause: &str) -> Vec<Remedy> {

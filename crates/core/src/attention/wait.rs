@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::quoted;
 use crate::engine;
-use crate::fleet::apply::{closes_old_region, consents_missing, predecessors_settled};
 use crate::fleet::{AuthorityState, Fleet, Service};
 use crate::ids::StepId;
 use crate::plan::{Action, Step};
+use crate::progress::consent::consents_missing;
+use crate::progress::fence::closes_old_region;
+use crate::progress::predecessors_settled;
 use crate::run::{Direction, OutcomeResult, Run, RunState, Stall, StallKind, Work, WorkState};
 use crate::time::{Timestamp, countdown};
+use crate::wording::quoted;
 
 /// The leader gives a due step to an agent within milliseconds: one that waits longer lacks an agent.
 const GIVEN_WITHIN: Duration = Duration::from_secs(2);
@@ -190,7 +192,7 @@ fn not_given(
         if run.awaits_release(step) {
             return Some((format!("{} cannot be undone and waits for an approval", step.id), None, Then::GoesOn));
         }
-        if let Some((rule, first)) = crate::decide::safety::gate(fleet, run, step) {
+        if let Some((rule, first)) = crate::safety::gate(fleet, run, step) {
             return Some((format!("safety rule {}: {} must finish first", rule.name, first.id), None, Then::GoesOn));
         }
     }

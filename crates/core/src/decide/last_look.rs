@@ -7,16 +7,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::loss::{Onset, PLAN_TOLERANCE, expected, onset, samples};
 use super::next::may_lose_unasked;
-use crate::detect::{self, Evidence, RegionVerdict, SETTLE, Verdict};
+use crate::detect::{self, Evidence, SETTLE};
 use crate::fleet::{Command, Fleet, Service};
 use crate::ids::{RegionId, ServiceId};
-use crate::lease::due::Due;
+use crate::ledger::due::Due;
+use crate::loss::{Onset, expected, onset, samples};
 use crate::manifest::LossPolicy;
-use crate::plan::PredictedLoss;
+use crate::plan::{PLAN_TOLERANCE, PredictedLoss};
 use crate::run::{Cause, Run};
 use crate::time::Timestamp;
+use crate::verdict::{RegionVerdict, Verdict};
 
 /// A new leader waits up to this long for measurements before it asks people. Agents find it within [`SETTLE`].
 const PATIENCE: Duration = SETTLE.saturating_mul(2);

@@ -4,26 +4,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::loss::{Onset, expected, onset, samples};
-use super::{
-    Conclusion, Judgement, JudgementRecord, RuleResult, RuleState, WAVE_SIZE, judge, left_standing, next_standby,
-    order, safety,
-};
-use crate::attention::Kind;
-use crate::detect::{self, Evidence, Verdict};
-use crate::fleet::apply::leases::fence_seen;
-use crate::fleet::apply::{consents_missing, unanswered_fence, was_given_up};
-use crate::fleet::{Command, Fleet, Service};
+use super::next_standby;
+use super::{Conclusion, Judgement, JudgementRecord, RuleResult, RuleState, judge, left_standing, order};
+use crate::detect::{self, Evidence};
+use crate::episode::Kind;
+use crate::fleet::{Command, Fleet, Service, WAVE_SIZE};
 use crate::ids::{Hash32, RegionId, ServiceId};
+use crate::judgement::record::clip;
+use crate::loss::{Onset, expected, onset, samples};
 use crate::manifest::AutomaticMode;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
-use crate::planner;
-use crate::protection::targets;
-use crate::run::{Cause, Need, Run, RunState};
+use crate::progress::consent::consents_missing;
+use crate::progress::fence::{fence_seen, unanswered_fence, was_given_up};
+use crate::progress::standby::{has_next_standby, targets};
+use crate::run::{BY_ITSELF, Cause, Need, Run, RunState};
 use crate::time::Timestamp;
+use crate::verdict::Verdict;
+use crate::{planner, safety};
 
-/// Who starts an automatic run, in the audit and in the run.
-pub const BY_ITSELF: &str = "mesh";
 /// What blocks for less than so many times `sustained` is not worth waking anybody: a wave, a dependency, a new leader.
 const BLOCKED_FOR: u32 = 2;
 /// A growth of the expected loss below this is not worth an entry of the log.
@@ -47,9 +45,7 @@ pub fn next(fleet: &Fleet, evidence: &Evidence, hash: &dyn Fn(&Plan) -> Hash32) 
 pub fn needs_a_look(fleet: &Fleet, service: &Service) -> bool {
     match service.current_run.as_ref().and_then(|run| fleet.runs.get(run)) {
         // While one is under way nothing begins, but its loss may decide something, and its target may fail.
-        Some(run) if !service.gives_up_unasked(run) => {
-            loss_decides(run, fleet.now) || next_standby::exists(service, run)
-        }
+        Some(run) if !service.gives_up_unasked(run) => loss_decides(run, fleet.now) || has_next_standby(service, run),
         Some(_) | None => service.manifest.policy.automatic != AutomaticMode::Off,
     }
 }
@@ -59,7 +55,7 @@ pub fn may_command(fleet: &Fleet, judgement: &Judgement) -> bool {
     let moving = || {
         let service = fleet.services.get(&judgement.service)?;
         let run = fleet.runs.get(service.current_run.as_ref()?)?;
-        Some(loss_decides(run, fleet.now) || next_standby::exists(service, run))
+        Some(loss_decides(run, fleet.now) || has_next_standby(service, run))
     };
     match judgement.conclusion {
         Conclusion::Act { .. } | Conclusion::Notify { .. } => true,
@@ -79,11 +75,9 @@ pub fn commands(
     let mut commands: Vec<Command> = judgements.iter().filter_map(|one| grown_loss(fleet, one, evidence)).collect();
     commands.extend(judgements.iter().filter_map(|one| next_standby::due(fleet, one, evidence, hash)));
     commands.extend(judgements.iter().filter_map(|one| match &one.conclusion {
-        Conclusion::Notify { to, text } => Some(Command::NoteAutomatic {
-            service: one.service.clone(),
-            to: to.clone(),
-            text: super::record::clip(text),
-        }),
+        Conclusion::Notify { to, text } => {
+            Some(Command::NoteAutomatic { service: one.service.clone(), to: to.clone(), text: clip(text) })
+        }
         Conclusion::Blocked { .. } => blocked(fleet, one),
         Conclusion::Nothing { .. } | Conclusion::Act { .. } => None,
     }));
@@ -125,7 +119,7 @@ fn blocked(fleet: &Fleet, judgement: &Judgement) -> Option<Command> {
         return None;
     }
     let to = left_standing(service, &judgement.regions).or_else(|| targets(service).next())?.clone();
-    Some(Command::NoteAutomatic { service: judgement.service.clone(), to, text: super::record::clip(&text) })
+    Some(Command::NoteAutomatic { service: judgement.service.clone(), to, text: clip(&text) })
 }
 
 fn left_to_people(service: &Service, judgement: &Judgement) -> String {

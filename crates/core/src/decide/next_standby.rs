@@ -2,27 +2,24 @@
 
 use std::time::Duration;
 
-use super::loss::{Onset, onset, samples};
-use super::{Judgement, safety, target};
-use crate::detect::{Evidence, Verdict};
-use crate::fleet::apply::{bears, may_change_target};
+use super::{Judgement, target};
+use crate::detect::Evidence;
+use crate::fitness::Cause;
 use crate::fleet::{Command, Fleet, Service};
-use crate::ids::{AgentId, Generation, Hash32, IntentSeq, RegionId, ServiceId, StepId};
+use crate::ids::{Generation, Hash32, RegionId, StepId};
+use crate::judgement::record::clip;
+use crate::loss::{Onset, onset, samples};
 use crate::plan::{Action, Plan, Role};
-use crate::planner;
-use crate::protection::{Cause, looks, targets};
+use crate::progress::standby::{bears, has_next_standby, targets};
+use crate::protection::looks;
 use crate::run::{Need, Run, RunState};
 use crate::time::Timestamp;
+use crate::verdict::Verdict;
+use crate::{planner, safety};
 
 /// A target whose agents are silent for this long is given up, and the run cannot come back to it. An agent restarts, or finds a new
 /// leader, within this time; the grant is held back for longer.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-
-/// Could the run go on to another region, should its target fail?
-pub(crate) fn exists(service: &Service, run: &Run) -> bool {
-    let is_left = |region: &&RegionId| **region != run.plan.to && !run.former_targets.contains_key(*region);
-    targets(service).any(|region| is_left(&region)) && may_change_target(run)
-}
 
 pub(super) fn due(
     fleet: &Fleet,
@@ -31,7 +28,7 @@ pub(super) fn due(
     hash: &dyn Fn(&Plan) -> Hash32,
 ) -> Option<Command> {
     let service = fleet.services.get(&judgement.service)?;
-    let run = fleet.runs.get(service.current_run.as_ref()?).filter(|run| exists(service, run))?;
+    let run = fleet.runs.get(service.current_run.as_ref()?).filter(|run| has_next_standby(service, run))?;
     if fleet.halted(run, evidence.now).is_some() {
         return None;
     }
@@ -63,17 +60,8 @@ pub(super) fn due(
         plan_hash: hash(&plan),
         plan: Box::new(plan),
         safety: safety::evaluate(fleet, service, &to, onset, verdicts, evidence),
-        reason: super::record::clip(&reason),
+        reason: clip(&reason),
     })
-}
-
-/// Calls in the present target that hold a change of target up: their agents are asked to give them up first.
-pub fn in_the_way(fleet: &Fleet, command: &Command) -> Vec<(ServiceId, AgentId, IntentSeq)> {
-    if let Command::ChangeTarget { run, plan, plan_hash, safety, .. } = command {
-        fleet.holds_target(run, plan, *plan_hash, safety)
-    } else {
-        Vec::new()
-    }
 }
 
 /// In a new run the fence waits for the looks. Here it may be done already, and the grant would come before them.

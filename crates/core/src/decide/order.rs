@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::WAVE_SIZE;
-use crate::fleet::{Fleet, Service};
+use crate::fleet::{Fleet, Service, WAVE_SIZE};
 use crate::ids::{RegionId, RunId, ServiceId};
 use crate::run::{Cause, Run, RunState};
 

@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use super::loss::{Onset, words};
-use super::{RuleResult, RuleState, order, safety, target};
-use crate::detect::{self, Evidence, Pattern, RegionVerdict, Verdict};
-use crate::drill::days;
+use super::{RuleResult, RuleState, order, target};
+use crate::detect::{self, Evidence};
 use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
+use crate::loss::Onset;
 use crate::manifest::{AutomaticMode, LossPolicy};
 use crate::plan::PredictedLoss;
-use crate::planner;
 use crate::time::Timestamp;
+use crate::verdict::{Pattern, RegionVerdict, Verdict};
+use crate::wording::{days, words};
+use crate::{planner, safety};
 
 fn result(rule: &'static str, state: RuleState, text: impl Into<String>) -> RuleResult {
     RuleResult { rule, state, text: text.into() }
@@ -152,7 +153,8 @@ fn wave(fleet: &Fleet, service: &Service) -> RuleResult {
     match order::full(fleet, &service.active) {
         Some(text) => result("wave", RuleState::Blocks, text),
         None => {
-            let text = format!("{} of {} places of the wave are taken", order::moving(fleet).len(), super::WAVE_SIZE);
+            let text =
+                format!("{} of {} places of the wave are taken", order::moving(fleet).len(), crate::fleet::WAVE_SIZE);
             result("wave", RuleState::Held, text)
         }
     }

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::loss::{LagSample, Onset, expected, onset, samples};
-use crate::detect::{self, Evidence, Observer, RegionVerdict, SILENCE_MAX, Verdict};
+use crate::detect::{self, Evidence, Observer, SILENCE_MAX};
+use crate::fitness::Obstacle;
 use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
+use crate::loss::{LagSample, Onset, expected, onset, samples};
 use crate::manifest::RegionRole;
 use crate::plan::PredictedLoss;
-use crate::protection::{Obstacle, targets};
+use crate::progress::standby::targets;
+use crate::verdict::{RegionVerdict, Verdict};
 
 /// What speaks against a region as the target.
 pub(super) fn unfit(

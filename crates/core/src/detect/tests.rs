@@ -5,6 +5,7 @@ use super::*;
 use crate::fixtures::{self, EAST, WEST};
 use crate::manifest::{Check, Probe, Vantage};
 use crate::signal::Reading;
+use crate::verdict::Quorum;
 
 mod grey;
 mod noise;

@@ -5,11 +5,10 @@
 use std::time::Duration;
 
 use super::View;
-use crate::decide::next::BY_ITSELF;
-use crate::detect::Verdict;
 use crate::fleet::{AuthorityState, Command, Service};
 use crate::plan::Action;
-use crate::run::{Cause, Run, RunState, Work, WorkState};
+use crate::run::{BY_ITSELF, Cause, Run, RunState, Work, WorkState};
+use crate::verdict::Verdict;
 
 /// For so long a run waits for a verdict that is neither down nor healthy: a new leader hears its observers within seconds.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,13 +1,13 @@
 //! A switchover that does not take over in time gives the old region the writer back. Nobody has to be awake for it: until
 //! the promotion, everything that the run did can be undone.
 
-use crate::decide::next::BY_ITSELF;
 use crate::fleet::Command;
-use crate::fleet::apply::{closes_old_region, one_way_step_taken};
 use crate::ids::StepId;
 use crate::plan::{Action, PlanKind};
 use crate::planner::reopens_within;
-use crate::run::{Need, Run, RunState};
+use crate::progress::fence::closes_old_region;
+use crate::progress::one_way_step_taken;
+use crate::run::{BY_ITSELF, Need, Run, RunState};
 use crate::time::Timestamp;
 
 /// Can the mesh end the run without being asked, so that the old region goes on?

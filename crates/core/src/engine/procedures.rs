@@ -2,10 +2,11 @@
 
 use super::ready_at;
 use crate::detect::{Evidence, SETTLE};
-use crate::fleet::apply::{predecessors_settled, wanted};
 use crate::fleet::{Command, Fleet, Service};
 use crate::ids::{RegionId, RunId, ServiceId, StepId};
 use crate::plan::{Action, PlanKind, Step};
+use crate::progress::other_runs::wanted;
+use crate::progress::predecessors_settled;
 use crate::rollout::gate::{self, Verdict};
 use crate::run::{Direction, Run, RunState, WorkState};
 use crate::time::Timestamp;

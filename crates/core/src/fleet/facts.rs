@@ -4,7 +4,7 @@
 //! still hold the same state. What people and agents said stands in the commands, which are compared themselves.
 
 use super::Service;
-use crate::notice::Telling;
+use crate::episode::Telling;
 use crate::run::{MeasuredLoss, Run, RunState, Work, WorkState};
 
 impl Run {

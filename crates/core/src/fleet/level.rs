@@ -6,8 +6,7 @@
 
 use std::cmp::Ordering;
 
-use super::apply::{Change, Outcome, conflict};
-use super::{Command, Fleet, Reply};
+use super::Command;
 
 /// What this version supports. A new kind of command, a new field or another meaning of an old one comes with the next.
 pub const LEVEL: u32 = if cfg!(feature = "next-level") { CURRENT + 1 } else { CURRENT };
@@ -97,20 +96,10 @@ impl Command {
     }
 }
 
-impl Fleet {
-    pub(super) fn raise_level(&mut self, level: u32) -> Outcome {
-        if level <= self.level {
-            return Err(conflict(format!("the mesh has level {} already", self.level)));
-        }
-        self.level = level;
-        let text = format!("every coordinator supports level {level}");
-        Ok(Change { reply: Reply::Ok, touched: Vec::new(), text })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fleet::Fleet;
 
     #[test]
     fn a_level_is_committed_once_every_coordinator_supports_it_and_never_lowered() {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::access;
+use crate::apply::{CALL_LIFETIME, writers};
 use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, view};
-use crate::fleet::apply::{CALL_LIFETIME, writers};
 use crate::fleet::{AuthorityState, Command, Fleet, RefusalCode, Reply};
 use crate::ids::{Generation, KeyId, RunId};
 use crate::plan::{Action, RdsStep, Step};

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::ids::{RegionId, ServiceId};
-use crate::lease::closing::FenceSeen;
+use crate::ledger::Ledger;
+use crate::ledger::closing::{Case, Closing, FenceSeen, closing};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::clients::{CLIENTS, Clients, Moved};
+use crate::clients::CLIENTS;
 use crate::ids::RegionId;
 use crate::kinds::{postgres, rds};
+use crate::manifest::clients::{Clients, Moved};
 use crate::manifest::{
     Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode,
 };

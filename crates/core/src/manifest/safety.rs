@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::plan::{KINDS, Step};
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SafetyRule {
     pub name: String,
@@ -76,14 +74,6 @@ impl Predicate {
             Self::Lag { resource, .. } | Self::ItemsEqual { resource, .. } => Some(resource),
             Self::RegionsOn { .. } | Self::After { .. } => None,
         }
-    }
-}
-
-/// Is the step of this kind, or of this id?
-pub fn is_of_kind(step: &Step, kind: &str) -> bool {
-    match KINDS.iter().any(|(name, _)| *name == kind) {
-        true => step.action.role().kind() == Some(kind),
-        false => step.id.as_str() == kind,
     }
 }
 

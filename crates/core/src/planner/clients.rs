@@ -166,11 +166,11 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use crate::clients::{Clients, Moved};
     use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
     use crate::fleet::Service;
     use crate::ids::StepId;
     use crate::manifest::check::check;
+    use crate::manifest::clients::{Clients, Moved};
     use crate::manifest::{Manifest, RecordData, StandbyServes};
     use crate::plan::{Action, Plan, Role, Step};
     use crate::planner::{Evidence, plan_failover, plan_switchover};

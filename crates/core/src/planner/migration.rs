@@ -7,18 +7,14 @@ use std::time::Duration;
 
 use super::copies::{copy, copy_again};
 use super::custom::{Ends, in_words, of_mesh, procedure_step};
-use super::protect::promotes;
 use super::{PlanError, finish, moving, plan_switchover, unfit};
 use crate::fleet::Service;
 use crate::ids::{RegionId, StepId};
 use crate::manifest::migration::Migration;
 use crate::manifest::steps::{ProcedureStep, Question};
-use crate::manifest::{Manifest, RecordData};
+use crate::manifest::{Manifest, RecordData, promotes};
 use crate::migration::{CUTOVER, FINISH, MOVE};
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Reversibility, STEPS_MAX, Step};
-
-/// The name under which its plan is a procedure.
-pub const MIGRATION: &str = "migration";
+use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibility, STEPS_MAX, Step};
 
 /// Nobody takes a region away alone.
 const PEOPLE_TO_FINISH: u32 = 2;

@@ -1,11 +1,10 @@
 //! A region that was left becomes a standby again: each of its databases follows the active region's.
 
 use super::{Builder, PlanError, finish};
-use crate::fleet::{AuthorityState, Service};
+use crate::fleet::{AuthorityState, Service, has_databases};
 use crate::ids::{Generation, RegionId};
 use crate::kinds::writer::Past;
 use crate::kinds::writers;
-use crate::manifest::{Manifest, WriterMode};
 use crate::plan::{Plan, PlanKind, PredictedLoss};
 
 /// The databases of `region` follow those of the active one. Without one: of the region that the service left last.
@@ -75,15 +74,6 @@ fn check_not_writing(service: &Service, region: &RegionId) -> Result<(), PlanErr
         return Err(PlanError::Unfit { reason: format!("{region} has write authority: nothing is rebuilt there") });
     }
     Ok(())
-}
-
-/// Does another region have to replicate what the active one writes?
-pub fn has_databases(service: &Service) -> bool {
-    promotes(&service.manifest)
-}
-
-pub(super) fn promotes(manifest: &Manifest) -> bool {
-    manifest.writer == WriterMode::Single && manifest.promoted().next().is_some()
 }
 
 fn left_last(service: &Service) -> Result<&RegionId, PlanError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError, RETRY, RETRY_NOTICE, finish, kinds, steer, step_id};
-use crate::fleet::Service;
+use crate::fleet::{Service, shares};
 use crate::ids::{RegionId, StepId};
 use crate::manifest::{Manifest, RecordData, RecordSet, Severity, StandbyServes, TrafficRecord, WriterMode};
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Step};
@@ -21,7 +21,7 @@ pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError>
     if *shares == service.shares_now() && service.current_run.is_none() {
         return Err(unfit(format!("the traffic of {} goes to {shares} already: nothing to do", manifest.service)));
     }
-    let gaining = shift::gaining(service, shares);
+    let gaining = shares::gaining(service, shares);
     let to = target(service, &gaining)?;
     let mut builder = Builder { manifest, from: active, to, target_is_new: false, steps: Vec::new() };
     let mut ready = BTreeSet::new();

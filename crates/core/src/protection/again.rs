@@ -4,18 +4,15 @@
 //! It is the run of `meshctl protect`, once after each move: what fails or is aborted is for people. Nor does the mesh give up writes
 //! that only the left region has. An RDS instance is kept with them under another name; a PostgreSQL server is rebuilt in its place.
 
-use crate::decide::WAVE_SIZE;
-use crate::fleet::{Authority, Command, Fleet, Service};
+use crate::fleet::{Authority, Command, Fleet, Service, WAVE_SIZE, has_databases};
 use crate::ids::{RegionId, ServiceId};
 use crate::manifest::ProtectPolicy;
-use crate::notice::Episode;
 use crate::plan::PlanKind;
-use crate::planner::has_databases;
 use crate::run::{MeasuredLoss, Run, RunState};
 use crate::time::Timestamp;
 
 use super::{Cause, Looks, Protection, is_overdue};
-use crate::attention::Kind;
+use crate::episode::{Episode, Kind};
 
 /// What is to be done about the region that the service has left.
 #[derive(Clone, Debug, PartialEq, Eq)]

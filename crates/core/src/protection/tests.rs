@@ -11,6 +11,7 @@ use crate::ids::RunId;
 use crate::manifest::Resource;
 use crate::notice::{self, Telling};
 use crate::planner::{self, Evidence};
+use crate::verdict::Verdict;
 
 /// A round every five minutes.
 const ROUND: u64 = 300;

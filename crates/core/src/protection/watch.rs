@@ -1,12 +1,11 @@
 //! What one leader remembers between its looks, and when it is worth an entry of the log.
 
-use crate::attention::Kind;
 use crate::fleet::{Command, Fleet};
 use crate::ids::ServiceId;
-use crate::notice::Episode;
 use crate::time::Timestamp;
 
 use super::{Cause, Protection};
+use crate::episode::{Episode, Kind};
 
 /// Looks that must agree before anybody is notified: a replica that restarts is no alarm.
 pub const LOOKS_NEEDED: u32 = 2;
@@ -74,7 +73,7 @@ pub fn due(fleet: &Fleet, id: &ServiceId, watch: &Watch) -> Option<Command> {
                 to: to.clone(),
                 since: bad.since,
                 cause: *cause,
-                text: crate::attention::quoted(text),
+                text: crate::wording::quoted(text),
             })
         }
         (Protection::Unprotected { .. } | Protection::Unknown { .. }, _) => None,

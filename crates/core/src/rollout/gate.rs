@@ -1,10 +1,11 @@
 //! What the agents' answers to a check say about the next stage of a rollout: it passes, it fails, or nobody knows.
 
 use super::RolloutSpec;
-use crate::detect::{Evidence, Sees, Standing, Vote};
+use crate::detect::{Evidence, Standing, Vote};
 use crate::fleet::Service;
 use crate::ids::RegionId;
 use crate::manifest::Check;
+use crate::verdict::Sees;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {

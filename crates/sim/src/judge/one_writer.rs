@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use mesh_core::apply::writers;
 use mesh_core::fleet::AuthorityState;
-use mesh_core::fleet::apply::writers;
 
 use crate::world::World;
 

@@ -5,9 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use mesh_core::decide::next::BY_ITSELF;
 use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::RunState;
+use mesh_core::run::{BY_ITSELF, RunState};
 use mesh_suite::Rig;
 use mesh_suite::policies::{limit, statements};
 use mesh_suite::rig::{LONG, describe};

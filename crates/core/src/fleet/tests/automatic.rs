@@ -5,17 +5,17 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{accepted, all_done, approval, enroll, outcome, play, refused};
-use crate::access;
 use crate::decide::tests::stand::{BROKE, NOW, Stand, healthy, lag, started};
-use crate::decide::{RuleRecord, RuleState, WAVE_SIZE, next};
+use crate::decide::{RuleRecord, RuleState, next};
 use crate::detect::Verdict;
 use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, region, service, start, view};
-use crate::fleet::{Command, Fleet, RefusalCode, Reply};
+use crate::fleet::{Command, Fleet, RefusalCode, Reply, WAVE_SIZE};
 use crate::ids::{RunId, StepId};
 use crate::manifest::{AutomaticMode, Check, LossPolicy, Probe, RuleScope, SafetyRule, Vantage};
 use crate::plan::PredictedLoss;
 use crate::run::{Cause, MeasuredLoss, Need, OutcomeResult, Run, RunState, WorkState};
+use crate::{access, run};
 
 fn run<'f>(fleet: &'f Fleet, id: &str) -> &'f Run {
     &fleet.runs[&RunId::new(id).expect("a run")]
@@ -568,7 +568,7 @@ fn what_has_begun_to_change_goes_on_though_the_region_is_healthy_again() {
     let well = seeing(&stand.fleet, second, Some(Verdict::Healthy));
     assert!(!engine::next(&stand.fleet, &well).iter().any(withdraws));
     let run = RunId::new("maip-g1").expect("a run");
-    let late = Command::Abort { run, by: next::BY_ITSELF.to_owned(), reason: "healthy".to_owned() };
+    let late = Command::Abort { run, by: run::BY_ITSELF.to_owned(), reason: "healthy".to_owned() };
     assert!(refusal(&mut stand.fleet, second, &late).contains("has begun"), "nor is a late proposal accepted");
 }
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::{accepted, refused};
-use crate::attention;
+use crate::apply::report_of_aws_event;
+use crate::attention::{self, aws_events};
 use crate::aws_event::{self, AwsFacts, EVENTS_MAX, Events, KEPT};
 use crate::fixtures::{EAST, WEST, at, fleet, region, service, view};
-use crate::fleet::apply::report_of_aws_event;
 use crate::fleet::{Command, Entity, Fleet, RefusalCode};
 use crate::notice::{self, Telling};
 
@@ -132,7 +132,7 @@ fn an_event_that_aws_has_closed_since_explains_only_what_was_seen_before() {
     let closed = report("c-2", EAST, AwsFacts { status: "closed".to_owned(), ..facts(EAST) }, None);
     accepted(&mut fleet, at(100), &closed);
     let events: Vec<_> = fleet.events.values().collect();
-    let explaining = |second| aws_event::explaining(&events, &fleet.services[&service("maip")], at(second));
+    let explaining = |second| aws_events::explaining(&events, &fleet.services[&service("maip")], at(second));
     assert_eq!(explaining(99), [&fleet.events["c-1"]]);
     assert!(explaining(100).is_empty(), "`status` must not show it as open for a day");
 }

@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::walk::Dice;
+use crate::apply::report_of_aws_event;
 use crate::aws_event::intake::{self, Act, Ages, Heard, Intake, Known, Memory};
 use crate::aws_event::{self, AwsFacts};
 use crate::engine::{AgentPresence, View};
 use crate::execute::{self, CallResult, Job, Next, Observation, Progress, repeat};
 use crate::fixtures::{EAST, WEST, agent, at, fleet, region, service};
-use crate::fleet::apply::report_of_aws_event;
 use crate::fleet::{Command, Fleet};
 use crate::ids::{AgentId, IntentSeq, RegionId};
 use crate::manifest::{Channel, Manifest, Notice, Outlet, Payload, Severity};

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use super::{accepted, all_done, outcome, play, refused};
 use crate::attention::{self, Kind as Attention};
-use crate::decide::WAVE_SIZE;
 use crate::decide::rules::replicated;
 use crate::drill::{Drill, DrillPolicy, Due, Kind, Outcome, STAGE_WAIT_MAX, due, has_room, scheduled, unnoted};
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
-use crate::fleet::{Command, Fleet, RefusalCode, Service};
+use crate::fleet::{Command, Fleet, RefusalCode, Service, WAVE_SIZE};
 use crate::manifest::AutomaticMode;
 use crate::plan::{Action, PlanKind, RdsStep};
 use crate::planner::{plan_protect, plan_switchover};

@@ -1,9 +1,9 @@
 //! What leaves the state, and what a restored state assumes.
 
 use super::{accepted, outcome, refused};
+use crate::apply::{CALL_LIFETIME, ENDED_RUNS_KEPT, GENERATION_MARGIN, INTENT_MARGIN};
 use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, steered, view};
-use crate::fleet::apply::{CALL_LIFETIME, ENDED_RUNS_KEPT, GENERATION_MARGIN, INTENT_MARGIN};
 use crate::fleet::{Command, Fleet, OpenCall, RefusalCode};
 use crate::ids::{Generation, RunId};
 use crate::manifest::WriterMode;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{accepted, refused};
 use crate::access::denied::{Holder, refusal};
 use crate::access::{Identity, Role};
+use crate::apply::coordinators_due;
 use crate::fixtures::{agent, at, fleet};
-use crate::fleet::apply::coordinators_due;
 use crate::fleet::{Command, Entity, Fleet, RefusalCode};
 use crate::ids::Hash32;
 

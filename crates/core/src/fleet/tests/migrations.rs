@@ -206,7 +206,7 @@ impl World {
     }
 
     fn asks(&self, step: &str) -> bool {
-        crate::fleet::apply::questions(run(&self.fleet)).any(|(id, _)| id.as_str() == step)
+        crate::progress::questions(run(&self.fleet)).any(|(id, _)| id.as_str() == step)
     }
 
     fn active(&self) -> &str {

@@ -70,8 +70,8 @@ fn what_observers_saw_stands_until_they_ask_something_else() {
 
 #[test]
 fn the_loss_to_expect_is_the_newest_lag_or_unknown() {
-    use crate::decide::loss::{LagSample, Onset};
     use crate::fixtures::agent;
+    use crate::loss::{LagSample, Onset};
     let fleet = fleet();
     let sample = |at_s: u64, lag_s: u64| LagSample {
         resource: "database".into(),

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{accepted, refused};
+use crate::apply::{certificate_due, replicas_due};
 use crate::attention::{self, Kind};
 use crate::fixtures::{at, fleet, maip, service, view};
-use crate::fleet::apply::{certificate_due, replicas_due};
 use crate::fleet::{Command, Fleet, RefusalCode};
 use crate::manifest::{Channel, Manifest, Notice, Outlet, Severity};
-use crate::notice;
+use crate::{episode, notice};
 
 fn nodes(ids: &[u64]) -> BTreeSet<u64> {
     ids.iter().copied().collect()
@@ -107,7 +107,7 @@ fn a_channel_that_reaches_one_person_more_is_sent_the_notification_too() {
     let (ann, bob) = ("ann@example.com", "bob@example.com");
     let notices = [email(&[ann]), email(&[ann, bob]), email(&[bob])];
     let manifests = notices.map(|notice| Manifest { notices: vec![notice], ..maip() });
-    let sent = notice::channels(manifests.iter(), Kind::Replica);
+    let sent = episode::channels(manifests.iter(), Kind::Replica);
     let sent: Vec<_> = sent.into_iter().map(|(_, notice)| notice.clone()).collect();
     assert_eq!(sent, [email(&[ann]), email(&[ann, bob])]);
 }

@@ -2,9 +2,9 @@
 
 use super::{accepted, all_done, at, outcome, play, refused, run, run_id};
 use crate::access;
+use crate::apply::writers;
 use crate::execute::Job;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service};
-use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet, RefusalCode};
 use crate::plan::{Action, PlanKind, PredictedLoss, RdsStep};
 use crate::planner::plan_switchover;

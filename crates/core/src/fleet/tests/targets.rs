@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{accepted, all_done, approval, enroll, outcome, play, refused};
-use crate::access;
+use crate::apply::writers;
 use crate::decide;
 use crate::decide::tests::stand::{EU, NOW, Stand, down, verdict};
 use crate::detect::{Evidence, Pattern, Verdict};
 use crate::engine;
 use crate::execute::{Next, Observation, Progress};
 use crate::fixtures::{EAST, HASH, WEST, at, region, service, start, view};
-use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet, RefusalCode};
 use crate::ids::{Generation, RunId, StepId};
 use crate::manifest::{LossPolicy, Resource, Standby};
 use crate::plan::Action;
 use crate::protection::{Cause, Fitness, Looks, Obstacle};
 use crate::run::{Direction, Need, OutcomeResult, Run, RunState, WorkState};
+use crate::{access, ahead};
 
 fn run_id() -> RunId {
     RunId::new("maip-g1").expect("a run")
@@ -152,12 +152,12 @@ fn what_is_still_being_changed_in_a_lost_target_is_given_up_before_the_run_goes_
     let second = rounds(&mut stand.fleet, NOW + 1, &[], &["ecs-scale", "rds-await-caught-up"]);
     let change = west_is_lost(&mut stand, second).expect("Europe is ready");
     assert_eq!(refused(&mut stand.fleet, at(second), &change), RefusalCode::Precondition);
-    let calls = decide::in_the_way(&stand.fleet, &change);
+    let calls = ahead::in_the_way(&stand.fleet, &change);
     let [(_, _, seq)] = calls.as_slice() else { panic!("the tasks alone: {calls:?}") };
     let step = StepId::new("ecs-scale-api").expect("a step");
     let (direction, seq, outcome) = (Direction::Forward, *seq, outcome(OutcomeResult::Unknown));
     accepted(&mut stand.fleet, at(second), &Command::CloseIntent { run: run_id(), step, direction, seq, outcome });
-    assert!(decide::in_the_way(&stand.fleet, &change).is_empty());
+    assert!(ahead::in_the_way(&stand.fleet, &change).is_empty());
     accepted(&mut stand.fleet, at(second), &change);
 }
 

@@ -3,12 +3,12 @@
 use crate::access;
 use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view};
-use crate::fleet::apply::writers;
 use crate::fleet::{Command, Fleet};
 use crate::plan::{Action, PlanKind, RdsStep, SecurityGroupPurpose};
 use crate::run::{Approval, OutcomeResult, Run, RunState, Stall, StallKind};
 
 use super::outcome;
+use crate::apply::writers;
 
 /// xorshift64*: Vigna, "An experimental exploration of Marsaglia's xorshift generators, scrambled" (2016).
 pub struct Dice(pub u64);

@@ -7,7 +7,7 @@ use super::{ITEMS_MAX, Problems, TEXT_MAX};
 use crate::ids::StepId;
 use crate::manifest::Manifest;
 use crate::manifest::steps::{Does, ProcedureStep, Question, Side, Task};
-use crate::plan::STEPS_MAX;
+use crate::plan::{self, STEPS_MAX};
 use crate::{planner, words};
 
 const LINE_MAX: usize = 4096;
@@ -60,7 +60,7 @@ fn check_procedures(manifest: &Manifest, found: &mut Problems) {
         let at = format!("procedures.{}", procedure.name);
         let short = procedure.name.len() <= 32 && StepId::new(procedure.name.as_str()).is_ok();
         found.unless(short, &at, format!("{:?} is no name", procedure.name), "1 to 32 of a-z, 0-9, '-', '.', '_'");
-        let is_free = procedure.name != planner::MIGRATION;
+        let is_free = procedure.name != plan::MIGRATION;
         found.unless(is_free, &at, "this name belongs to `migration`", "choose another one, like move");
         let steps = procedure.steps.len();
         found.unless(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{ITEMS_MAX, Problems};
 use crate::manifest::Manifest;
-use crate::rollout::RolloutSpec;
+use crate::manifest::rollouts::RolloutSpec;
 use crate::shift;
 
 /// Longest soak time of one step.

@@ -1,0 +1,300 @@
+//! The one way in which the replicated state changes.
+
+use std::collections::BTreeSet;
+
+use self::runs::Measured;
+use crate::audit::AuditNote;
+use crate::fleet::{Applied, Command, Entity, Fleet, Refusal, RefusalCode, Reply};
+use crate::ids::{RunId, ServiceId};
+use crate::time::Timestamp;
+
+mod aws_events;
+mod certificate;
+mod drills;
+mod erasure;
+mod identities;
+mod journals;
+mod keys;
+pub(crate) mod leases;
+mod level;
+mod manifests;
+mod notices;
+mod orders;
+mod other_runs;
+mod policy;
+mod procedures;
+mod protection;
+mod release;
+mod removal;
+mod replicas;
+mod restored;
+mod returns;
+mod rollouts;
+mod runs;
+mod schedule;
+mod shifts;
+mod steps;
+mod target;
+#[cfg(test)]
+mod tests;
+mod yields;
+
+pub use aws_events::report_of_aws_event;
+pub use certificate::certificate_due;
+pub use erasure::ERASED_AT_ONCE;
+pub use identities::{DENIED_MAX, coordinators_due};
+pub use policy::{FREEZE_MAX, JUDGEMENT_AGE_MAX};
+pub use replicas::replicas_due;
+pub use restored::{GENERATION_MARGIN, INTENT_MARGIN};
+pub use returns::begun_by;
+pub use steps::{CALL_LIFETIME, writers};
+
+/// Most services, agents and keys that one mesh keeps: bounds on memory and on snapshots.
+pub const SERVICES_MAX: usize = 1_000;
+pub const AGENTS_MAX: usize = 10_000;
+pub const KEYS_MAX: usize = 100;
+/// Ended runs of one service that stay in the state; with the next start the oldest leave it, for the history that the
+/// store keeps. So the state is bounded by the number of services, however long they are operated.
+pub const ENDED_RUNS_KEPT: usize = 3;
+
+/// What a command that was accepted changed.
+pub(crate) struct Change {
+    pub(crate) reply: Reply,
+    pub(crate) touched: Vec<Entity>,
+    pub(crate) text: String,
+}
+
+pub(crate) type Outcome = Result<Change, Refusal>;
+
+impl Fleet {
+    /// Applies one committed command stamped `at`. Equal states and commands give equal results on every replica.
+    pub fn apply(&mut self, at: Timestamp, command: &Command) -> Applied {
+        self.now = self.now.max(at);
+        let outcome = self.change(command);
+        let (actor, kind, service, run) = describe(command);
+        let (reply, mut touched, text, refused) = match outcome {
+            Ok(change) => (change.reply, change.touched, change.text, false),
+            Err(refusal) => {
+                let text = refusal.message.clone();
+                (Reply::Refused(refusal), Vec::new(), text, true)
+            }
+        };
+        let retired = match &reply {
+            Reply::RunStarted { run, existing: false } => self.retire_runs(run),
+            Reply::Ok => {
+                if let Command::RemoveService { service, .. } = command {
+                    self.retire_all_runs(service)
+                } else {
+                    Vec::new()
+                }
+            }
+            Reply::RunStarted { .. }
+            | Reply::ManifestApplied { .. }
+            | Reply::IntentOpened { .. }
+            | Reply::Refused(_) => Vec::new(),
+        };
+        touched.extend(retired.iter().map(|run| Entity::Run(run.id.clone())));
+        for service in self.services_of(&touched) {
+            touched.extend(self.follow_other_runs(&service));
+        }
+        for service in self.services_of(&touched) {
+            if self.follow_episodes(&service) {
+                touched.push(Entity::Service(service));
+            }
+        }
+        touched.push(Entity::Mesh);
+        touched.sort();
+        touched.dedup();
+        let run = run.or_else(|| if let Reply::RunStarted { run, .. } = &reply { Some(run.clone()) } else { None });
+        let service =
+            service.or_else(|| run.as_ref().and_then(|run| self.runs.get(run)).map(|run| run.plan.service.clone()));
+        let note = AuditNote { actor, kind: kind.to_owned(), service, run, text, refused };
+        Applied { reply, touched, note, retired }
+    }
+
+    fn services_of(&self, touched: &[Entity]) -> BTreeSet<ServiceId> {
+        let service = |entity: &Entity| match entity {
+            Entity::Service(id) => Some(id.clone()),
+            Entity::Run(id) => self.runs.get(id).map(|run| run.plan.service.clone()),
+            Entity::Mesh | Entity::Agent(_) | Entity::Key(_) | Entity::Denied(_) | Entity::AwsEvent(_) => None,
+        };
+        touched.iter().filter_map(service).collect()
+    }
+
+    fn change(&mut self, command: &Command) -> Outcome {
+        match command {
+            Command::NameMesh { mesh } => self.name_mesh(mesh),
+            Command::ApplyManifest { manifest, source, by, expected_version } => {
+                self.apply_manifest(manifest, source, by, *expected_version)
+            }
+            Command::SetArmed { service, armed, writer, by: _ } => self.set_armed(service, *armed, writer.as_ref()),
+            Command::RemoveService { service, by: _ } => self.remove_service(service),
+            Command::RegisterAgent { agent, region } => self.register_agent(agent, region),
+            Command::RetireAgent { agent, by } => self.retire_agent(agent, by),
+            Command::NoteNewer { service, agent, generation } => self.note_newer(service, agent, *generation),
+            Command::EndOthers { service, wanted } => self.end_others(service, *wanted),
+            Command::ConfirmWriter { service, closed, closing } => self.confirm_writer(service, closed, closing),
+            Command::BindJournal { agent, journal } => self.bind_journal(agent, *journal),
+            Command::ForgetJournal { agent, by: _ } => self.forget_journal(agent),
+            Command::DenyIdentity { holder, reason, by } => self.deny_identity(holder, reason, by),
+            Command::NoteCoordinator { id, name } => self.note_coordinator(*id, name),
+            Command::RetireCoordinator { id, by } => self.retire_coordinator(*id, by),
+            Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals } => {
+                let measured = Measured { loss: loss.as_ref().unwrap_or(&plan.loss), safety };
+                self.start_run(plan, *plan_hash, by, cause, measured, approvals)
+            }
+            Command::ChangeTarget { run, plan, plan_hash, safety, reason } => {
+                self.change_target(run, plan, *plan_hash, safety, reason)
+            }
+            Command::OpenIntent { run, step, direction, agent } => self.open_intent(run, step, *direction, agent),
+            Command::CloseIntent { run, step, direction, seq, outcome } => {
+                self.close_intent(run, step, *direction, *seq, outcome)
+            }
+            Command::NoteStall { run, step, direction, seq, stall } => {
+                self.note_stall(run, step, *direction, *seq, stall.as_ref())
+            }
+            Command::FailStep { run, step, direction, reason } => self.fail_step(run, step, *direction, reason),
+            Command::Grant { run, step } => self.grant(run, step),
+            Command::FinishWait { run, step } => self.finish_wait(run, step),
+            Command::Revoke { run } => self.revoke(run),
+            Command::ProveClosed { run, region, proof } => self.prove_closed(run, region, proof),
+            Command::SetAskList { service, members } => self.set_ask_list(service, members),
+            Command::RetireAskLists { service, version } => self.retire_ask_lists(service, *version),
+            Command::NoteAddress { agent, address } => self.note_address(agent, address.as_deref()),
+            Command::Pause { run, by } => self.pause(run, by),
+            Command::Resume { run, by } => self.resume(run, by),
+            Command::Abort { run, by, reason } => self.abort(run, by, reason),
+            Command::Retry { run, by } => self.retry(run, by),
+            Command::Approve { run, approval, by } => self.approve(run, approval, by),
+            Command::EnrollKey { key, owner, public_key, approvals, by } => {
+                self.enroll_key(key, owner, public_key, approvals, by)
+            }
+            Command::RevokeKey { key, approvals, by: _ } => self.revoke_key(key, approvals),
+            Command::NoteMembership { text, approvals, by: _ } => self.note_membership(text, approvals),
+            Command::Erase { records, runs, approvals, by: _ } => self.erase(records, runs, approvals),
+            Command::Freeze { service, until, by, reason } => self.freeze(service.as_ref(), *until, by, reason),
+            Command::Unfreeze { service, by } => self.unfreeze(service.as_ref(), by),
+            Command::Acknowledge { service, by } => self.acknowledge(service, by),
+            Command::Schedule { service, to, at, by } => self.schedule(service, to, *at, by),
+            Command::Unschedule { service, by: _ } => self.unschedule(service),
+            Command::MissSchedule { service, at, reason } => self.miss_schedule(service, *at, reason),
+            Command::SetTtls { service, short } => self.set_ttls(service, *short),
+            Command::StartDrill { service, kind, to, until, by } => self.start_drill(service, *kind, to, *until, by),
+            Command::EndDrill { service, result, reason, by: _ } => self.end_drill(service, *result, reason),
+            Command::NoteOverdueDrill { service } => self.note_overdue_drill(service),
+            Command::NoteAutomatic { service, to, text } => self.note_automatic(service, to, text),
+            Command::NoteUnprotected { service, to, since, cause, text } => {
+                self.note_unprotected(service, to, *since, *cause, text)
+            }
+            Command::EndEpisode { service, kind } => self.end_episode(service, *kind),
+            Command::NoteReplicas { differing, unclear } => self.note_replicas(differing, *unclear),
+            Command::NoteCertificate { until, programs } => self.note_certificate(*until, programs),
+            Command::NoteAwsEvent { id, region, facts, sent_by, asks } => {
+                self.note_aws_event(id, region, facts, sent_by.as_deref(), asks)
+            }
+            Command::AskNotice { service, kind, event, step, at, topic, agent } => {
+                self.ask_notice(service, (*kind, event.as_deref(), step), *at, topic, agent)
+            }
+            Command::TestNotices { service, by } => self.test_notices(service, by),
+            Command::AcknowledgeNotices { service, by } => self.acknowledge_notices(service, by),
+            Command::CloseNotice { service, seq, outcome } => self.close_notice(service, *seq, outcome),
+            Command::Reconcile { run, note, by } => self.reconcile(run, note, by),
+            Command::Rollout { service, order, by, text } => self.rollout(service, *order, by, text),
+            Command::NoteLoss { run, loss } => self.note_loss(run, loss),
+            Command::RaiseLevel { level } => self.raise_level(*level),
+            Command::Restored { backup, made_at, lost_at, by: _ } => self.restored(*backup, *made_at, *lost_at),
+        }
+    }
+}
+
+/// Who asked, what it is called, and what it is about.
+fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Option<RunId>) {
+    let mesh = || "mesh".to_owned();
+    match command {
+        Command::NameMesh { .. } => (mesh(), "name-mesh", None, None),
+        Command::ApplyManifest { manifest, by, .. } => {
+            (by.clone(), "apply-manifest", Some(manifest.service.clone()), None)
+        }
+        Command::SetArmed { service, armed, by, .. } => {
+            (by.clone(), if *armed { "arm" } else { "disarm" }, Some(service.clone()), None)
+        }
+        Command::RemoveService { service, by } => (by.clone(), "remove-service", Some(service.clone()), None),
+        Command::RegisterAgent { .. } => (mesh(), "register-agent", None, None),
+        Command::RetireAgent { by, .. } => (by.clone(), "retire-agent", None, None),
+        Command::NoteNewer { service, .. } => (mesh(), "note-newer", Some(service.clone()), None),
+        Command::EndOthers { service, .. } => (mesh(), "end-others", Some(service.clone()), None),
+        Command::ConfirmWriter { service, .. } => (mesh(), "confirm-writer", Some(service.clone()), None),
+        Command::BindJournal { .. } => (mesh(), "bind-journal", None, None),
+        Command::ForgetJournal { by, .. } => (by.clone(), "forget-journal", None, None),
+        Command::DenyIdentity { by, .. } => (by.clone(), "deny-identity", None, None),
+        Command::NoteCoordinator { .. } => (mesh(), "note-coordinator", None, None),
+        Command::RetireCoordinator { by, .. } => (by.clone(), "retire-coordinator", None, None),
+        Command::StartRun { plan, by, .. } => (by.clone(), "start-run", Some(plan.service.clone()), None),
+        Command::ChangeTarget { run, .. } => (mesh(), "change-target", None, Some(run.clone())),
+        Command::OpenIntent { run, .. } => (mesh(), "open-intent", None, Some(run.clone())),
+        Command::CloseIntent { run, .. } => (mesh(), "close-intent", None, Some(run.clone())),
+        Command::NoteStall { run, .. } => (mesh(), "note-stall", None, Some(run.clone())),
+        Command::FailStep { run, .. } => (mesh(), "fail-step", None, Some(run.clone())),
+        Command::Grant { run, .. } => (mesh(), "grant", None, Some(run.clone())),
+        Command::FinishWait { run, .. } => (mesh(), "finish-wait", None, Some(run.clone())),
+        Command::Revoke { run } => (mesh(), "revoke", None, Some(run.clone())),
+        Command::ProveClosed { run, .. } => (mesh(), "prove-closed", None, Some(run.clone())),
+        Command::SetAskList { service, .. } => (mesh(), "set-ask-list", Some(service.clone()), None),
+        Command::RetireAskLists { service, .. } => (mesh(), "retire-ask-lists", Some(service.clone()), None),
+        Command::NoteAddress { .. } => (mesh(), "note-address", None, None),
+        Command::Pause { run, by } => (by.clone(), "pause", None, Some(run.clone())),
+        Command::Resume { run, by } => (by.clone(), "resume", None, Some(run.clone())),
+        Command::Abort { run, by, .. } => (by.clone(), "abort", None, Some(run.clone())),
+        Command::Retry { run, by } => (by.clone(), "retry", None, Some(run.clone())),
+        Command::Approve { run, by, .. } => (by.clone(), "approve", None, Some(run.clone())),
+        Command::EnrollKey { by, .. } => (by.clone(), "enroll-key", None, None),
+        Command::RevokeKey { by, .. } => (by.clone(), "revoke-key", None, None),
+        Command::NoteMembership { by, .. } => (by.clone(), "membership", None, None),
+        Command::Erase { by, .. } => (by.clone(), "erase", None, None),
+        Command::Freeze { service, by, .. } => (by.clone(), "freeze", service.clone(), None),
+        Command::Unfreeze { service, by } => (by.clone(), "unfreeze", service.clone(), None),
+        Command::Acknowledge { service, by } => (by.clone(), "acknowledge", Some(service.clone()), None),
+        Command::Schedule { service, by, .. } => (by.clone(), "schedule", Some(service.clone()), None),
+        Command::Unschedule { service, by } => (by.clone(), "unschedule", Some(service.clone()), None),
+        Command::MissSchedule { service, .. } => (mesh(), "miss-schedule", Some(service.clone()), None),
+        Command::SetTtls { service, .. } => (mesh(), "set-ttls", Some(service.clone()), None),
+        Command::StartDrill { service, by, .. } => (by.clone(), "start-drill", Some(service.clone()), None),
+        Command::EndDrill { service, by, .. } => (by.clone(), "end-drill", Some(service.clone()), None),
+        Command::NoteOverdueDrill { service } => (mesh(), "note-overdue-drill", Some(service.clone()), None),
+        Command::NoteAutomatic { service, .. } => (mesh(), "note-automatic", Some(service.clone()), None),
+        Command::NoteUnprotected { service, .. } => (mesh(), "note-unprotected", Some(service.clone()), None),
+        Command::EndEpisode { service, .. } => (mesh(), "end-episode", Some(service.clone()), None),
+        Command::NoteReplicas { .. } => (mesh(), "note-replicas", None, None),
+        Command::NoteCertificate { .. } => (mesh(), "note-certificate", None, None),
+        Command::NoteAwsEvent { .. } => (mesh(), "note-aws-event", None, None),
+        Command::AskNotice { service, .. } => (mesh(), "ask-notice", Some(service.clone()), None),
+        Command::TestNotices { service, by } => (by.clone(), "test-notices", Some(service.clone()), None),
+        Command::AcknowledgeNotices { service, by } => (by.clone(), "acknowledge-notices", Some(service.clone()), None),
+        Command::CloseNotice { service, .. } => (mesh(), "close-notice", Some(service.clone()), None),
+        Command::Reconcile { run, by, .. } => (by.clone(), "reconcile", None, Some(run.clone())),
+        Command::Rollout { service, order, by, .. } => (by.clone(), order.name(), Some(service.clone()), None),
+        Command::NoteLoss { run, .. } => (mesh(), "note-loss", None, Some(run.clone())),
+        Command::RaiseLevel { .. } => (mesh(), "raise-level", None, None),
+        Command::Restored { by, .. } => (by.clone(), "restored", None, None),
+    }
+}
+
+fn refuse(code: RefusalCode, message: impl Into<String>) -> Refusal {
+    Refusal { code, message: message.into() }
+}
+
+fn invalid(message: impl Into<String>) -> Refusal {
+    refuse(RefusalCode::Invalid, message)
+}
+
+fn not_found(message: impl Into<String>) -> Refusal {
+    refuse(RefusalCode::NotFound, message)
+}
+
+pub(crate) fn conflict(message: impl Into<String>) -> Refusal {
+    refuse(RefusalCode::Conflict, message)
+}
+
+fn precondition(message: impl Into<String>) -> Refusal {
+    refuse(RefusalCode::Precondition, message)
+}

@@ -1,0 +1,114 @@
+//! Drills: how one starts and ends. What comes between follows from the service's runs ([`crate::drill`]).
+
+use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use crate::drill::{self, DRILLS_KEPT, Drill, Kind, WITHIN_MAX};
+use crate::fleet::{Entity, Fleet, Refusal, Reply, Service};
+use crate::ids::{RegionId, ServiceId};
+use crate::time::Timestamp;
+use crate::wording::quoted;
+
+impl Fleet {
+    pub(super) fn start_drill(
+        &mut self,
+        id: &ServiceId,
+        kind: Kind,
+        to: &RegionId,
+        until: Timestamp,
+        by: &str,
+    ) -> Outcome {
+        let now = self.now;
+        let service = self.services.get(id).ok_or_else(|| no_service(id))?;
+        // An order whose answer got lost arrives again.
+        if service.drill().is_some_and(|drill| (drill.kind, &drill.away) == (kind, to)) {
+            let text = format!("a drill of {id} does this already");
+            return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
+        }
+        if !service.manifest.regions.contains_key(to) {
+            return Err(invalid(format!("{id} has no region {to}")));
+        }
+        if service.active == *to {
+            return Err(precondition(format!("{id} is active in {to}: a drill moves it to another region and back")));
+        }
+        if until <= now || until.since(now) > WITHIN_MAX {
+            return Err(invalid("a drill starts within the next 24 hours"));
+        }
+        if let Some(freeze) = self.frozen(id, now) {
+            return Err(precondition(format!("{id} is frozen until {}: {}", freeze.until, quoted(&freeze.reason))));
+        }
+        check_is_quiet(service)?;
+        let drill = Drill::new(kind, &service.active, to, by, now, until);
+        let text = format!("drill of {id} ({}) from {} to {to}", kind.name(), drill.home);
+        if let Some(service) = self.services.get_mut(id) {
+            forget_oldest(service);
+            service.drills.push(drill);
+        }
+        Ok(changed(id, text))
+    }
+
+    pub(super) fn end_drill(&mut self, id: &ServiceId, result: drill::Outcome, reason: &str) -> Outcome {
+        let now = self.now;
+        let service = self.services.get_mut(id).ok_or_else(|| no_service(id))?;
+        let Some(drill) = service.drill() else {
+            return Err(precondition(format!("no drill of {id} is going: see `meshctl drills {id}`")));
+        };
+        if result == drill::Outcome::Passed && drill.kind != Kind::Rehearse {
+            return Err(invalid("a drill that moves the service passes by its runs alone"));
+        }
+        service.end_drill(result, quoted(reason), now);
+        Ok(changed(id, format!("the drill of {id} {}: {reason}", result.name())))
+    }
+
+    pub(super) fn note_overdue_drill(&mut self, id: &ServiceId) -> Outcome {
+        if !drill::unnoted(self, self.now).contains(id) {
+            return Err(conflict(format!("no drill of {id} is overdue, or people were notified already")));
+        }
+        // The episode follows from the state, now that it is looked at.
+        Ok(changed(id, format!("a drill of {id} is overdue")))
+    }
+}
+
+/// A drill begins only while nobody does anything else for the service.
+fn check_is_quiet(service: &Service) -> Result<(), Refusal> {
+    let id = &service.manifest.service;
+    if service.unconfirmed || !service.armed {
+        return Err(precondition(format!(
+            "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl arm {id}`"
+        )));
+    }
+    if let Some(drill) = service.drill() {
+        return Err(conflict(format!(
+            "a drill of {id} has been running since {}: `meshctl drills {id}`",
+            drill.started_at
+        )));
+    }
+    let closing = service.closing.values().map(|closing| &closing.run);
+    if let Some(run) = service.current_run.iter().chain(&service.procedure).chain(closing).next() {
+        return Err(conflict(format!("run {run} of {id} has not ended: `meshctl watch {run}`")));
+    }
+    if service.rolling().is_some() {
+        return Err(conflict(format!("a rollout of {id} has not ended: see `meshctl rollout status {id}`")));
+    }
+    if let Some(scheduled) = service.scheduled.as_ref().filter(|scheduled| scheduled.missed.is_none()) {
+        return Err(conflict(format!("a switchover of {id} is scheduled for {}", scheduled.at)));
+    }
+    Ok(())
+}
+
+/// Not the last one that passed: it may let the service fail over without a person. Nor the last one that the manifest wants:
+/// the next on the schedule is counted from it.
+fn forget_oldest(service: &mut Service) {
+    let (passed, wanted) = (service.drilled_at(), service.last_wanted_drill().map(|drill| drill.started_at));
+    let is_needed = |drill: &Drill| passed.is_some() && drill.passed() == passed || Some(drill.started_at) == wanted;
+    let forgotten = service.drills.iter().position(|drill| !is_needed(drill));
+    if let Some(at) = forgotten.filter(|_| service.drills.len() >= DRILLS_KEPT) {
+        service.drills.remove(at);
+    }
+}
+
+fn no_service(id: &ServiceId) -> Refusal {
+    not_found(format!("no service {id}: see `meshctl status`"))
+}
+
+fn changed(id: &ServiceId, text: String) -> Change {
+    Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text }
+}

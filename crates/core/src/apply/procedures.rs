@@ -1,0 +1,175 @@
+//! Procedures, and the steps that only they have: time that passes, and questions to people.
+//!
+//! A procedure may wait for days, so it never stands in the way of a failover: it goes on beside other runs, and a run that
+//! moves the service holds it. Its next commands were written for a service that was somewhere else.
+
+use super::runs::note;
+use super::steps::{may_open, work_mut};
+use super::{Change, Outcome, conflict, invalid, precondition};
+use crate::engine;
+use crate::fleet::{Fleet, Refusal, Reply};
+use crate::ids::{RunId, ServiceId, StepId};
+use crate::manifest::steps::{OnFailure, Question};
+use crate::plan::{Action, PlanKind, Step};
+use crate::progress::consent::Approved;
+use crate::progress::{due, predecessors_settled, questions};
+use crate::run::{Direction, Need, Run, RunState, Work, WorkState};
+use crate::time::Timestamp;
+
+impl Fleet {
+    pub(super) fn finish_wait(&mut self, id: &RunId, step_id: &StepId) -> Outcome {
+        let now = self.now;
+        self.refuse_held_back(id, step_id, Direction::Forward)?;
+        let run = self.live_run(id)?;
+        let step = may_open(run, step_id, Direction::Forward, now)?.clone();
+        let Action::Wait { lasting, .. } = step.action else {
+            return Err(invalid(format!("step {step_id} of {id} does not wait for a time")));
+        };
+        let began =
+            run.work(step_id, Direction::Forward).map(|work| engine::ready_at(run, &step, Direction::Forward, work));
+        let began = began.unwrap_or(now);
+        if began.plus(lasting) > now {
+            return Err(conflict(format!("step {step_id} of {id} waits until {}", began.plus(lasting))));
+        }
+        let work = work_mut(run, step_id, Direction::Forward)?;
+        work.state = WorkState::Done;
+        work.started_at.get_or_insert(began);
+        work.ended_at = Some(now);
+        note(run, now, Some(step_id.clone()), "the time has passed".to_owned());
+        let touched = self.settle(id);
+        Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: the time has passed") })
+    }
+
+    /// The service moves: a person decides whether what is left of its procedure still makes sense.
+    pub(super) fn hold_procedure(&mut self, service: &ServiceId, by: &RunId) -> Option<RunId> {
+        let now = self.now;
+        let id = self.services.get(service)?.procedure.clone()?;
+        let run = self.runs.get_mut(&id)?;
+        let direction = if run.unwind.is_some() { Direction::Undo } else { Direction::Forward };
+        let is_left = |step: &&Step| run.work(&step.id, direction).is_some_and(|work| !work.state.is_settled());
+        let step = run.plan.steps.iter().find(is_left).or(run.plan.steps.last())?.id.clone();
+        let reason = format!(
+            "{by} moves {service}: check whether the rest of the procedure is still right, then retry or abort it"
+        );
+        run.state = RunState::Held { reason: reason.clone(), need: Need::Decision { step } };
+        note(run, now, None, format!("held: {reason}"));
+        Some(id)
+    }
+
+    /// A procedure does not go on while its service moves.
+    pub(super) fn check_not_moving(&self, id: &RunId) -> Result<(), Refusal> {
+        let service = self.runs.get(id).filter(|run| run.plan.kind == PlanKind::Procedure);
+        let service = service.and_then(|run| self.services.get(&run.plan.service));
+        let moving = service.and_then(|service| self.runs.get(service.current_run.as_ref()?));
+        let own = self.own_move(id);
+        match moving.filter(|run| run.plan.kind.moves() && !run.has_moved() && own.as_ref() != Some(&run.id)) {
+            Some(run) => Err(precondition(format!(
+                "run {} is moving the service: `meshctl watch {}`. Decide about {id} when it has ended",
+                run.id, run.id
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// A command that is done again and again has ended well: its next turn comes.
+pub(super) fn begin_again(work: &mut Work, step: &Step, now: Timestamp) {
+    let Some(again) = step.again().filter(|_| work.state == WorkState::Done) else { return };
+    let until = now.plus(again.every);
+    work.state = WorkState::Backoff { until, reason: "done, and done again later".to_owned() };
+    // Each turn has the whole time of the step.
+    work.started_at = Some(until);
+    super::orders::make_room(work, now);
+}
+
+/// What is done again and again has its first turn some time after the steps before it, and is over with the step that ends it.
+pub(super) fn keep_repeats(run: &mut Run, now: Timestamp) {
+    let changes = run.plan.steps.iter().filter_map(|step| {
+        let again = step.again()?;
+        let until = run.work(&again.until, Direction::Forward)?;
+        let is_over = matches!(until.state, WorkState::Done | WorkState::Skipped { .. });
+        let state = &run.work(&step.id, Direction::Forward)?.state;
+        match state {
+            WorkState::Waiting | WorkState::Backoff { .. } if is_over => Some((step.id.clone(), None)),
+            WorkState::Waiting if run.unwind.is_none() && predecessors_settled(run, step, Direction::Forward) => {
+                Some((step.id.clone(), Some(now.plus(again.every))))
+            }
+            WorkState::Waiting
+            | WorkState::Backoff { .. }
+            | WorkState::Open
+            | WorkState::Done
+            | WorkState::Skipped { .. }
+            | WorkState::Failed { .. } => None,
+        }
+    });
+    let changes: Vec<(StepId, Option<Timestamp>)> = changes.collect();
+    for (id, next) in changes {
+        let Some(work) = run.steps.get_mut(&id).map(|step| &mut step.forward) else { continue };
+        match next {
+            Some(until) => {
+                work.state = WorkState::Backoff { until, reason: "done again and again".to_owned() };
+                work.started_at = Some(until);
+            }
+            None => {
+                work.state = WorkState::Done;
+                work.ended_at = Some(now);
+            }
+        }
+    }
+}
+
+/// Holds a procedure that asks something, as soon as all that needs no answer has begun.
+pub(super) fn ask(run: &mut Run, now: Timestamp) {
+    // A step that is repeated goes on while people think.
+    let is_ahead = |(step, _): (&Step, &WorkState)| {
+        !matches!(step.action, Action::Approve { .. } | Action::Wait { .. }) && step.again().is_none()
+    };
+    if run.state != RunState::Running || due(run).any(is_ahead) {
+        return;
+    }
+    let Some((step, question)) = questions(run).next().map(|(step, question)| (step.clone(), question.clone())) else {
+        return;
+    };
+    let Question { text, people, .. } = question;
+    note(run, now, Some(step.clone()), format!("asks: {text}"));
+    run.state = RunState::Held { reason: text, need: Need::Approval { step, people } };
+}
+
+/// May this person answer it, and now?
+pub(super) fn check_asked(run: &Run, id: &StepId, owner: &str) -> Result<(), Refusal> {
+    let Some((_, question)) = questions(run).find(|(step, _)| *step == id) else {
+        return Err(precondition(format!(
+            "{} does not ask for an answer to {id} now: `meshctl watch {}` shows what it is doing",
+            run.id, run.id
+        )));
+    };
+    if !question.by.is_empty() && !question.by.contains(owner) {
+        return Err(precondition(format!("{id} of {} needs an answer of {}, not of {owner}", run.id, question.whom())));
+    }
+    Ok(())
+}
+
+/// A person has answered; the run goes on when all have who were asked.
+pub(super) fn approved(run: &mut Run, id: &StepId, owner: &str, now: Timestamp) {
+    let Some((_, question)) = questions(run).find(|(step, _)| *step == id) else { return };
+    let wanted = usize::try_from(question.people).unwrap_or(usize::MAX);
+    let answered =
+        crate::progress::consent::keys(run, now, |what| matches!(what, Approved::Step { step } if step == id)).len();
+    note(run, now, Some(id.clone()), format!("approved by {owner}"));
+    let Some(work) = run.steps.get_mut(id).filter(|_| answered >= wanted) else { return };
+    work.forward.state = WorkState::Done;
+    work.forward.ended_at = Some(now);
+    if matches!(&run.state, RunState::Held { need: Need::Approval { .. }, .. }) {
+        run.state = RunState::Running;
+    }
+}
+
+/// `on-failure: continue`.
+pub(super) fn failure_allowed(step: &Step, state: WorkState) -> WorkState {
+    match (state, &step.action) {
+        (WorkState::Failed { reason }, Action::RunProgram { program }) if program.on_failure == OnFailure::Continue => {
+            WorkState::Skipped { reason: format!("failed, and the run goes on without it: {reason}") }
+        }
+        (state, _) => state,
+    }
+}

@@ -1,0 +1,81 @@
+//! When a service is not protected, and when it is again.
+
+use super::notices::changed;
+use super::{Outcome, conflict, precondition};
+use crate::attention::Kind;
+use crate::fleet::{Fleet, Service};
+use crate::ids::{RegionId, ServiceId};
+use crate::notice::{self, Episode};
+use crate::protection::{Cause, is_overdue};
+use crate::time::Timestamp;
+use crate::wording::words;
+
+impl Fleet {
+    /// People are notified when it begins, and once more when it has lasted for longer than the manifest allows. Another
+    /// reason changes what `status` says, and notifies nobody.
+    pub(super) fn note_unprotected(
+        &mut self,
+        id: &ServiceId,
+        to: &RegionId,
+        since: Timestamp,
+        cause: Cause,
+        reason: &str,
+    ) -> Outcome {
+        let now = self.now;
+        let service = self.noting(id)?;
+        if !service.armed {
+            return Err(precondition(format!("{id} is not armed: no failover of it can be started")));
+        }
+        let known = open(service, Kind::Unprotected);
+        let is_same = known.is_some_and(|episode| episode.is_about(cause.name()));
+        let since = known.map_or(since.min(now), |episode| episode.at);
+        let is_overdue = is_overdue(service, since, now);
+        if is_same && (!is_overdue || open(service, Kind::Overdue).is_some()) {
+            return Err(conflict(format!("that {id} is not protected was noted already")));
+        }
+        if known.is_none() {
+            // Nobody has heard of it yet, and it is not true any more.
+            if service.episodes.get(&Kind::ProtectedAgain).is_some_and(Episode::is_unheard) {
+                service.episodes.remove(&Kind::ProtectedAgain);
+            }
+        }
+        let text = format!("NOT PROTECTED since {since}: no standby of {id} could take over now. {reason}.");
+        note(service, Kind::Unprotected, since, (to, cause), &text);
+        if is_overdue {
+            let text = format!("{text} This has lasted for longer than `objectives.protected-again` allows.");
+            note(service, Kind::Overdue, now, (to, cause), &text);
+        }
+        Ok(changed(id, text))
+    }
+}
+
+fn open(service: &Service, kind: Kind) -> Option<&Episode> {
+    service.episodes.get(&kind).filter(|episode| episode.ended.is_none())
+}
+
+/// Begins the episode, or says of the open one what is true now.
+fn note(service: &mut Service, kind: Kind, at: Timestamp, (to, cause): (&RegionId, Cause), text: &str) {
+    let mut episode = Episode::new(kind, at, cause.name(), to, text, &service.manifest);
+    if let Some(known) = open(service, kind) {
+        (episode.at, episode.told, episode.refused) = (known.at, known.told.clone(), known.refused.clone());
+        episode.acknowledged = known.acknowledged.clone();
+    }
+    notice::begin(service, kind, episode);
+}
+
+/// "Not protected" has ended. Whoever was notified of it is notified of this, too.
+pub(super) fn protected_again(service: &mut Service, now: Timestamp) -> String {
+    if let Some(overdue) = service.episodes.get_mut(&Kind::Overdue).filter(|episode| episode.ended.is_none()) {
+        overdue.ended = Some(now);
+    }
+    let id = &service.manifest.service;
+    let Some(over) = service.episodes.get(&Kind::Unprotected) else { return format!("{id} is protected again") };
+    let lasted = words(now.since(over.at));
+    let text = format!("{id} is protected again: a standby could take over now. None could for {lasted}.");
+    if !over.is_unheard() {
+        let mut again = Episode::new(Kind::ProtectedAgain, now, "", &over.to, &text, &service.manifest);
+        again.ended = Some(now);
+        notice::begin(service, Kind::ProtectedAgain, again);
+    }
+    text
+}

@@ -1,0 +1,101 @@
+//! Coordinators whose state differed from that of the others: people are notified once.
+//!
+//! It concerns the mesh and no service, but channels belong to services. So the services whose notices have channels that no
+//! service before them has each carry an episode: every channel gets one notification.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Change, Outcome, conflict};
+use crate::attention::Kind;
+use crate::episode;
+use crate::fleet::{Command, Entity, Fleet, Reply};
+use crate::ids::{ServiceId, StepId};
+use crate::notice::{self, Episode};
+use crate::time::Timestamp;
+
+/// What the leader proposes when `differing` are the coordinators whose state differs, or did a moment ago.
+pub fn replicas_due(fleet: &Fleet, differing: &BTreeSet<u64>, unclear: bool, now: Timestamp) -> Option<Command> {
+    let due = match differing.is_empty() {
+        true => !open(fleet, Kind::Replica).is_empty(),
+        false => !is_known(fleet, differing, now) && !carriers(fleet, Kind::Replica).is_empty(),
+    };
+    due.then(|| Command::NoteReplicas { differing: differing.clone(), unclear })
+}
+
+impl Fleet {
+    pub(super) fn note_replicas(&mut self, differing: &BTreeSet<u64>, unclear: bool) -> Outcome {
+        let now = self.now;
+        if differing.is_empty() {
+            let ended = open(self, Kind::Replica);
+            if ended.is_empty() {
+                return Err(conflict("people were notified of no difference that still lasts"));
+            }
+            for id in &ended {
+                let service = self.services.get_mut(id);
+                if let Some(episode) = service.and_then(|service| service.episodes.get_mut(&Kind::Replica)) {
+                    episode.ended = Some(now);
+                }
+            }
+            return changed(ended, "the coordinators hold the same state".to_owned());
+        }
+        if is_known(self, differing, now) {
+            return Err(conflict(format!("people were notified of {} already", subject(differing))));
+        }
+        let text = text(&self.mesh, differing, unclear);
+        let carriers = carriers(self, Kind::Replica);
+        for (id, steps) in &carriers {
+            let Some(service) = self.services.get_mut(id) else { continue };
+            let (to, manifest) = (service.active.clone(), &service.manifest);
+            let mut episode = Episode::new(Kind::Replica, now, &subject(differing), &to, &text, manifest);
+            episode.told.retain(|step, _| steps.contains(step));
+            notice::begin(service, Kind::Replica, episode);
+        }
+        changed(carriers.into_keys().collect(), text)
+    }
+}
+
+/// The services that carry the notification, each with those of its notices that it is sent by.
+pub(super) fn carriers(fleet: &Fleet, kind: Kind) -> BTreeMap<ServiceId, BTreeSet<StepId>> {
+    let mut carriers: BTreeMap<ServiceId, BTreeSet<StepId>> = BTreeMap::new();
+    for (manifest, notice) in episode::channels(fleet.services.values().map(|service| &service.manifest), kind) {
+        carriers.entry(manifest.service.clone()).or_default().extend(notice.step());
+    }
+    carriers
+}
+
+/// The services whose episode of this kind goes on.
+pub(super) fn open(fleet: &Fleet, kind: Kind) -> Vec<ServiceId> {
+    let is_open = |episode: &Episode| episode.ended.is_none();
+    let services = fleet.services.iter();
+    services.filter(|(_, one)| one.episodes.get(&kind).is_some_and(is_open)).map(|(id, _)| id.clone()).collect()
+}
+
+/// People were notified of all of `differing`, and it is the same trouble.
+fn is_known(fleet: &Fleet, differing: &BTreeSet<u64>, now: Timestamp) -> bool {
+    fleet.services.values().filter_map(|service| service.episodes.get(&Kind::Replica)).any(|episode| {
+        let known: BTreeSet<u64> = episode.subject.split(", ").filter_map(|id| id.parse().ok()).collect();
+        episode.lasts(now) && differing.is_subset(&known)
+    })
+}
+
+fn subject(nodes: &BTreeSet<u64>) -> String {
+    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+}
+
+fn text(mesh: &str, nodes: &BTreeSet<u64>, unclear: bool) -> String {
+    let who = subject(nodes);
+    match unclear {
+        false => format!(
+            "Coordinator {who} of mesh {mesh} held another state than the majority. It stopped, and takes the state of the \
+             majority when it starts again. Check that it is back, keep its log, and report this: it is a defect of the mesh."
+        ),
+        true => format!(
+            "Coordinator {who} of mesh {mesh} holds another state than its leader, and no majority holds the same one. Start \
+             the coordinators that are down. Until a majority agrees, do not trust what the mesh shows or plans."
+        ),
+    }
+}
+
+pub(super) fn changed(services: Vec<ServiceId>, text: String) -> Outcome {
+    Ok(Change { reply: Reply::Ok, touched: services.into_iter().map(Entity::Service).collect(), text })
+}

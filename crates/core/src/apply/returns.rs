@@ -1,0 +1,284 @@
+//! Closes a region that lost its write authority without proof (invariant FenceOnReturn).
+//!
+//! Two people's consent lets another region be promoted; the old region may still accept writes once it is back. So the
+//! grant begins a second run, which repeats the fence that was given up. It has no time limit, and neither a freeze nor
+//! a pause nor the end of the first run stops it: only what the providers show does, or two people who state that a
+//! database is gone.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::orders::{make_room, prepare_undo};
+use super::runs::note;
+use super::steps::{blocking_call, calls_left_open};
+use super::{Change, Outcome, invalid, not_found, precondition};
+use crate::fleet::{AuthorityState, Closing, Entity, Fleet, LeftBehind, Reconciled, Refusal, Reply, Service};
+use crate::ids::{Generation, Hash32, RegionId, RunId, StepId};
+use crate::lease::Proof;
+use crate::plan::{Plan, PlanKind, Step};
+use crate::planner::closing::{LOOK, closing_plan};
+use crate::progress::fence::{closing_steps, leaves_old_region, needs_a_proof};
+use crate::run::{Cause, Direction, Intent, OutcomeResult, Run, RunState, Unwind, Work, WorkState};
+use crate::time::Timestamp;
+
+/// Longest pause after an attempt that failed at once: a refusal that lasts for days must not fill the log.
+const AGAIN_MAX: Duration = Duration::from_secs(60);
+/// Longest note on what was done with writes that were left behind.
+const NOTE_MAX: usize = 1024;
+/// Entries of what was left behind that one service keeps; the audit chain has the older ones.
+const LEFT_BEHIND_MAX: usize = 16;
+
+impl Fleet {
+    /// Call it when the grant of `failover` is applied.
+    pub(super) fn close_on_return(&mut self, failover: &RunId) -> Vec<Entity> {
+        let Some(run) = self.runs.get(failover) else { return Vec::new() };
+        let Some(service) = self.services.get(&run.plan.service) else { return Vec::new() };
+        let Some(id) = closing_id(failover) else { return Vec::new() };
+        let (plan, hash) = (closing_plan(&run.plan), run.plan_hash);
+        let closes_by_itself = service.manifest.fence.is_leased() && service.manifest.fence.dead_man().is_some();
+        if plan.steps.is_empty() && !closes_by_itself {
+            return Vec::new();
+        }
+        self.begin_closing(&id, &plan, hash)
+    }
+
+    /// The run goes on until the region is seen closed.
+    pub(super) fn begin_closing(&mut self, id: &RunId, plan: &Plan, hash: Hash32) -> Vec<Entity> {
+        let (region, service) = (plan.from.clone(), plan.service.clone());
+        let mut closing = Run::new(id.clone(), plan, hash, "mesh", &Cause::Asked, self.now);
+        let text = format!("{region} may still accept writes: the mesh fences it as soon as anything there answers");
+        note(&mut closing, self.now, None, text);
+        self.runs.insert(id.clone(), closing);
+        if let Some(service) = self.services.get_mut(&service) {
+            service.closing.insert(region, Closing { run: id.clone(), since: self.now });
+        }
+        vec![Entity::Run(id.clone()), Entity::Service(service)]
+    }
+
+    /// `failover` was aborted, and its old region has the write authority again at `generation`: what was closed there
+    /// since the grant is opened.
+    pub(super) fn reopen(&mut self, failover: &RunId, generation: Generation) -> Vec<Entity> {
+        let now = self.now;
+        let Some(id) = closing_id(failover) else { return Vec::new() };
+        let Some(run) = self.runs.get_mut(&id).filter(|run| run.unwind.is_none()) else { return Vec::new() };
+        let (service, region) = (run.plan.service.clone(), run.plan.from.clone());
+        let reason = format!("{region} has its write authority back");
+        let open = calls_left_open(run, Direction::Forward, now);
+        run.unwind = Some(Unwind { generation, by: "mesh".to_owned(), reason: reason.clone(), at: now });
+        run.state = RunState::Unwinding;
+        run.ended_at = None;
+        note(run, now, None, reason);
+        prepare_undo(run, now);
+        self.keep_open_calls(&service, open);
+        if let Some(known) = self.services.get_mut(&service) {
+            known.closing.insert(region, Closing { run: id.clone(), since: now });
+            known.left_behind.retain(|left| left.run != *failover);
+        }
+        let mut touched = self.settle(&id);
+        touched.push(Entity::Service(service));
+        touched
+    }
+
+    /// What the fence has shown so far: the region is closed, and what it accepted for itself is on record.
+    pub(super) fn note_closed(&mut self, id: &RunId) {
+        let now = self.now;
+        let Some(run) = self.runs.get_mut(id) else { return };
+        let Some(service) = self.services.get_mut(&run.plan.service) else { return };
+        let region = run.plan.from.clone();
+        let unproven = service.closing.get(&region).is_some_and(|closing| closing.run == *id)
+            && service.authority.get(&region).is_some_and(|authority| authority.state.is_unproven());
+        if run.state != RunState::Running || !unproven || !shows_closed(run) {
+            return;
+        }
+        if let Some(authority) = service.authority.get_mut(&region) {
+            authority.state = AuthorityState::Closed { run: id.clone() };
+        }
+        note(run, now, None, format!("{region} is closed: the provider shows its fence"));
+        let left = left_behind(&self.runs, id, now);
+        if let Some((service, left)) = self.runs.get(id).map(|run| run.plan.service.clone()).zip(left)
+            && let Some(service) = self.services.get_mut(&service)
+        {
+            keep(service, left);
+        }
+    }
+
+    /// The leases of a region whose fence closes by itself are proven to have ended; its run had no step.
+    pub(super) fn prove_returned(&mut self, id: &RunId, region: &RegionId, proof: &Proof) -> Outcome {
+        let run = self.live_run(id)?;
+        let (service_id, now_known) = (run.plan.service.clone(), needs_a_proof(&run.plan) && run.plan.from == *region);
+        let service =
+            self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
+        let authority = service.authority.get_mut(region).filter(|authority| authority.state.is_unproven());
+        let Some(authority) = authority.filter(|_| now_known && *proof != Proof::Accepted) else {
+            return Err(precondition(format!("run {id} does not wait for {region} to be closed")));
+        };
+        authority.state = AuthorityState::Proven { run: id.clone(), proof: proof.clone() };
+        let (now, text) = (self.now, format!("{region} is closed: {proof}"));
+        note(self.live_run(id)?, now, None, text.clone());
+        let mut touched = self.settle(id);
+        touched.push(Entity::Service(service_id));
+        Ok(Change { reply: Reply::Ok, touched, text })
+    }
+
+    /// Nothing goes on in a region that is being closed or opened again: not a rebuild, which would overwrite what only
+    /// that region has, and not a failover to it or away from it.
+    pub(super) fn check_closed(&self, service: &Service, plan: &Plan) -> Result<(), Refusal> {
+        let closes = |region: &RegionId| service.closing.get(region).and_then(|closing| self.runs.get(&closing.run));
+        let in_the_way = |region: &RegionId| match (plan.kind, closes(region)) {
+            (PlanKind::Rejoin | PlanKind::Protect, Some(run)) => Some(run),
+            (PlanKind::Failover | PlanKind::Switchover, Some(run)) => {
+                let open = service.unclosed().any(|(unclosed, _)| unclosed == region);
+                Some(run).filter(|run| open || run.state != RunState::Running)
+            }
+            (
+                PlanKind::TrafficSetup
+                | PlanKind::TrafficRepair
+                | PlanKind::Shift
+                | PlanKind::Fence
+                | PlanKind::Procedure,
+                _,
+            )
+            | (_, None) => None,
+        };
+        let Some(run) = [&plan.to, &plan.from].into_iter().find_map(in_the_way) else { return Ok(()) };
+        let region = &run.plan.from;
+        let why = match run.state {
+            RunState::Running if service.unclosed().any(|(unclosed, _)| unclosed == region) => {
+                format!("{region} may still accept writes (not proven closed since {})", run.started_at)
+            }
+            RunState::Running => format!("the snapshot of the writes that only {region} has is not finished"),
+            RunState::Unwinding
+            | RunState::Held { .. }
+            | RunState::Done
+            | RunState::Compensated
+            | RunState::Refused { .. } => format!("{region} is just being opened again"),
+        };
+        Err(precondition(format!("{why}: try again when run {} is done (`meshctl watch {}`)", run.id, run.id)))
+    }
+
+    pub(super) fn reconcile(&mut self, id: &RunId, text: &str, by: &str) -> Outcome {
+        let now = self.now;
+        if text.len() > NOTE_MAX {
+            return Err(invalid(format!("a note has at most {NOTE_MAX} bytes")));
+        }
+        let mut entries = self
+            .services
+            .iter_mut()
+            .flat_map(|(service, known)| known.left_behind.iter_mut().map(|left| (service.clone(), left)));
+        let Some((service, left)) = entries.find(|(_, left)| left.run == *id) else {
+            return Err(not_found(format!("run {id} left no writes behind: see `meshctl reconcile`")));
+        };
+        if let Some(known) = &left.reconciled {
+            return Err(precondition(format!("{} already closed this entry at {}", known.by, known.at)));
+        }
+        left.reconciled = Some(Reconciled { by: by.to_owned(), at: now, note: text.to_owned() });
+        let text = format!("what {id} left behind in {} was dealt with: {text}", left.region);
+        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(service)], text })
+    }
+
+    /// A snapshot that is there, or the reason why there is none, completes the record.
+    pub(super) fn note_copies(&mut self, id: &RunId) {
+        let Some(run) = self.runs.get(id) else { return };
+        let copies = copies(run);
+        let Some(failover) = begun_by(id) else { return };
+        let Some(service) = self.services.get_mut(&run.plan.service) else { return };
+        if let Some(left) = service.left_behind.iter_mut().find(|left| left.run == failover) {
+            left.copies = copies;
+        }
+    }
+}
+
+/// Is everything done that closes the region, with a proof among it? A throttle alone proves nothing.
+fn shows_closed(run: &Run) -> bool {
+    let mut closing = run.plan.steps.iter().filter(|step| leaves_old_region(&run.plan, step));
+    let done = |step: &Step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done);
+    closing_steps(&run.plan).next().is_some() && closing.all(done)
+}
+
+fn closing_id(failover: &RunId) -> Option<RunId> {
+    RunId::new(format!("{failover}-fence")).ok()
+}
+
+/// The failover whose consent began the closing run `id`.
+pub fn begun_by(id: &RunId) -> Option<RunId> {
+    RunId::new(id.as_str().strip_suffix("-fence")?).ok()
+}
+
+/// State of a step after an attempt. What closes the region is tried again without end; a copy is not worth that.
+pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &Service, now: Timestamp) -> WorkState {
+    let Some(outcome) = &intent.outcome else { return WorkState::Open };
+    let again = |reason: &str| {
+        let times = u32::try_from(work.intents.len().saturating_sub(1)).unwrap_or(u32::MAX).min(16);
+        let pause = LOOK.backoff_min.saturating_mul(1 << times).min(AGAIN_MAX);
+        // An attempt that went on for minutes has waited already.
+        WorkState::Backoff { until: intent.opened_at.plus(pause).max(now), reason: reason.to_owned() }
+    };
+    let resource = step.action.resource(&step.region);
+    let reopened = blocking_call(&service.open_calls, &resource, intent.generation, now);
+    match (outcome.result, reopened) {
+        // An older call that opens the region again may still arrive: look once more after that.
+        (OutcomeResult::Done, Some(call)) if step.action.mutates() => WorkState::Backoff {
+            until: call.until,
+            reason: format!("an older call to {resource} may still arrive until {}", call.until),
+        },
+        (OutcomeResult::Done, _) => WorkState::Done,
+        (OutcomeResult::Refused { retry: false }, _) if step.action.snapshot().is_some() => {
+            WorkState::Skipped { reason: format!("no snapshot: {}", outcome.detail) }
+        }
+        (OutcomeResult::Refused { .. } | OutcomeResult::Unknown, _) => again(&outcome.detail),
+    }
+}
+
+/// Attempts without end need room: those that decide nothing any more are forgotten.
+pub(super) fn forget_attempts(run: &mut Run, step: &StepId, now: Timestamp) {
+    if let Some(work) = run.steps.get_mut(step) {
+        make_room(&mut work.forward, now);
+    }
+}
+
+/// Bytes that the old server wrote after the point at which its successor left the common history.
+fn left_behind(runs: &BTreeMap<RunId, Run>, id: &RunId, now: Timestamp) -> Option<LeftBehind> {
+    let closing = runs.get(id)?;
+    let failover = runs.get(&begun_by(id)?)?;
+    let (bytes, copies) = (crate::progress::measured::bytes_beyond(closing, failover), copies(closing));
+    if bytes == Some(0) && copies.is_empty() {
+        return None;
+    }
+    let through = match &failover.measured {
+        Some(crate::run::MeasuredLoss::After { through, .. }) => Some(*through),
+        Some(_) | None => failover.loss.through(),
+    };
+    Some(LeftBehind {
+        run: failover.id.clone(),
+        region: closing.plan.from.clone(),
+        through,
+        closed_at: now,
+        bytes,
+        copies,
+        reconciled: None,
+    })
+}
+
+fn copies(run: &Run) -> Vec<String> {
+    let of = |step: &Step| match step.action.snapshot() {
+        Some(snapshot) => match &run.steps.get(&step.id)?.forward.state {
+            WorkState::Done => Some(format!("snapshot {snapshot} in {}", step.region)),
+            WorkState::Skipped { reason } => Some(reason.clone()),
+            WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } | WorkState::Failed { .. } => {
+                Some(format!("snapshot {snapshot} in {}, not yet available", step.region))
+            }
+        },
+        // What the provider kept by itself, as the fence's read-back names it.
+        None => crate::progress::measured::kept(run, step).map(|kept| format!("snapshot {kept} in {}", step.region)),
+    };
+    run.plan.steps.iter().filter_map(of).collect()
+}
+
+/// The newest ones; a person has looked at an older one, or the audit chain has it.
+fn keep(service: &mut Service, left: LeftBehind) {
+    if service.left_behind.len() >= LEFT_BEHIND_MAX {
+        let looked_at = service.left_behind.iter().position(|old| old.reconciled.is_some()).unwrap_or_default();
+        service.left_behind.remove(looked_at);
+    }
+    service.left_behind.push(left);
+}

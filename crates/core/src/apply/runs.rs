@@ -1,0 +1,427 @@
+//! How a run starts, and how it is seen to have ended.
+
+use super::steps::calls_left_open;
+use super::{Change, ENDED_RUNS_KEPT, Outcome, conflict, invalid, not_found, precondition};
+use crate::access;
+use crate::decide::RuleRecord;
+use crate::execute::OUT_OF_TIME;
+use crate::fleet::{Entity, Fleet, Refusal, Reply};
+use crate::ids::{Hash32, RegionId, RunId, StepId};
+use crate::plan::{Plan, PlanKind, PredictedLoss, Role};
+use crate::progress::consent::{consenting_keys, consents_missing};
+use crate::progress::fence::{closes_old_region, leaves_old_region, unanswered_fence, was_given_up};
+use crate::run::{Approval, Cause, Direction, Need, Run, RunState, TIMELINE_MAX, TimelineEntry, WorkState, run_id};
+use crate::shift::Shares;
+use crate::time::Timestamp;
+
+/// What the leader measured for a start.
+#[derive(Clone, Copy)]
+pub(super) struct Measured<'a> {
+    pub loss: &'a PredictedLoss,
+    pub safety: &'a [RuleRecord],
+}
+
+impl Fleet {
+    pub(super) fn start_run(
+        &mut self,
+        plan: &Plan,
+        plan_hash: Hash32,
+        by: &str,
+        cause: &Cause,
+        measured: Measured<'_>,
+        approvals: &[Approval],
+    ) -> Outcome {
+        plan.check().map_err(invalid)?;
+        let id = &plan.service;
+        let service =
+            self.services.get(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))?;
+        let in_the_way = service.procedure.as_ref().filter(|_| plan.kind == PlanKind::Procedure);
+        if let Some(current) = in_the_way.or(service.current_run.as_ref()).and_then(|run| self.runs.get(run)) {
+            let what = |plan: &Plan| (plan.kind, plan.to.clone(), plan.procedure.clone(), plan.shares.clone());
+            if current.unwind.is_none() && what(&current.plan) == what(plan) {
+                let run = current.id.clone();
+                let text = format!("run {run} does this already");
+                return Ok(Change { reply: Reply::RunStarted { run, existing: true }, touched: Vec::new(), text });
+            }
+            let goes_back = plan.kind == PlanKind::Shift && service.rolls_back_over(current);
+            if !service.gives_up(current, plan.kind) && !goes_back {
+                return Err(conflict(format!(
+                    "run {} ({} of {id} to {}) is still going: wait for its end (`meshctl watch {}`), or abort it first",
+                    current.id, current.plan.kind, current.plan.to, current.id
+                )));
+            }
+        }
+        if !service.armed {
+            return Err(precondition(format!(
+                "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl arm \
+                 {id}`"
+            )));
+        }
+        if plan.kind.moves() && plan.to == service.active {
+            return Err(precondition(format!("{id} is active in {} already: nothing to do", plan.to)));
+        }
+        if let Some((rollout, spec)) = service.rolling().filter(|_| plan.kind == PlanKind::Shift)
+            && rollout.wanted(spec).as_ref() != Some(&plan.shares)
+        {
+            return Err(conflict(format!(
+                "rollout {} of {id} controls its traffic: `meshctl rollout abort {id}` ends it",
+                rollout.name
+            )));
+        }
+        if !service.manifest.regions.contains_key(&plan.to) {
+            return Err(invalid(format!("{id} has no region {}", plan.to)));
+        }
+        if plan.manifest_version != service.version
+            || plan.generation != service.generation.next()
+            || plan.from != service.active
+        {
+            return Err(conflict(format!(
+                "the plan is out of date: it was made for version {} and generation {} of {id}, and now it would be \
+                 version {} and generation {}. Make the plan again",
+                plan.manifest_version,
+                plan.generation,
+                service.version,
+                service.generation.next()
+            )));
+        }
+        check_loss(plan, measured.loss)?;
+        self.check_closed(service, plan)?;
+        self.check_target(service, plan)?;
+        self.check_start(service, plan, cause)?;
+        let overrides = self.check_safety(service, plan, plan_hash, measured.safety, approvals)?;
+        let run = run_id(id, plan.generation).map_err(|error| invalid(error.to_string()))?;
+        let given_up = self.give_way(id, &run, plan);
+        let holds = plan.kind.moves() && !self.is_awaited(plan);
+        let held = if holds { self.hold_procedure(id, &run) } else { None };
+        let mut begun = Run::new(run.clone(), plan, plan_hash, by, cause, self.now);
+        begun.loss = measured.loss.clone();
+        self.insert_run(begun);
+        self.note_began(&run, plan, by, matches!(cause, Cause::Automatic { .. }));
+        for rule in overrides {
+            self.note_override(&run, &rule);
+        }
+        let mut text = format!("{} of {id} from {} to {}, plan {}", plan.kind, plan.from, plan.to, plan_hash.short());
+        if let Cause::DespiteFreeze { reason } = cause {
+            text.push_str(&format!(", despite the freeze: {reason}"));
+        }
+        let mut touched = vec![Entity::Service(id.clone()), Entity::Run(run.clone())];
+        touched.extend(given_up);
+        touched.extend(held.map(Entity::Run));
+        if plan.kind == PlanKind::Procedure {
+            touched.extend(self.settle(&run));
+        }
+        Ok(Change { reply: Reply::RunStarted { run, existing: false }, touched, text })
+    }
+
+    fn note_override(&mut self, id: &RunId, rule: &str) {
+        let now = self.now;
+        if let Some(run) = self.runs.get_mut(id) {
+            run.overrides.insert(rule.to_owned());
+            note(run, now, None, format!("safety rule {rule} is set aside by two people"));
+        }
+    }
+
+    fn insert_run(&mut self, mut run: Run) {
+        let automatic = matches!(run.cause, Cause::Automatic { .. });
+        if let Some(service) = self.services.get_mut(&run.plan.service) {
+            service.generation = run.plan.generation;
+            if run.plan.kind == PlanKind::Procedure {
+                service.procedure = Some(run.id.clone());
+            } else {
+                service.current_run = Some(run.id.clone());
+                service.override_rollout(&run.id, &run.plan, self.now);
+            }
+            service.drill_sees_start(&run.id, &run.plan, self.now);
+            service.sees_names_written(run.plan.kind);
+            // Whatever moves the service decides anew where it runs.
+            service.scheduled.take_if(|_| run.plan.kind.moves());
+            if !run.plan.kind.moves() {
+                service.write_on_at(run.plan.generation);
+            }
+            if automatic {
+                service.automatic_at = Some(self.now);
+            }
+        }
+        let by = &run.requested_by;
+        let begun = match &run.cause {
+            Cause::Asked => format!("requested by {by}"),
+            Cause::DespiteFreeze { reason } => format!("requested by {by} despite the freeze: {reason}"),
+            Cause::Automatic { .. } => "started automatically".to_owned(),
+        };
+        note(&mut run, self.now, None, begun);
+        self.runs.insert(run.id.clone(), run);
+    }
+
+    /// Takes the oldest ended runs of the service of `started` out of the state.
+    pub(super) fn retire_runs(&mut self, started: &RunId) -> Vec<Run> {
+        let Some(service) = self.runs.get(started).map(|run| run.plan.service.clone()) else { return Vec::new() };
+        // What a region still has beyond its successor is measured against the run that left it.
+        let closing: Vec<RunId> = self
+            .services
+            .get(&service)
+            .map(|service| service.closing.values().filter_map(|closing| super::begun_by(&closing.run)).collect())
+            .unwrap_or_default();
+        let of_service =
+            |run: &&Run| run.plan.service == service && run.state.is_terminal() && !closing.contains(&run.id);
+        let mut ended: Vec<_> = self
+            .runs
+            .values()
+            .filter(of_service)
+            .map(|run| (run.ended_at, run.plan.generation, run.id.clone()))
+            .collect();
+        ended.sort();
+        let leaving = ended.len().saturating_sub(ENDED_RUNS_KEPT);
+        ended.into_iter().take(leaving).filter_map(|(_, _, id)| self.runs.remove(&id)).collect()
+    }
+
+    /// Moves the run on to the state that its steps imply, and the service with it when it has ended.
+    pub(super) fn settle(&mut self, id: &RunId) -> Vec<Entity> {
+        let now = self.now;
+        let mut touched = vec![Entity::Run(id.clone())];
+        self.note_closed(id);
+        let Some(run) = self.runs.get_mut(id) else { return touched };
+        let service = self.services.get(&run.plan.service);
+        let unproven = service.and_then(crate::fleet::Service::ending).is_some();
+        let state = service.and_then(|service| service.authority.get(&run.plan.from)).map(|authority| &authority.state);
+        super::procedures::keep_repeats(run, now);
+        let unclosed = state.is_some_and(crate::fleet::AuthorityState::is_unproven);
+        crate::progress::measured::measure(run, service, now);
+        let ended = match run.state {
+            RunState::Running if unclosed && crate::progress::fence::needs_a_proof(&run.plan) => false,
+            RunState::Running => {
+                let ended = settle_forward(run, unproven, now);
+                super::release::stop(run, service, now);
+                super::procedures::ask(run, now);
+                ended
+            }
+            // The old region gets its authority back with the proof that the other has none.
+            RunState::Unwinding => !unproven && settle_undo(run, now),
+            RunState::Held { .. } | RunState::Done | RunState::Compensated | RunState::Refused { .. } => false,
+        };
+        if ended {
+            let active = (run.plan.kind.moves() && run.state == RunState::Done).then(|| run.plan.to.clone());
+            let arrived = active.as_ref().is_some_and(|to| service_is_in(service, to));
+            touched.push(self.end_run(id, active));
+            if !arrived {
+                self.note_ended(id);
+            }
+        } else if run.has_moved() && !service_is_in(service, &run.plan.to) {
+            touched.push(self.arrive(id));
+        }
+        if self.runs.get(id).is_some_and(|run| run.plan.kind == PlanKind::Fence) {
+            self.note_copies(id);
+            touched.extend(self.runs.get(id).map(|run| Entity::Service(run.plan.service.clone())));
+        }
+        touched
+    }
+
+    /// The service serves from its new region, and the run goes on for as long as it watches clients.
+    fn arrive(&mut self, id: &RunId) -> Entity {
+        let now = self.now;
+        let Some(run) = self.runs.get_mut(id) else { return Entity::Run(id.clone()) };
+        let (service_id, to) = (run.plan.service.clone(), run.plan.to.clone());
+        note(run, now, None, format!("{service_id} serves from {to}; some clients still use the old region"));
+        if let Some(service) = self.services.get_mut(&service_id) {
+            service.active = to;
+            service.shares = Shares::default();
+        }
+        self.note_ended(id);
+        Entity::Service(service_id)
+    }
+
+    /// Ends a run that has moved the service, though clients are still on their way.
+    pub(super) fn leave_clients(&mut self, id: &RunId, reason: &str) -> Vec<Entity> {
+        let now = self.now;
+        let Some(run) = self.runs.get_mut(id).filter(|run| run.has_moved()) else { return Vec::new() };
+        for work in run.steps.values_mut().map(|step| &mut step.forward).filter(|work| !work.state.is_settled()) {
+            let left = work.stall.as_ref().map(|stall| format!("; last seen: {}", stall.reason)).unwrap_or_default();
+            work.state = WorkState::Skipped { reason: format!("{reason}{left}") };
+            work.ended_at = Some(now);
+        }
+        run.state = RunState::Done;
+        note(run, now, None, format!("done: {reason}"));
+        vec![Entity::Run(id.clone()), self.end_run(id, None)]
+    }
+
+    /// The run gives up its claim on the service, and the service is active in `active`, if that is given.
+    pub(super) fn end_run(&mut self, id: &RunId, active: Option<RegionId>) -> Entity {
+        let now = self.now;
+        let Some(run) = self.runs.get_mut(id) else { return Entity::Run(id.clone()) };
+        run.ended_at = Some(now);
+        let shifted = run.plan.kind == PlanKind::Shift && run.state == RunState::Done;
+        let shares = shifted.then(|| run.plan.shares.clone());
+        let mut open = calls_left_open(run, Direction::Forward, now);
+        open.extend(calls_left_open(run, Direction::Undo, now));
+        let service_id = run.plan.service.clone();
+        self.keep_open_calls(&service_id, open);
+        if let Some(service) = self.services.get_mut(&service_id) {
+            service.current_run.take_if(|current| current == id);
+            service.procedure.take_if(|current| current == id);
+            service.closing.retain(|_, closing| closing.run != *id);
+            if let Some(active) = active {
+                service.active = active;
+                service.shares = Shares::default();
+            } else if let Some(shares) = shares {
+                service.take_shares(shares);
+            }
+            if let Some(run) = self.runs.get(id) {
+                service.rollout_after(run, now);
+                service.drill_sees_end(run, now);
+            }
+        }
+        Entity::Service(service_id)
+    }
+
+    pub(super) fn live_run(&mut self, id: &RunId) -> Result<&mut Run, Refusal> {
+        let run = self.runs.get_mut(id).ok_or_else(|| not_found(format!("no run {id}: see `meshctl history`")))?;
+        if run.state.is_terminal() {
+            return Err(precondition(format!("run {id} has ended: {}", run.state.name())));
+        }
+        Ok(run)
+    }
+}
+
+/// People decide by the loss that the plan states, so it must not hide what the leader expects.
+fn check_loss(plan: &Plan, expected: &PredictedLoss) -> Result<(), Refusal> {
+    if !expected.outgrows(&plan.loss) {
+        return Ok(());
+    }
+    Err(conflict(format!(
+        "the loss in the plan is too small: {}. Expected now: {}. Make the plan again, and check its loss",
+        plan.loss.in_words(),
+        expected.in_words()
+    )))
+}
+
+fn service_is_in(service: Option<&crate::fleet::Service>, region: &RegionId) -> bool {
+    service.is_some_and(|service| service.active == *region)
+}
+
+/// The service has moved, and nobody decides anything about a notice that could not be sent, or about clients that stay.
+fn leave_out(run: &mut Run, now: Timestamp) {
+    let beside = run.plan.steps.iter().filter(|step| step.action.role() == Role::Notify || run.plan.follows_move(step));
+    for (id, role) in beside.map(|step| (step.id.clone(), step.action.role())).collect::<Vec<(StepId, Role)>>() {
+        let Some(work) = run.steps.get_mut(&id).map(|step| &mut step.forward) else { continue };
+        if let WorkState::Failed { reason } = &work.state {
+            let reason = if role == Role::Clients {
+                format!("no longer waited for: {}", reason.strip_prefix(OUT_OF_TIME).unwrap_or(reason))
+            } else if role == Role::Notify {
+                format!("nobody may have been notified: {reason}")
+            } else {
+                format!("clients may still be connected to {}: {reason}", run.plan.from)
+            };
+            work.state = WorkState::Skipped { reason: reason.clone() };
+            note(run, now, Some(id), reason);
+        }
+    }
+}
+
+fn settle_forward(run: &mut Run, unproven: bool, now: Timestamp) -> bool {
+    leave_out(run, now);
+    let failed = run.plan.steps.iter().find_map(|step| match &run.steps.get(&step.id)?.forward.state {
+        WorkState::Failed { reason } => Some((step.id.clone(), reason.clone())),
+        WorkState::Waiting
+        | WorkState::Open
+        | WorkState::Backoff { .. }
+        | WorkState::Done
+        | WorkState::Skipped { .. } => None,
+    });
+    if let Some((step, reason)) = failed {
+        hold(run, &step, &reason, unproven, now);
+        return false;
+    }
+    // A step that consent has skipped may still be out with an agent: the run's end would let its call come at any time.
+    let all_done = run.steps.values().all(|step| {
+        matches!(step.forward.state, WorkState::Done | WorkState::Skipped { .. })
+            && step.forward.open_intent().is_none()
+    });
+    if all_done {
+        run.state = RunState::Done;
+        note(run, now, None, "done".to_owned());
+    }
+    all_done
+}
+
+fn settle_undo(run: &mut Run, now: Timestamp) -> bool {
+    let failed = run.plan.steps.iter().find_map(|step| match &run.steps.get(&step.id)?.undo.as_ref()?.state {
+        WorkState::Failed { reason } => Some((step.id.clone(), reason.clone())),
+        WorkState::Waiting
+        | WorkState::Open
+        | WorkState::Backoff { .. }
+        | WorkState::Done
+        | WorkState::Skipped { .. } => None,
+    });
+    if let Some((step, reason)) = failed {
+        run.state = RunState::Held { reason: reason.clone(), need: Need::Decision { step: step.clone() } };
+        note(run, now, Some(step), format!("held: {reason}"));
+        return false;
+    }
+    let quiet = run.steps.values().all(|step| {
+        step.forward.open_intent().is_none()
+            && step.undo.as_ref().is_none_or(|undo| matches!(undo.state, WorkState::Done | WorkState::Skipped { .. }))
+    });
+    if quiet {
+        run.state = RunState::Compensated;
+        note(run, now, None, "compensated: everything reversible is as it was".to_owned());
+    }
+    quiet
+}
+
+/// Holds a running run on a failed step, unless two people have consented to go on without it already.
+pub(super) fn hold(run: &mut Run, step: &StepId, reason: &str, unproven: bool, now: Timestamp) {
+    let lapsed = was_given_up(run) && consents_missing(run, now) > 0;
+    let is_grant = |step: &crate::plan::Step| (unproven || lapsed) && step.action == crate::plan::Action::Grant;
+    // Nobody is asked to accept a loss for a switchover: its old region goes on.
+    let can_lose = run.plan.kind != PlanKind::Switchover;
+    let closes =
+        can_lose && run.plan.step(step).is_some_and(|step| closes_old_region(&run.plan, step) || is_grant(step));
+    if closes && consenting_keys(run, now).len() >= access::APPROVALS_NEEDED {
+        skip_by_consent(run, now);
+        return;
+    }
+    let need =
+        if closes { Need::Consent { region: run.plan.from.clone() } } else { Need::Decision { step: step.clone() } };
+    run.state = RunState::Held { reason: reason.to_owned(), need };
+    note(run, now, Some(step.clone()), format!("held: {reason}"));
+}
+
+/// Goes on without the proof if two people have accepted that, and the run waits for it: it is held for their consent, or
+/// its fence gets no answer. A fence that works is never skipped.
+pub(super) fn go_on_by_consent(run: &mut Run, now: Timestamp) {
+    let waits = match &run.state {
+        RunState::Held { need: Need::Consent { .. }, .. } => true,
+        RunState::Running => unanswered_fence(run).is_some(),
+        RunState::Held { .. }
+        | RunState::Unwinding
+        | RunState::Done
+        | RunState::Compensated
+        | RunState::Refused { .. } => false,
+    };
+    if waits && consents_missing(run, now) == 0 {
+        skip_by_consent(run, now);
+    }
+}
+
+/// Two people accept what the fence could not prove: its unfinished steps are skipped and the run goes on.
+fn skip_by_consent(run: &mut Run, now: Timestamp) {
+    let keys: Vec<String> = consenting_keys(run, now).iter().map(ToString::to_string).collect();
+    let reason = format!("closed by consent of {}", keys.join(" and "));
+    let closing: Vec<StepId> =
+        run.plan.steps.iter().filter(|step| leaves_old_region(&run.plan, step)).map(|step| step.id.clone()).collect();
+    for id in closing {
+        let Some(work) = run.steps.get_mut(&id).map(|step| &mut step.forward) else { continue };
+        if work.state != WorkState::Done {
+            work.state = WorkState::Skipped { reason: reason.clone() };
+            work.ended_at = Some(now);
+        }
+    }
+    super::leases::retry_grant(run);
+    run.state = RunState::Running;
+    note(run, now, None, reason);
+}
+
+pub(super) fn note(run: &mut Run, at: Timestamp, step: Option<StepId>, text: String) {
+    if run.timeline.len() < TIMELINE_MAX {
+        run.timeline.push(TimelineEntry { at, step, text });
+    }
+}

@@ -1,0 +1,488 @@
+//! Intents and what became of them.
+
+use std::collections::BTreeMap;
+
+use super::runs::note;
+use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use crate::fleet::{Authority, AuthorityState, Entity, Fleet, OpenCall, Refusal, Reply};
+use crate::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId};
+use crate::manifest::WriterMode;
+pub use crate::plan::CALL_LIFETIME;
+use crate::plan::{Action, PlanKind, Step, System};
+use crate::progress::predecessors_settled;
+use crate::run::{
+    Direction, INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, Work, WorkState,
+    effect_key,
+};
+use crate::safety;
+use crate::time::Timestamp;
+
+impl Fleet {
+    pub(crate) fn open_intent(
+        &mut self,
+        id: &RunId,
+        step_id: &StepId,
+        direction: Direction,
+        agent: &AgentId,
+    ) -> Outcome {
+        let now = self.now;
+        self.refuse_held_back(id, step_id, direction)?;
+        let region = self.agents.get(agent).map(|record| record.region.clone());
+        let run = self.live_run(id)?;
+        let endless = run.is_endless(direction);
+        if endless {
+            super::returns::forget_attempts(run, step_id, now);
+        }
+        let step = may_open(run, step_id, direction, now)?.clone();
+        if region.as_ref() != Some(&step.region) {
+            return Err(invalid(format!("agent {agent} is not of {}, where step {step_id} runs", step.region)));
+        }
+        let service_id = run.plan.service.clone();
+        let action = action_of(&step, direction)?;
+        if action.system() == System::Mesh {
+            return Err(invalid(format!("a {} is the coordinators' own step, not an agent's", action.name())));
+        }
+        let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
+        let service =
+            self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
+        let generation = service.intent_generation(run, direction);
+        if action.lets_write() && !service.lets_write(&step.region, generation) {
+            return Err(precondition(format!("{} has no write authority at generation {generation}", step.region)));
+        }
+        let resource = action.resource(&step.region);
+        // A region that may still accept writes is closed at once, and looked at again when the older call is past.
+        let bars = action.mutates() && !endless;
+        if let Some(open) = blocking_call(&service.open_calls, &resource, generation, now).filter(|_| bars) {
+            return Err(precondition(format!("a call to {resource} may still arrive until {}", open.until)));
+        }
+        service.intent = IntentSeq(service.intent.0.saturating_add(1));
+        let seq = service.intent;
+        let intent = Intent {
+            seq,
+            key: effect_key(id, step_id, direction),
+            generation,
+            agent: agent.clone(),
+            opened_at: now,
+            closed_at: None,
+            outcome: None,
+        };
+        let run = self.live_run(id)?;
+        let work = work_mut(run, step_id, direction)?;
+        work.started_at.get_or_insert(now);
+        work.state = WorkState::Open;
+        work.intents.push(intent);
+        note(run, now, Some(step_id.clone()), format!("intent {seq} to {agent}"));
+        super::procedures::ask(run, now);
+        let text = format!("{step_id} ({}): intent {seq} to {agent}", action.name());
+        let touched = vec![Entity::Service(service_id), Entity::Run(id.clone())];
+        Ok(Change { reply: Reply::IntentOpened { seq }, touched, text })
+    }
+
+    pub(super) fn refuse_held_back(&self, id: &RunId, step: &StepId, direction: Direction) -> Result<(), Refusal> {
+        let Some(run) = self.runs.get(id) else { return Ok(()) };
+        if let Some(why) = self.halted(run, self.now) {
+            return Err(precondition(why));
+        }
+        let Some(step) = run.plan.step(step).filter(|_| direction == Direction::Forward) else { return Ok(()) };
+        if let Some((rule, first)) = safety::gate(self, run, step) {
+            return Err(precondition(format!(
+                "safety rule {} (`{}`) holds {} back until {} is done",
+                rule.name, rule.rule, step.id, first.id
+            )));
+        }
+        if run.awaits_release(step) {
+            return Err(precondition(format!("{} waits for an approval: `meshctl approve {id}`", step.id)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn close_intent(
+        &mut self,
+        id: &RunId,
+        step_id: &StepId,
+        direction: Direction,
+        seq: IntentSeq,
+        outcome: &StepOutcome,
+    ) -> Outcome {
+        let now = self.now;
+        let run = self.runs.get_mut(id).ok_or_else(|| not_found(format!("no run {id}")))?;
+        let step = run.plan.step(step_id).ok_or_else(|| not_found(format!("run {id} has no step {step_id}")))?.clone();
+        let terminal = run.state.is_terminal();
+        let endless = run.is_endless(direction);
+        let service = self.services.get(&run.plan.service);
+        let work = work_mut(run, step_id, direction)?;
+        let last = work.intents.last().map(|intent| intent.seq);
+        let intent = work
+            .intents
+            .iter_mut()
+            .find(|intent| intent.seq == seq)
+            .ok_or_else(|| not_found(format!("step {step_id} of {id} has no intent {seq}")))?;
+        // A leader that lost the agent closed it as unknown; the agent itself knows better, if nobody acted since.
+        let better = intent.outcome.as_ref().is_some_and(|old| {
+            old.result == OutcomeResult::Unknown && outcome.result != OutcomeResult::Unknown && last == Some(seq)
+        });
+        if intent.outcome.is_some() && (!better || terminal) {
+            return Ok(Change {
+                reply: Reply::Ok,
+                touched: Vec::new(),
+                text: format!("intent {seq} of {id} was closed already"),
+            });
+        }
+        intent.closed_at = Some(now);
+        intent.outcome = Some(outcome.clone());
+        let (agent, intent) = (intent.agent.clone(), intent.clone());
+        if last == Some(seq) {
+            work.stall = None;
+        }
+        if !work.state.is_settled() {
+            work.state = match service.filter(|_| endless) {
+                Some(service) => super::returns::state_after(work, &step, &intent, service, now),
+                None => state_after(work, &step, outcome, now),
+            };
+            work.state = super::procedures::failure_allowed(&step, std::mem::take(&mut work.state));
+            super::procedures::begin_again(work, &step, now);
+            work.ended_at = work.state.is_settled().then_some(now);
+        }
+        let word = match outcome.result {
+            OutcomeResult::Done => "done",
+            OutcomeResult::Refused { .. } => "refused",
+            OutcomeResult::Unknown => "unknown",
+        };
+        let text = format!("{step_id}: intent {seq} by {agent} {word}: {}", outcome.detail);
+        note(run, now, Some(step_id.clone()), format!("{word} by {agent}: {}", outcome.detail));
+        let unwinds = run.unwind.is_some() && direction == Direction::Forward;
+        if unwinds && !terminal {
+            super::orders::forget_needless_undo(run, &step);
+        }
+        let late = calls_left_open(run, direction, now);
+        let (service, resource) = (run.plan.service.clone(), step.action.resource(&step.region));
+        let mut touched = Vec::new();
+        if terminal && outcome.result != OutcomeResult::Unknown && outcome.calls <= 1 {
+            // The run was overridden while an agent was at it: what it sent has arrived.
+            self.end_open_call(&service, &resource, intent.generation, &late);
+            touched.push(Entity::Service(service.clone()));
+        }
+        if unwinds {
+            // What was in doubt when the run was aborted is known now: the way back does not wait for it.
+            self.end_open_call(&service, &resource, intent.generation, &late);
+            self.keep_open_calls(&service, late);
+            touched.push(Entity::Service(service));
+        }
+        touched.extend(self.settle(id));
+        Ok(Change { reply: Reply::Ok, touched, text })
+    }
+
+    /// A fence that gets no answer needs two people sooner or later: those who have signed already let the run go on.
+    pub(super) fn note_stall(
+        &mut self,
+        id: &RunId,
+        step_id: &StepId,
+        direction: Direction,
+        seq: IntentSeq,
+        stall: Option<&Stall>,
+    ) -> Outcome {
+        let now = self.now;
+        let run = self.live_run(id)?;
+        let work = work_mut(run, step_id, direction)?;
+        if work.open_intent().map(|intent| intent.seq) != Some(seq) {
+            return Err(conflict(format!("step {step_id} of {id} has no open intent {seq}")));
+        }
+        work.stall = stall.map(|stall| Stall { since: stall.since.min(now), ..stall.clone() });
+        let text = stall.map_or_else(|| "makes progress again".to_owned(), |stall| stall.reason.clone());
+        note(run, now, Some(step_id.clone()), text.clone());
+        super::runs::go_on_by_consent(run, now);
+        let touched = self.settle(id);
+        Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: {text}") })
+    }
+
+    /// Remembers calls that may still arrive, after the run that sent them. One that is over stays while a step counts its time
+    /// from then on.
+    pub(super) fn keep_open_calls(&mut self, service: &ServiceId, calls: Vec<OpenCall>) {
+        let (now, due) = (self.now, self.due_changes(service));
+        let Some(service) = self.services.get_mut(service) else { return };
+        service.open_calls.retain(|call| {
+            let is_needed = call.until > now || due.iter().any(|(resource, at)| call.bars(resource, *at));
+            is_needed && !calls.iter().any(|new| new.resource == call.resource && new.generation == call.generation)
+        });
+        service.open_calls.extend(calls);
+    }
+
+    /// An agent has reported the outcome of its call, so nobody waits for it any longer. `late`: what its run may have sent besides.
+    fn end_open_call(&mut self, service: &ServiceId, resource: &str, generation: Generation, late: &[OpenCall]) {
+        let now = self.now;
+        let Some(service) = self.services.get_mut(service) else { return };
+        let other = late.iter().find(|call| call.resource == resource && call.generation == generation);
+        let until = other.map_or(now, |call| call.until);
+        for call in &mut service.open_calls {
+            if call.resource == resource && call.generation == generation {
+                call.until = call.until.min(until);
+            }
+        }
+    }
+
+    /// What the steps change whose turn it is, with the generation of their calls.
+    fn due_changes(&self, service: &ServiceId) -> Vec<(String, Generation)> {
+        let Some(service) = self.services.get(service) else { return Vec::new() };
+        let closing = service.closing.values().map(|closing| &closing.run);
+        let runs = service.current_run.iter().chain(&service.procedure).chain(closing);
+        let mut due = Vec::new();
+        for run in runs.filter_map(|run| self.runs.get(run)).filter(|run| !run.state.is_terminal()) {
+            let direction = if run.unwind.is_some() { Direction::Undo } else { Direction::Forward };
+            let generation = service.intent_generation(run, direction);
+            for step in &run.plan.steps {
+                let is_left = run.work(&step.id, direction).is_some_and(|work| !work.state.is_settled());
+                let Ok(action) = action_of(step, direction) else { continue };
+                if is_left && action.mutates() && predecessors_settled(run, step, direction) {
+                    due.push((action.resource(&step.region), generation));
+                }
+            }
+        }
+        due
+    }
+
+    pub(super) fn fail_step(&mut self, id: &RunId, step_id: &StepId, direction: Direction, reason: &str) -> Outcome {
+        let now = self.now;
+        let everywhere = self.runs.get(id).and_then(|run| self.services.get(&run.plan.service));
+        let everywhere = everywhere.is_some_and(|service| service.manifest.writer == WriterMode::Multi);
+        let run = self.live_run(id)?;
+        require_moving(run, step_id, direction)?;
+        if run.is_endless(direction) {
+            return Err(precondition(format!("run {id} goes on until {} is closed", run.plan.from)));
+        }
+        let step = run.plan.step(step_id).cloned();
+        let is_look = step.as_ref().is_some_and(|step| step.action.looks_at_name());
+        // Where all regions write, what a lost region still does is no reason to leave clients without service.
+        let is_lost = everywhere && run.plan.kind == PlanKind::Failover && direction == Direction::Forward;
+        let is_left =
+            is_lost && step.as_ref().is_some_and(|step| crate::progress::fence::stops_requests(&run.plan, step));
+        let work = work_mut(run, step_id, direction)?;
+        let in_vain = is_look && work.is_unanswered();
+        match work.state {
+            WorkState::Waiting | WorkState::Backoff { .. } => {}
+            WorkState::Open if in_vain => {}
+            WorkState::Open => return Err(conflict(format!("step {step_id} of {id} has an open intent"))),
+            WorkState::Done | WorkState::Skipped { .. } | WorkState::Failed { .. } => {
+                return Err(conflict(format!("step {step_id} of {id} is {} already", work.state.name())));
+            }
+        }
+        let (state, word) = match in_vain || is_left {
+            true => (WorkState::Skipped { reason: reason.to_owned() }, "skipped"),
+            false => (WorkState::Failed { reason: reason.to_owned() }, "failed"),
+        };
+        work.state = match &step {
+            Some(step) => super::procedures::failure_allowed(step, state),
+            None => state,
+        };
+        work.ended_at = Some(now);
+        note(run, now, Some(step_id.clone()), format!("{word}: {reason}"));
+        let touched = self.settle(id);
+        Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: {word}: {reason}") })
+    }
+
+    /// Invariant OneWriter: the target gets authority once every other region that had it is closed.
+    pub(super) fn grant(&mut self, id: &RunId, step_id: &StepId) -> Outcome {
+        let now = self.now;
+        self.refuse_held_back(id, step_id, Direction::Forward)?;
+        let run = self.live_run(id)?;
+        if may_open(run, step_id, Direction::Forward, now)?.action != Action::Grant {
+            return Err(invalid(format!("step {step_id} of {id} is no grant")));
+        }
+        let (service_id, from, to, generation) =
+            (run.plan.service.clone(), run.plan.from.clone(), run.plan.to.clone(), run.plan.generation);
+        let service = self.services.get(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
+        let leased = service.manifest.fence.is_leased();
+        let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
+        let closed = closing_proof(run, service.authority.get(&from).filter(|_| leased), now)?;
+        let closes =
+            leased || run.plan.steps.iter().any(|step| crate::progress::fence::closes_old_region(&run.plan, step));
+        let service =
+            self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
+        if !closes && from != to && service.authority.get(&from).is_some_and(|old| old.state == AuthorityState::Granted)
+        {
+            return Err(precondition(format!("{from} has write authority and the plan has no step that closes it")));
+        }
+        for (region, authority) in &service.authority {
+            if authority.state.may_write() && *region != to && *region != from {
+                return Err(precondition(format!("{region} has write authority and no step closed it")));
+            }
+        }
+        if let Some(authority) = service.authority.get_mut(&from) {
+            authority.state = closed;
+        }
+        service.authority.insert(to.clone(), Authority { generation, state: AuthorityState::Granted });
+        service.leases_begin_anew();
+        let unproven = service.authority.get(&from).is_some_and(|old| old.state.is_unproven());
+        let run = self.live_run(id)?;
+        let work = work_mut(run, step_id, Direction::Forward)?;
+        work.state = WorkState::Done;
+        work.started_at.get_or_insert(now);
+        work.ended_at = Some(now);
+        note(run, now, Some(step_id.clone()), format!("{to} has write authority at generation {generation}"));
+        let mut touched = if unproven { self.close_on_return(id) } else { Vec::new() };
+        touched.extend(self.settle(id));
+        touched.push(Entity::Service(service_id));
+        Ok(Change { reply: Reply::Ok, touched, text: format!("{to} has write authority at generation {generation}") })
+    }
+}
+
+/// All fence steps done, or skipped by two people who still stand to it. Of a region with leases: proven closed by this
+/// run, or accepted by two people.
+fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<AuthorityState, Refusal> {
+    let mut unproven = leased.is_some_and(|old| old.state.may_write());
+    let mut by_consent = unproven;
+    for step in run.plan.steps.iter().filter(|step| crate::progress::fence::closes_old_region(&run.plan, step)) {
+        match run.steps.get(&step.id).map(|work| &work.forward.state) {
+            Some(WorkState::Done) => {}
+            Some(WorkState::Skipped { .. }) => {
+                by_consent = true;
+                // Without the last writes in the new region the old one is closed all the same.
+                unproven |= step.region == run.plan.from;
+            }
+            Some(WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } | WorkState::Failed { .. })
+            | None => {
+                return Err(precondition(format!("{} is not closed yet: step {} is not done", run.plan.from, step.id)));
+            }
+        }
+    }
+    if let Some(proven @ AuthorityState::Proven { run: by, .. }) = leased.map(|old| &old.state)
+        && *by == run.id
+    {
+        return Ok(proven.clone());
+    }
+    if by_consent {
+        let keys = crate::progress::consent::consenting_keys(run, now);
+        if keys.len() < crate::access::APPROVALS_NEEDED {
+            return Err(precondition(format!(
+                "the consent to treat {} as closed has expired or was withdrawn: two people must approve {} again",
+                run.plan.from, run.id
+            )));
+        }
+        if unproven {
+            return Ok(AuthorityState::ClosedByConsent { run: run.id.clone(), keys });
+        }
+    }
+    Ok(AuthorityState::Closed { run: run.id.clone() })
+}
+
+/// May an intent for this direction of this step be opened now? Order rules are enforced here, not by convention.
+pub(super) fn may_open<'r>(
+    run: &'r Run,
+    step_id: &StepId,
+    direction: Direction,
+    now: Timestamp,
+) -> Result<&'r Step, Refusal> {
+    require_moving(run, step_id, direction)?;
+    if let Some(pause) = &run.paused {
+        return Err(precondition(format!("run {} is paused by {}", run.id, pause.by)));
+    }
+    let (step, _) = run.step(step_id).ok_or_else(|| not_found(format!("run {} has no step {step_id}", run.id)))?;
+    let work = run
+        .work(step_id, direction)
+        .ok_or_else(|| invalid(format!("step {step_id} of {} has nothing to undo", run.id)))?;
+    match &work.state {
+        WorkState::Waiting => {}
+        WorkState::Backoff { until, .. } if *until <= now => {}
+        WorkState::Backoff { until, .. } => {
+            return Err(precondition(format!("step {step_id} of {} waits until {until}", run.id)));
+        }
+        state @ (WorkState::Open | WorkState::Done | WorkState::Skipped { .. } | WorkState::Failed { .. }) => {
+            return Err(conflict(format!("step {step_id} of {} is {} already", run.id, state.name())));
+        }
+    }
+    if work.intents.len() >= INTENTS_MAX {
+        return Err(precondition(format!("step {step_id} of {} has used its {INTENTS_MAX} intents", run.id)));
+    }
+    if !predecessors_settled(run, step, direction) {
+        return Err(precondition(format!("step {step_id} of {} waits for another step", run.id)));
+    }
+    Ok(step)
+}
+
+fn require_moving(run: &Run, step: &StepId, direction: Direction) -> Result<(), Refusal> {
+    let goes_on = run.plan.step(step).is_some_and(|step| step.again().is_some()) && run.only_asks();
+    if goes_on && direction == Direction::Forward {
+        return Ok(());
+    }
+    let fits = match (&run.state, direction) {
+        (RunState::Running, Direction::Forward) | (RunState::Unwinding, Direction::Undo) => true,
+        (RunState::Running | RunState::Unwinding, _)
+        | (RunState::Held { .. } | RunState::Done | RunState::Compensated | RunState::Refused { .. }, _) => false,
+    };
+    if fits { Ok(()) } else { Err(precondition(format!("run {} is {}", run.id, run.state.name()))) }
+}
+
+fn state_after(work: &Work, step: &Step, outcome: &StepOutcome, now: Timestamp) -> WorkState {
+    let backoff = |reason: &str| {
+        let times = u32::try_from(work.intents.len().saturating_sub(1)).unwrap_or(u32::MAX).min(16);
+        let pause = step.retry.backoff_min.saturating_mul(1 << times).min(step.retry.backoff_max);
+        WorkState::Backoff { until: now.plus(pause), reason: reason.to_owned() }
+    };
+    match outcome.result {
+        OutcomeResult::Done => WorkState::Done,
+        OutcomeResult::Refused { retry: false } => WorkState::Failed { reason: outcome.detail.clone() },
+        OutcomeResult::Refused { retry: true } | OutcomeResult::Unknown if work.intents.len() >= INTENTS_MAX => {
+            WorkState::Failed { reason: format!("{INTENTS_MAX} attempts failed: {}", outcome.detail) }
+        }
+        OutcomeResult::Refused { retry: true } | OutcomeResult::Unknown => backoff(&outcome.detail),
+    }
+}
+
+/// A call of an older generation that may still arrive, where the provider would not refuse it.
+pub(crate) fn blocking_call<'c>(
+    calls: &'c [OpenCall],
+    resource: &str,
+    generation: crate::ids::Generation,
+    now: Timestamp,
+) -> Option<&'c OpenCall> {
+    calls.iter().find(|call| call.bars(resource, generation) && call.until > now)
+}
+
+/// Calls of the run's forward direction that may still arrive after it is over, for providers that cannot refuse them.
+pub(super) fn calls_left_open(run: &Run, direction: Direction, now: Timestamp) -> Vec<OpenCall> {
+    let mut open: BTreeMap<String, OpenCall> = BTreeMap::new();
+    for step in &run.plan.steps {
+        let Some(work) = run.work(&step.id, direction) else { continue };
+        let Ok(action) = action_of(step, direction) else { continue };
+        if !action.mutates() || action.provider_checked() {
+            continue;
+        }
+        // A repeated call leaves its first sending in doubt even when the step is done.
+        let doubtful = work.intents.iter().filter(|intent| {
+            intent.outcome.as_ref().is_none_or(|outcome| outcome.result == OutcomeResult::Unknown || outcome.calls > 1)
+        });
+        for intent in doubtful {
+            let until = intent.closed_at.unwrap_or(now).plus(action.call_lifetime());
+            let resource = action.resource(&step.region);
+            let call = OpenCall { resource: resource.clone(), generation: intent.generation, until };
+            let kept = open.entry(resource).or_insert_with(|| call.clone());
+            kept.until = kept.until.max(until);
+        }
+    }
+    open.into_values().filter(|call| call.until > now).collect()
+}
+
+pub(crate) fn action_of(step: &Step, direction: Direction) -> Result<&Action, Refusal> {
+    match direction {
+        Direction::Forward => Ok(&step.action),
+        Direction::Undo => step.undo.as_ref().ok_or_else(|| invalid(format!("step {} has nothing to undo", step.id))),
+    }
+}
+
+pub(super) fn work_mut<'r>(run: &'r mut Run, step: &StepId, direction: Direction) -> Result<&'r mut Work, Refusal> {
+    let id = run.id.clone();
+    let missing = || not_found(format!("run {id} has no step {step} to carry out that way"));
+    let steps = run.steps.get_mut(step).ok_or_else(missing)?;
+    match direction {
+        Direction::Forward => Ok(&mut steps.forward),
+        Direction::Undo => steps.undo.as_mut().ok_or_else(missing),
+    }
+}
+
+/// The regions that may write now, for checks of invariant OneWriter.
+pub fn writers(authority: &BTreeMap<RegionId, Authority>) -> Vec<&RegionId> {
+    authority
+        .iter()
+        .filter(|(_, authority)| authority.state == AuthorityState::Granted)
+        .map(|(region, _)| region)
+        .collect()
+}

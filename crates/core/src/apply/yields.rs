@@ -1,0 +1,96 @@
+//! Which run ends for a new one. Who moves a service out of a lost region waits for nothing else that is done for it: not for
+//! traffic in steps, not for a new standby, not for a planned move that hangs in the lost region.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::orders::may_have_had_effect;
+use super::runs::note;
+use crate::drill;
+use crate::fleet::{Entity, Fleet, Service};
+use crate::ids::{RunId, ServiceId, StepId};
+use crate::plan::{Action, Plan, PlanKind, Role, Step};
+use crate::run::{Run, RunState, WorkState};
+
+/// An agent that does not hear that its step is over may still start a call: for 5 s after its last ping that was answered.
+const STOPS_WITHIN: Duration = Duration::from_secs(10);
+
+impl Fleet {
+    /// Ends the current run as it is, if it yields to the one that begins. Names are safe: their providers refuse what the old run may
+    /// still send, since its token is older. Of other calls, those that the new run makes as well count as its own, and those that
+    /// only keep or tune data hold nobody up. The rest are waited out.
+    pub(super) fn give_way(&mut self, service: &ServiceId, by: &RunId, plan: &Plan) -> Vec<Entity> {
+        let now = self.now;
+        let Some(id) = self.services.get(service).and_then(|service| service.current_run.clone()) else {
+            return Vec::new();
+        };
+        if self.runs.get(&id).is_some_and(Run::has_moved) {
+            return self.leave_clients(&id, &format!("{by} begins"));
+        }
+        let yields = |known: &Service, run: &Run| known.gives_up(run, plan.kind) || known.rolls_back_over(run);
+        let yields = self.services.get(service).zip(self.runs.get(&id)).is_some_and(|(known, run)| yields(known, run));
+        let Some(run) = self.runs.get_mut(&id).filter(|_| yields) else { return Vec::new() };
+        let reason = format!("the {} {by} overrides it", plan.kind);
+        note(run, now, None, reason.clone());
+        run.state = RunState::Refused { reason };
+        run.paused = None;
+        let (forward, newest) = (run.plan.generation, run.generation());
+        let holds_up = |step: &&Step| {
+            let is_same = |new: &Step| new.region == step.region && new.action == step.action;
+            !step.action.is_harmless_when_late() && !plan.steps.iter().any(is_same)
+        };
+        let holding_up: BTreeSet<String> =
+            run.plan.steps.iter().filter(holds_up).map(|step| step.action.resource(&step.region)).collect();
+        if let Some(known) = self.services.get_mut(service).filter(|_| plan.kind == PlanKind::Failover) {
+            let reason = format!("run {by} ({} to {}) took its place", plan.kind, plan.to);
+            known.end_drill(drill::Outcome::EndedEarly, reason, now);
+        }
+        let touched = vec![Entity::Run(id.clone()), self.end_run(&id, None)];
+        let calls = self.services.get_mut(service).into_iter().flat_map(|service| &mut service.open_calls);
+        for call in calls.filter(|call| call.generation == forward || call.generation == newest) {
+            call.until = call.until.plus(STOPS_WITHIN);
+            // What undoes a step may open the old region again: it is always waited out.
+            if call.generation == forward && !holding_up.contains(&call.resource) {
+                call.generation = plan.generation;
+            }
+        }
+        touched
+    }
+
+    /// Steps that this run has to undo for the moves that it has ended, whether or not it has begun them itself: what those had closed
+    /// or pointed elsewhere is of a region that keeps the writer after all.
+    pub(super) fn taken_over(&self, id: &RunId) -> BTreeSet<StepId> {
+        let Some(run) = self.runs.get(id) else { return BTreeSet::new() };
+        let left = self.left_undone_before(run);
+        let is_left = |step: &&Step| undoing(step).is_some_and(|undoing| left.contains(&undoing));
+        run.plan.steps.iter().filter(is_left).map(|step| step.id.clone()).collect()
+    }
+
+    fn left_undone_before(&self, run: &Run) -> Vec<(String, &Action)> {
+        let made_way = |old: &&Run| {
+            old.plan.service == run.plan.service
+                && old.plan.kind.moves()
+                && old.plan.generation < run.plan.generation
+                && matches!(old.state, RunState::Refused { .. })
+                && old.ended_at == Some(run.started_at)
+        };
+        let Some(old) = self.runs.values().find(made_way) else { return Vec::new() };
+        let before = self.left_undone_before(old);
+        let left = old.plan.steps.iter().filter_map(|step| {
+            let (work, undoing) = (old.steps.get(&step.id)?, undoing(step)?);
+            let is_left = match &work.undo {
+                Some(undo) => !matches!(undo.state, WorkState::Done | WorkState::Skipped { .. }),
+                None => may_have_had_effect(step, &work.forward) || before.contains(&undoing),
+            };
+            is_left.then_some(undoing)
+        });
+        left.collect()
+    }
+}
+
+/// What undoes a step that clients would feel, and the thing it acts on: another plan may do it from another region.
+fn undoing(step: &Step) -> Option<(String, &Action)> {
+    let undo = step.undo.as_ref()?;
+    let is_felt = matches!(step.action.role(), Role::Fence | Role::StopRequests | Role::Traffic);
+    is_felt.then(|| (undo.resource(&step.region), undo))
+}

@@ -1,0 +1,240 @@
+//! A service's drills, as the replicated state keeps them. [`crate::drill`] decides what is due.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::{Service, has_databases};
+use crate::ids::{RegionId, RunId};
+use crate::manifest::AutomaticMode;
+use crate::manifest::drills::Kind;
+use crate::plan::{Plan, PlanKind};
+use crate::run::{BY_ITSELF, Run, RunState, WorkState};
+use crate::time::Timestamp;
+use crate::wording::quoted;
+
+/// Results of one service that stay in the state, for people and for `required-within`.
+pub const DRILLS_KEPT: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drill {
+    pub kind: Kind,
+    pub home: RegionId,
+    pub away: RegionId,
+    /// The SPIFFE id of who started it, or `mesh`: its runs begin in that name.
+    pub by: String,
+    pub started_at: Timestamp,
+    /// It does not leave `home` after this.
+    pub until: Timestamp,
+    pub stage: Stage,
+    /// When the stage became due.
+    pub since: Timestamp,
+    /// Oldest first.
+    pub runs: Vec<RunId>,
+    /// None: it is going.
+    pub ended: Option<Ended>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Stage {
+    /// Of a rehearsal, the only one.
+    Look,
+    /// The service moves to the other region.
+    Out,
+    /// The databases of `home` follow the other region.
+    FollowAway,
+    /// The service moves back.
+    Home,
+    /// The databases of the other region follow `home` again, as before the drill.
+    FollowHome,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ended {
+    pub at: Timestamp,
+    pub result: Outcome,
+    /// Which step failed and why, or who ended it. Empty: it passed.
+    pub reason: String,
+    /// The service was left in the other region, and has not moved since. A run that goes on when the drill ends sets it again
+    /// at its own end.
+    pub left_away: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    Passed,
+    Failed,
+    /// A person or another run ended it: it proves nothing.
+    EndedEarly,
+}
+
+impl Outcome {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::EndedEarly => "ended early",
+        }
+    }
+}
+
+impl Stage {
+    const fn first(kind: Kind) -> Self {
+        match kind {
+            Kind::Rehearse => Self::Look,
+            Kind::Switchover => Self::Out,
+        }
+    }
+
+    /// None: the drill has passed.
+    const fn next(self, has_databases: bool) -> Option<Self> {
+        match self {
+            Self::Out if has_databases => Some(Self::FollowAway),
+            Self::Out | Self::FollowAway => Some(Self::Home),
+            Self::Home if has_databases => Some(Self::FollowHome),
+            Self::Home | Self::FollowHome | Self::Look => None,
+        }
+    }
+
+    /// Has the service not left its region yet?
+    pub const fn is_first(self) -> bool {
+        matches!(self, Self::Look | Self::Out)
+    }
+}
+
+impl Drill {
+    pub fn new(kind: Kind, home: &RegionId, away: &RegionId, by: &str, now: Timestamp, until: Timestamp) -> Self {
+        Self {
+            kind,
+            home: home.clone(),
+            away: away.clone(),
+            by: by.to_owned(),
+            started_at: now,
+            until,
+            stage: Stage::first(kind),
+            since: now,
+            runs: Vec::new(),
+            ended: None,
+        }
+    }
+
+    /// The run that the present stage consists of. None: it has none.
+    pub fn wanted(&self) -> Option<(PlanKind, &RegionId)> {
+        match self.stage {
+            Stage::Look => None,
+            Stage::Out => Some((PlanKind::Switchover, &self.away)),
+            Stage::FollowAway => Some((PlanKind::Protect, &self.home)),
+            Stage::Home => Some((PlanKind::Switchover, &self.home)),
+            Stage::FollowHome => Some((PlanKind::Protect, &self.away)),
+        }
+    }
+
+    fn wants(&self, plan: &Plan) -> bool {
+        self.wanted() == Some((plan.kind, &plan.to))
+    }
+
+    pub fn passed(&self) -> Option<Timestamp> {
+        self.ended.as_ref().filter(|ended| ended.result == Outcome::Passed).map(|ended| ended.at)
+    }
+}
+
+impl Service {
+    /// The drill that is going.
+    pub fn drill(&self) -> Option<&Drill> {
+        self.drills.last().filter(|drill| drill.ended.is_none())
+    }
+
+    fn drill_mut(&mut self) -> Option<&mut Drill> {
+        self.drills.last_mut().filter(|drill| drill.ended.is_none())
+    }
+
+    pub(crate) fn end_drill(&mut self, result: Outcome, reason: String, now: Timestamp) {
+        let active = self.active.clone();
+        let Some(drill) = self.drill_mut() else { return };
+        let left_away = active == drill.away;
+        drill.ended = Some(Ended { at: now, result, reason, left_away });
+    }
+
+    /// A run of the service has begun.
+    pub(crate) fn drill_sees_start(&mut self, id: &RunId, plan: &Plan, now: Timestamp) {
+        let wanted = self.drill().map(|drill| drill.wants(plan));
+        if wanted == Some(true) {
+            self.drill_mut().into_iter().for_each(|drill| drill.runs.push(id.clone()));
+        } else if wanted == Some(false) && plan.kind.moves() {
+            let reason = format!("run {id} ({} to {}) took its place", plan.kind, plan.to);
+            self.end_drill(Outcome::EndedEarly, reason, now);
+        }
+        if plan.kind.moves()
+            && let Some(ended) = self.drills.last_mut().and_then(|drill| drill.ended.as_mut())
+        {
+            // From here on that run says where the service is.
+            ended.left_away = false;
+        }
+    }
+
+    /// A run of the service has ended, and the service is where it left it.
+    pub(crate) fn drill_sees_end(&mut self, run: &Run, now: Timestamp) {
+        let (follows, active) = (has_databases(self), self.active.clone());
+        let Some(drill) = self.drills.last_mut().filter(|drill| drill.runs.last() == Some(&run.id)) else { return };
+        if let Some(ended) = &mut drill.ended {
+            ended.left_away = active == drill.away;
+            return;
+        }
+        if run.state != RunState::Done {
+            let (result, reason) = why_not_done(run);
+            return self.end_drill(result, reason, now);
+        }
+        match drill.stage.next(follows) {
+            Some(next) => (drill.stage, drill.since) = (next, now),
+            None => self.end_drill(Outcome::Passed, String::new(), now),
+        }
+    }
+
+    /// The newest drill that proves as much as the manifest wants, however it ended.
+    pub(crate) fn last_wanted_drill(&self) -> Option<&Drill> {
+        let least = self.manifest.drills.as_ref().map_or(Kind::Rehearse, |policy| policy.kind);
+        self.drills.iter().rev().find(|drill| drill.kind >= least)
+    }
+
+    /// When a drill of the kind that the manifest wants last passed.
+    pub fn drilled_at(&self) -> Option<Timestamp> {
+        let least = self.manifest.drills.as_ref().map_or(Kind::Rehearse, |policy| policy.kind);
+        self.drills.iter().filter(|drill| drill.kind >= least).filter_map(Drill::passed).max()
+    }
+
+    /// The mode in which it may fail over now: `full` asks a person where a drill is required and none has passed lately.
+    pub fn automatic_mode(&self, now: Timestamp) -> AutomaticMode {
+        let mode = self.manifest.policy.automatic;
+        if mode == AutomaticMode::Full && self.lacks_drill(now).is_some() { AutomaticMode::Fence } else { mode }
+    }
+
+    /// The time within which a drill should have passed, and none has.
+    pub fn lacks_drill(&self, now: Timestamp) -> Option<Duration> {
+        let within = self.manifest.drills.as_ref()?.required_within?;
+        let is_recent = self.drilled_at().is_some_and(|at| now.since(at) <= within);
+        (!is_recent).then_some(within)
+    }
+}
+
+/// Which step failed, or who gave the run up. The result follows from facts: versions may word a reason differently.
+pub(crate) fn why_not_done(run: &Run) -> (Outcome, String) {
+    let failed = run.plan.steps.iter().find_map(|step| match &run.steps.get(&step.id)?.forward.state {
+        WorkState::Failed { reason } => Some(format!("{}: {}", step.id, quoted(reason))),
+        WorkState::Waiting
+        | WorkState::Open
+        | WorkState::Backoff { .. }
+        | WorkState::Done
+        | WorkState::Skipped { .. } => None,
+    });
+    let id = &run.id;
+    match (failed, &run.unwind) {
+        (Some(failed), _) => (Outcome::Failed, format!("run {id}, {failed}")),
+        (None, Some(unwind)) if unwind.by == BY_ITSELF => {
+            (Outcome::Failed, format!("run {id}: {}", quoted(&unwind.reason)))
+        }
+        (None, Some(unwind)) => (Outcome::EndedEarly, format!("run {id} was aborted: {}", quoted(&unwind.reason))),
+        (None, None) => (Outcome::Failed, format!("run {id} is {}", run.state.name())),
+    }
+}

@@ -1,0 +1,52 @@
+//! Freezes and pauses: what halts a run or holds a service back.
+
+use crate::fleet::{Fleet, Freeze};
+use crate::ids::ServiceId;
+use crate::run::{Cause, Direction, Run};
+use crate::time::Timestamp;
+
+impl Fleet {
+    /// The freeze that holds the service back at `now`: of those that do, the one that lasts longest.
+    pub fn frozen(&self, service: &ServiceId, now: Timestamp) -> Option<&Freeze> {
+        self.freezes(service).filter(|freeze| freeze.until > now).max_by_key(|freeze| freeze.until)
+    }
+
+    /// When the last freeze that halts or halted the run ends or ended.
+    pub fn thawed_at(&self, run: &Run) -> Option<Timestamp> {
+        self.freezes_of(run).map(|freeze| freeze.until).max()
+    }
+
+    /// A run that was asked for despite a freeze is halted by what people say later alone.
+    fn freezes_of(&self, run: &Run) -> impl Iterator<Item = &Freeze> {
+        let despite = matches!(run.cause, Cause::DespiteFreeze { .. });
+        let started = run.started_at;
+        self.freezes(&run.plan.service).filter(move |freeze| !despite || freeze.at > started)
+    }
+
+    fn freezes(&self, service: &ServiceId) -> impl Iterator<Item = &Freeze> {
+        let own = self.services.get(service).and_then(|service| service.freeze.as_ref());
+        own.into_iter().chain(&self.freeze)
+    }
+
+    /// Why no mutating call of the run may be sent now: it is paused, or its service is frozen (invariant HumanWins).
+    ///
+    /// What closes a region that may still accept writes is never halted (invariant FenceOnReturn).
+    pub fn halted(&self, run: &Run, now: Timestamp) -> Option<String> {
+        if run.is_endless(Direction::Forward) && run.unwind.is_none() {
+            return None;
+        }
+        if let Some(pause) = &run.paused {
+            return Some(format!("run {} is paused by {}", run.id, pause.by));
+        }
+        let service = &run.plan.service;
+        if let Some(newer) = self.services.get(service).and_then(|service| service.newer.as_ref()) {
+            return Some(format!(
+                "agent {} has seen generation {} of {service}, but this mesh knows only {}: name the region that \
+                 writes now with `meshctl arm {service} --writer REGION`",
+                newer.agent, newer.generation, newer.known
+            ));
+        }
+        let freezes = self.freezes_of(run).filter(|freeze| freeze.until > now);
+        Some(self.in_words(&run.plan.service, freezes.max_by_key(|freeze| freeze.until)?))
+    }
+}

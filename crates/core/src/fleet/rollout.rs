@@ -1,0 +1,157 @@
+//! A service's rollout, as the replicated state keeps it. [`crate::rollout`] decides what is due.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Service;
+use crate::manifest::rollouts::RolloutSpec;
+use crate::plan::PlanKind;
+use crate::run::{Pause, Run};
+use crate::shift::Shares;
+use crate::time::Timestamp;
+
+/// The newest rollout of a service. It stays when it has ended, until the next begins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    pub name: String,
+    pub by: String,
+    pub started_at: Timestamp,
+    /// What a rollback restores.
+    pub before: Shares,
+    /// The stage that is wanted or reached, from 0.
+    pub stage: u32,
+    pub phase: Phase,
+    /// When the phase began. The soak time counts from here.
+    pub since: Timestamp,
+    /// Nothing is changed while it is there, not even back.
+    pub paused: Option<Pause>,
+    /// Why the next stage does not begin though nobody paused it; or why the rollout ended.
+    pub note: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// Traffic is on its way to the stage's share.
+    Shifting,
+    /// The share is reached, and every gate passed when it was last asked.
+    Soaking,
+    /// A gate fails: the soak time begins again when it passes.
+    Failing,
+    /// A gate cannot be asked: the soak time goes on, and the next stage waits.
+    Unknown,
+    /// Traffic is on its way back.
+    RollingBack,
+    Done,
+    RolledBack,
+    /// By a person, or by a move of the whole service. Traffic stayed as it was then.
+    Ended,
+}
+
+impl Phase {
+    pub const fn has_ended(self) -> bool {
+        match self {
+            Self::Done | Self::RolledBack | Self::Ended => true,
+            Self::Shifting | Self::Soaking | Self::Failing | Self::Unknown | Self::RollingBack => false,
+        }
+    }
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Shifting => "shifting",
+            Self::Soaking => "soaking",
+            Self::Failing => "gate failing",
+            Self::Unknown => "gate inconclusive",
+            Self::RollingBack => "rolling back",
+            Self::Done => "done",
+            Self::RolledBack => "rolled back",
+            Self::Ended => "ended",
+        }
+    }
+}
+
+/// An order to a rollout, from a person or from the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Order {
+    /// `text` is the rollout's name in the manifest.
+    Start,
+    Pause,
+    Resume,
+    /// Traffic goes back to where it was. `text`: why.
+    Abort,
+    /// Leader: what the gates say has changed. `text`: which, and why.
+    GatesPass,
+    GatesFail,
+    GatesUnknown,
+    /// Leader: the soak time is over.
+    Next,
+    /// Leader: a check of `rollback` fails.
+    RollBack,
+}
+
+impl Order {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Start => "rollout-start",
+            Self::Pause => "rollout-pause",
+            Self::Resume => "rollout-resume",
+            Self::Abort => "rollout-abort",
+            Self::GatesPass => "rollout-gates-pass",
+            Self::GatesFail => "rollout-gates-fail",
+            Self::GatesUnknown => "rollout-gates-unknown",
+            Self::Next => "rollout-next",
+            Self::RollBack => "rollout-roll-back",
+        }
+    }
+
+    /// Does the leader alone decide it?
+    pub const fn is_of_leader(self) -> bool {
+        match self {
+            Self::Start | Self::Pause | Self::Resume | Self::Abort => false,
+            Self::GatesPass | Self::GatesFail | Self::GatesUnknown | Self::Next | Self::RollBack => true,
+        }
+    }
+}
+
+impl Service {
+    /// The rollout that has not ended, with its description.
+    pub fn rolling(&self) -> Option<(&Rollout, &RolloutSpec)> {
+        let rollout = self.rollout.as_ref().filter(|rollout| !rollout.phase.has_ended())?;
+        Some((rollout, self.manifest.rollout(&rollout.name)?))
+    }
+}
+
+impl Rollout {
+    /// The shares that it is on its way to, or keeps.
+    pub fn wanted(&self, spec: &RolloutSpec) -> Option<Shares> {
+        if matches!(self.phase, Phase::RollingBack | Phase::RolledBack) {
+            return Some(self.before.clone());
+        }
+        let stage = spec.steps.get(usize::try_from(self.stage).ok()?)?;
+        Some(share_of(&self.before, &spec.to, stage.percent))
+    }
+
+    /// How much of the soak time is left.
+    pub fn soak_left(&self, spec: &RolloutSpec, now: Timestamp) -> Option<Duration> {
+        let stage = spec.steps.get(usize::try_from(self.stage).ok()?)?;
+        matches!(self.phase, Phase::Soaking | Phase::Unknown).then(|| stage.soak.saturating_sub(now.since(self.since)))
+    }
+}
+
+/// So many hundredths to `to`; what had all clients before has the rest.
+fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
+    match before.weights().keys().find(|name| *name != to) {
+        Some(rest) => Shares::split(to, percent, rest),
+        None => Shares::whole(to),
+    }
+}
+
+impl Service {
+    /// Traffic that has to go back does not wait for the shift that brought it.
+    pub(crate) fn rolls_back_over(&self, run: &Run) -> bool {
+        let back = self.rolling().is_some_and(|(rollout, _)| rollout.phase == Phase::RollingBack);
+        back && run.plan.kind == PlanKind::Shift
+    }
+}

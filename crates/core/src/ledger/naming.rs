@@ -1,0 +1,61 @@
+//! A person has said which region writes: after a restore, or because somebody else has decided about the service. Its agents
+//! get leases once no other region can have a right to write.
+//!
+//! Rights from before go on without any coordinator, for as long as other agents promise them. So every right ends first that
+//! another region may have. Where the named region writes already, its own goes on, and its clients notice nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::fleet::{AgentRecord, Service};
+use crate::ids::{AgentId, Generation, RegionId};
+use crate::lease::{Mono, Proof, Terms};
+use crate::ledger::Ledger;
+use crate::ledger::closing::{Case, Closing, FenceSeen, closing};
+use crate::ledger::due::case_of_returned;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// No other region can have a right any more, by these proofs.
+    Closed(BTreeMap<RegionId, Proof>),
+    /// Every right that is older has to end.
+    EndOthers { wanted: Generation },
+    /// `until`: when time alone may change the answer.
+    Waiting { until: Option<Mono>, missing: Vec<(RegionId, String)> },
+}
+
+/// `longest`: how long a lease may last that somebody else has answered.
+pub fn naming(
+    service: &Service,
+    agents: &BTreeMap<AgentId, AgentRecord>,
+    ledger: &Ledger,
+    longest: Duration,
+    now: Mono,
+) -> Naming {
+    let (id, fencing) = (&service.manifest.service, &service.manifest.fence);
+    let newest = ledger.newest(id, agents).unwrap_or_default();
+    // Whoever writes at a newer one may be of another region.
+    let Some(wanted) = service.others_end_at().filter(|ending| *ending == service.generation || *ending >= newest)
+    else {
+        // Whoever was granted this generation was granted it when all others were closed.
+        let wanted = ledger.writes_at(id, &service.active, agents).unwrap_or(service.generation);
+        return Naming::EndOthers { wanted };
+    };
+    let terms = Terms { length: longest, margin: fencing.margin };
+    // What closes a database there by steps comes after this, and its agents need a right for whatever opens it.
+    let fence = if fencing.dead_man().is_some() { FenceSeen::NoSteps } else { FenceSeen::Closed };
+    let (mut closed, mut missing, mut until) = (BTreeMap::new(), Vec::new(), None);
+    for region in service.others() {
+        let case = Case { terms, fence, ..case_of_returned(id, &region, wanted, agents, fencing) };
+        match closing(&case, ledger, now) {
+            Closing::Proven(proof) => {
+                closed.insert(region.clone(), proof);
+            }
+            Closing::Waiting { until: then, missing: what } => {
+                until = [until, then].into_iter().flatten().min();
+                missing.push((region.clone(), what));
+            }
+        }
+    }
+    if missing.is_empty() { Naming::Closed(closed) } else { Naming::Waiting { until, missing } }
+}

@@ -1,0 +1,27 @@
+//! What a manifest says about the clients of its service.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub const MOVED_PERCENT_DEFAULT: u32 = 99;
+/// Load balancers publish their requests up to three minutes late, and four quiet minutes are wanted.
+pub const MOVED_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
+
+/// The manifest's word on who uses the service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Clients {
+    /// Names out of [`CLIENTS`].
+    pub kinds: Vec<String>,
+    /// None: nobody looks who is left in the old region after a move.
+    pub moved: Option<Moved>,
+}
+
+/// When clients count as moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moved {
+    /// Of the requests, or sessions, that the old region had before, so many in a hundred are gone from it.
+    pub percent: u32,
+    /// After this the run ends all the same, and says who is left.
+    pub within: Duration,
+}

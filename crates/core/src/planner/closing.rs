@@ -1,0 +1,57 @@
+//! The plan that closes a region which returns after a failover without its fence.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::ids::StepId;
+use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Step};
+use crate::progress::fence::leaves_old_region;
+
+/// How often a region that does not answer is asked: the writer is open for at most this long after its return, beyond
+/// what the provider itself takes.
+pub(crate) const LOOK: Retry =
+    Retry { attempts_max: 8, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(1) };
+/// AWS allows a snapshot of a large database this long.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+
+/// The steps in the old region that close it, and a copy of what only that region has.
+pub(crate) fn closing_plan(failover: &Plan) -> Plan {
+    let given_up = |step: &&Step| leaves_old_region(failover, step) && step.region == failover.from;
+    let mut steps: Vec<Step> = failover.steps.iter().filter(given_up).cloned().collect();
+    let kept: BTreeSet<StepId> = steps.iter().map(|step| step.id.clone()).collect();
+    for step in &mut steps {
+        step.after.retain(|id| kept.contains(id));
+        step.retry = LOOK;
+        if let Action::Postgres(PostgresStep::Fence { replica_ok, .. }) = &mut step.action {
+            *replica_ok = true;
+        }
+    }
+    steps.extend(steps.clone().iter().filter_map(|step| copy(failover, step)));
+    Plan {
+        kind: PlanKind::Fence,
+        to: failover.from.clone(),
+        steps,
+        warnings: Vec::new(),
+        loss: PredictedLoss::Nothing,
+        ..failover.clone()
+    }
+}
+
+/// After the reboot nothing writes any more, so the snapshot has all of it.
+fn copy(failover: &Plan, rebooted: &Step) -> Option<Step> {
+    let Action::Rds(RdsStep::Reboot { instance }) = &rebooted.action else { return None };
+    let snapshot = format!("{instance}-left-at-g{}", failover.generation);
+    let action = Action::Rds(RdsStep::Snapshot { instance: instance.clone(), snapshot });
+    let resource = rebooted.id.as_str().strip_prefix(rebooted.action.name())?;
+    Some(Step {
+        id: StepId::new(format!("{}{resource}", action.name())).ok()?,
+        title: format!("keep a snapshot of {instance}: it may have writes that {} lacks", failover.to),
+        region: rebooted.region.clone(),
+        action,
+        after: BTreeSet::from([rebooted.id.clone()]),
+        timeout: SNAPSHOT_TIMEOUT,
+        retry: LOOK,
+        reversibility: Reversibility::NothingToUndo,
+        undo: None,
+    })
+}

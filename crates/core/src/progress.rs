@@ -1,0 +1,130 @@
+//! How far a run has got, and what may still be done with it. These rules only read; [`crate::apply`] and the modules that
+//! decide what is due ask the same ones.
+
+use self::fence::closes_old_region;
+use crate::fleet::Fleet;
+use crate::ids::StepId;
+use crate::manifest::steps::Question;
+use crate::plan::{Action, Reversibility, Step};
+use crate::run::{Direction, OutcomeResult, Run, RunState, Stall, WorkState};
+use crate::safety;
+
+pub mod consent;
+pub mod fence;
+pub(crate) mod measured;
+pub(crate) mod other_runs;
+pub mod standby;
+mod yields;
+
+/// Does a person's approval that is still wanted, or a safety rule, hold the step back?
+pub(crate) fn is_held_back(fleet: &Fleet, run: &Run, step: &Step, direction: Direction) -> bool {
+    direction == Direction::Forward && (run.awaits_release(step) || safety::gate(fleet, run, step).is_some())
+}
+
+/// Forward: all that it waits for is done. Undo: no forward intent is open, and all that stood behind it is undone.
+pub(crate) fn predecessors_settled(run: &Run, step: &Step, direction: Direction) -> bool {
+    let finished = |state: &WorkState| matches!(state, WorkState::Done | WorkState::Skipped { .. });
+    match direction {
+        Direction::Forward => {
+            step.after.iter().all(|id| run.steps.get(id).is_some_and(|work| finished(&work.forward.state)))
+        }
+        Direction::Undo => {
+            let later = successors(run, &step.id);
+            run.steps.get(&step.id).is_some_and(|work| work.forward.open_intent().is_none())
+                && later.iter().all(|id| {
+                    run.steps.get(id).is_some_and(|work| {
+                        work.forward.open_intent().is_none()
+                            && work.undo.as_ref().is_none_or(|undo| finished(&undo.state))
+                    })
+                })
+        }
+    }
+}
+
+/// All steps that wait for `id`, directly or not.
+fn successors(run: &Run, id: &StepId) -> Vec<StepId> {
+    let mut found = vec![id.clone()];
+    for step in &run.plan.steps {
+        if step.after.iter().any(|before| found.contains(before)) {
+            found.push(step.id.clone());
+        }
+    }
+    found.remove(0);
+    found
+}
+
+/// Would `abort` be accepted of this held run? As far as the run itself shows.
+pub(crate) fn abort_is_accepted(run: &Run) -> bool {
+    let busy = run.open_intents().next().is_some();
+    match (&run.unwind, one_way_step_taken(run)) {
+        (Some(_), _) => !busy,
+        (None, Some(_)) => !busy && !essential_left(run),
+        (None, None) => true,
+    }
+}
+
+/// Is a writer, a promotion or traffic still to be moved?
+pub(crate) fn essential_left(run: &Run) -> bool {
+    run.plan.steps.iter().any(|step| {
+        let essential = step.action.role().is_essential();
+        let state = run.steps.get(&step.id).map(|work| &work.forward.state);
+        essential && !matches!(state, Some(WorkState::Done | WorkState::Skipped { .. }))
+    })
+}
+
+/// Can two people decide that the run goes on without it? Not without what keeps one writer: the look at the replica,
+/// the fence (that has a consent of its own), the grant, the promotion. Whoever suggests it asks here first.
+pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
+    // They state that what the step would close is gone.
+    if run.is_endless(Direction::Forward) {
+        return run.plan.step(id).is_some();
+    }
+    let needed = |step: &Step| closes_old_region(&run.plan, step) || step.action.role().keeps_one_writer();
+    run.unwind.is_none() && run.plan.step(id).is_some_and(|step| !needed(step))
+}
+
+/// What keeps a step of a running run from being done: two people need not wait until its time is over.
+pub fn stalled<'a>(run: &'a Run, id: &StepId) -> Option<&'a Stall> {
+    let work = &run.steps.get(id)?.forward;
+    work.stall.as_ref().filter(|_| run.state == RunState::Running && work.state == WorkState::Open)
+}
+
+/// A one-way step that is done or may have been sent; or the answer after which nothing is taken back.
+pub(crate) fn one_way_step_taken(run: &Run) -> Option<String> {
+    run.plan.steps.iter().find_map(|step| {
+        let is_answer = matches!(step.action, Action::Approve { .. });
+        if step.reversibility != Reversibility::OneWay || !(step.action.is_promotion() || is_answer) {
+            return None;
+        }
+        let work = &run.steps.get(&step.id)?.forward;
+        if is_answer {
+            return (work.state == WorkState::Done).then(|| step.id.to_string());
+        }
+        let taken = work.intents.iter().any(|intent| {
+            intent.outcome.as_ref().is_none_or(|outcome| match outcome.result {
+                OutcomeResult::Done | OutcomeResult::Unknown => true,
+                OutcomeResult::Refused { .. } => false,
+            })
+        });
+        taken.then(|| step.id.to_string())
+    })
+}
+
+/// The questions whose turn it is. They can be answered in any order.
+pub fn questions(run: &Run) -> impl Iterator<Item = (&StepId, &Question)> {
+    due(run).filter_map(|(step, _)| {
+        let Action::Approve { question } = &step.action else { return None };
+        Some((&step.id, question))
+    })
+}
+
+/// Steps whose turn it is and that nobody has begun.
+pub(crate) fn due(run: &Run) -> impl Iterator<Item = (&Step, &WorkState)> {
+    let asks = run.unwind.is_none() && !run.state.is_terminal();
+    let steps = run.plan.steps.iter().filter(move |_| asks);
+    steps.filter_map(move |step| {
+        let state = &run.work(&step.id, Direction::Forward)?.state;
+        let waits = matches!(state, WorkState::Waiting | WorkState::Backoff { .. });
+        (waits && predecessors_settled(run, step, Direction::Forward)).then_some((step, state))
+    })
+}

@@ -1,0 +1,99 @@
+//! The steps of a run that close the old region, and what they have shown.
+
+use std::collections::BTreeSet;
+
+use crate::ids::{RegionId, StepId};
+use crate::lease::{Fence, Fencing};
+use crate::plan::{Action, Plan, PlanKind, Role, Step, System};
+use crate::run::{Direction, Run, Stall, StallKind, WorkState};
+
+/// Was the old region, or the last of its writes, given up without proof?
+pub(crate) fn was_given_up(run: &Run) -> bool {
+    run.plan.steps.iter().filter(|step| closes_old_region(&run.plan, step)).any(|step| {
+        run.work(&step.id, Direction::Forward).is_some_and(|work| matches!(work.state, WorkState::Skipped { .. }))
+    })
+}
+
+/// Is the step part of the proof that the old region writes no more?
+pub fn closes_old_region(plan: &Plan, step: &crate::plan::Step) -> bool {
+    (plan.kind.moves() || plan.kind == PlanKind::Fence) && step.action.role().closes()
+}
+
+/// Is it carried out to close the old region, whether or not that is a proof? With the region it is given up.
+pub(crate) fn leaves_old_region(plan: &Plan, step: &crate::plan::Step) -> bool {
+    closes_old_region(plan, step) || stops_requests(plan, step)
+}
+
+/// A throttle is kept as well as API Gateway can, so it proves nothing.
+pub(crate) fn stops_requests(plan: &Plan, step: &crate::plan::Step) -> bool {
+    (plan.kind.moves() || plan.kind == PlanKind::Fence) && step.action.role() == Role::StopRequests
+}
+
+/// A failover's step that closes the old region there, while nothing there answers: it cannot succeed before the region is
+/// back. Of a run that closes a region on its return none counts: nobody's consent ends that.
+pub fn unanswered_fence(run: &Run) -> Option<(&Step, &Stall)> {
+    let closing =
+        run.plan.steps.iter().filter(|step| step.region == run.plan.from && closes_old_region(&run.plan, step));
+    let closing = closing.filter(|_| run.plan.kind == PlanKind::Failover);
+    let mut unanswered = closing.filter_map(|step| {
+        let work = &run.steps.get(&step.id)?.forward;
+        let stall = work.stall.as_ref().filter(|stall| stall.kind == StallKind::Unanswered)?;
+        (work.state == WorkState::Open).then_some((step, stall))
+    });
+    unanswered.next()
+}
+
+/// Are all steps done that stand before the fence and the grant? Nobody's right is ended for a target that cannot serve.
+pub(crate) fn looks_done(run: &Run) -> bool {
+    let Some(grant) = run.plan.steps.iter().find(|step| step.action == Action::Grant) else { return false };
+    let mut before: BTreeSet<&StepId> = grant.after.iter().collect();
+    for step in run.plan.steps.iter().rev() {
+        if before.contains(&step.id) {
+            before.extend(&step.after);
+        }
+    }
+    // What stands behind a fence is no look: the right ends while the fence is at work.
+    let mut closing = BTreeSet::new();
+    for step in &run.plan.steps {
+        if leaves_old_region(&run.plan, step) || step.after.iter().any(|id| closing.contains(id)) {
+            closing.insert(&step.id);
+        }
+    }
+    let looks = run.plan.steps.iter().filter(|step| before.contains(&step.id) && !closing.contains(&step.id));
+    looks.into_iter().all(|step| is_finished(run, &step.id))
+}
+
+/// Is every step that closes the old region there done, and read back? Without such steps nothing was seen.
+pub(crate) fn fence_seen(run: &Run) -> bool {
+    closing_steps(&run.plan)
+        .all(|(id, _)| run.work(&id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done))
+}
+
+/// Is every fence of the manifest's list closed that only an agent can close? The steps of a database are not asked that the
+/// list does not name: what closes by itself stands before the database.
+pub(crate) fn declared_fences_seen(run: &Run, fencing: &Fencing) -> bool {
+    let is_listed = |system| {
+        system == System::Hook || (system == System::Postgresql && fencing.fences.contains(&Fence::PostgresqlReadOnly))
+    };
+    let declared = |step: &&Step| step.action.role() == Role::Fence && is_listed(step.action.system());
+    let mut steps = run.plan.steps.iter().filter(|step| step.region == run.plan.from).filter(declared);
+    steps.all(|step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done))
+}
+
+/// The steps that close the old region, carried out there.
+pub(crate) fn closing_steps(plan: &Plan) -> impl Iterator<Item = (StepId, RegionId)> + '_ {
+    plan.steps
+        .iter()
+        .filter(|step| closes_old_region(plan, step) && step.region == plan.from)
+        .map(|step| (step.id.clone(), step.region.clone()))
+}
+
+fn is_finished(run: &Run, id: &StepId) -> bool {
+    let state = run.work(id, Direction::Forward).map(|work| &work.state);
+    matches!(state, Some(WorkState::Done | WorkState::Skipped { .. }))
+}
+
+/// Has the closing run no step that could show the region closed? Then only the end of its leases does: a throttle proves nothing.
+pub(crate) fn needs_a_proof(plan: &Plan) -> bool {
+    plan.kind == PlanKind::Fence && closing_steps(plan).next().is_none()
+}
