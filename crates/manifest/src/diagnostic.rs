@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use mesh_core::manifest::check;
+use mesh_core::manifest::{Manifest, check};
 
-use crate::build::Built;
-use crate::node::Place;
+use crate::place::Place;
 
 /// Most diagnostics that are given at once: beyond that the file is of another kind.
 pub const DIAGNOSTICS_MAX: usize = 200;
@@ -74,14 +73,21 @@ impl Diagnostics {
     }
 
     /// Adds what the rules of the core say of what could be read, unless it follows from what is reported already.
-    pub fn add_problems(&mut self, built: &Built, places: &BTreeMap<String, Place>) {
+    ///
+    /// `original_path` turns a path of the manifest into a path of the file.
+    pub fn add_problems(
+        &mut self,
+        manifest: &Manifest,
+        original_path: impl Fn(&str) -> String,
+        places: &BTreeMap<String, Place>,
+    ) {
         if self.found.iter().any(|d| is_within(&d.path, "regions")) {
             return;
         }
         let reported: Vec<String> = self.found.iter().map(|d| d.path.clone()).collect();
         let writer_unsure = reported.iter().any(|path| is_within(path, "resources"));
-        for problem in check::check(&built.manifest) {
-            let path = built.original_path(&problem.path);
+        for problem in check::check(manifest) {
+            let path = original_path(&problem.path);
             let follows = reported.iter().any(|other| is_within(&path, other) || is_within(other, &path));
             let unsure = path == "writer" && writer_unsure;
             if !follows && !unsure {

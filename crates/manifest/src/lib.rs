@@ -8,6 +8,7 @@ mod build;
 mod diagnostic;
 pub mod fields;
 mod node;
+mod place;
 mod read;
 pub mod reference;
 mod scalar;
@@ -37,7 +38,7 @@ pub fn parse(yaml: &str, file_name: &str) -> Result<Manifest, Vec<Diagnostic>> {
         (_, false) => Err(found.into_sorted()),
         (None, true) => {
             // The table accepted what the builder does not know: a mistake of ours, never a manifest half read.
-            found.add(node::Place::START, "", "this manifest cannot be represented", "report this with the file");
+            found.add(place::Place::START, "", "this manifest cannot be represented", "report this with the file");
             Err(found.into_sorted())
         }
     }
@@ -46,15 +47,15 @@ pub fn parse(yaml: &str, file_name: &str) -> Result<Manifest, Vec<Diagnostic>> {
 fn read_all(yaml: &str, found: &mut Diagnostics) -> Option<Manifest> {
     if yaml.len() > MANIFEST_BYTES_MAX {
         let message = format!("the file has {} bytes, at most {MANIFEST_BYTES_MAX} are read", yaml.len());
-        found.add(node::Place::START, "", message, "one file holds one service");
+        found.add(place::Place::START, "", message, "one file holds one service");
         return None;
     }
     let root = node::load(yaml, found)?;
     let values = read::manifest(&root, found);
     let built = build::manifest(&values)?;
-    found.add_problems(&built, values.places());
+    found.add_problems(&built.manifest, |path| built.original_path(path), values.places());
     if build::lacks_automatic(&values) {
-        let place = values.places().get("profile").copied().unwrap_or(node::Place::START);
+        let place = values.places().get("profile").copied().unwrap_or(place::Place::START);
         let hint = "add `automatic: full` to `policy`; `off`, if only people are to move the service for now";
         found.add(place, "profile", "`fastest` is for automatic failovers, and none is asked for", hint);
     }

@@ -1,27 +1,13 @@
 //! The YAML tree with places. Made from parser events, so that doubled keys, aliases and tags are seen and refused;
 //! without aliases, the tree cannot be larger than its text.
 
-use saphyr_parser::{Event, Parser, ScalarStyle, Span};
+use saphyr_parser::{Event, Parser, ScalarStyle};
 
 use crate::diagnostic::Diagnostics;
+use crate::place::Place;
 
 /// Deepest nesting that is read. The deepest key of a manifest is at 8.
 const DEPTH_MAX: usize = 32;
-
-/// A line and a column, both from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub line: usize,
-    pub column: usize,
-}
-
-impl Place {
-    pub const START: Self = Self { line: 1, column: 1 };
-
-    fn of(span: Span) -> Self {
-        Self { line: span.start.line().max(1), column: span.start.col().saturating_add(1) }
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Node {

@@ -9,7 +9,8 @@ use mesh_core::manifest::Decimal;
 
 use crate::diagnostic::Diagnostics;
 use crate::fields::{Field, Kind, MANIFEST, Presence, Record};
-use crate::node::{Data, Key, Node, Place};
+use crate::node::{Data, Key, Node};
+use crate::place::Place;
 use crate::suggest::nearest;
 
 mod leaf;

@@ -13,6 +13,7 @@ pub mod grpc;
 pub mod https;
 pub mod identity;
 pub mod monitor;
+mod net;
 pub mod pki;
 pub mod renew;
 pub mod seldom;

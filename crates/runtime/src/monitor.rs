@@ -3,7 +3,6 @@
 //! The two checks answer different questions. `/healthz`: does the process work? A supervisor may restart it if not.
 //! `/readyz`: can it do its part now? That depends on others (a leader, a quorum), so a restart never mends it.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use prometheus::{Registry, TextEncoder};
-use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -21,20 +19,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{blocking, telemetry};
 
+pub use crate::telemetry::MetricsConfig;
+
 pub mod ask;
 
 /// A program that cannot say this soon how it is does not work.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Requests that are worked on at a time. Each takes a thread; the others wait.
 const REQUESTS_MAX: usize = 4;
-
-/// The `[metrics]` table of a configuration file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct MetricsConfig {
-    /// Plain HTTP without authentication: a loopback or private address.
-    pub listen: Option<SocketAddr>,
-}
 
 /// The program, as the checks see it.
 pub trait Watched: Send + Sync + 'static {

@@ -7,6 +7,7 @@ pub mod authority;
 use std::path::Path;
 use std::time::Duration;
 
+use mesh_core::time::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -93,4 +94,19 @@ pub fn is_for_key(chain_pem: &str, key_pem: &str) -> Result<bool, PkiError> {
     let key = KeyPair::from_pem(key_pem)?;
     let (_, certificate) = X509Certificate::from_der(&leaf).map_err(|err| PkiError::Crypto(err.to_string()))?;
     Ok(certificate.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
+}
+
+/// Should people hear that the certificate was not renewed? Renewal begins with a third of the lifetime left, and half of that
+/// has passed. The log, the notice and `doctor` all follow this rule.
+pub fn is_overdue(subject: &Subject, now: Timestamp) -> bool {
+    subject.not_after.since(now) < lifetime(subject) / 6
+}
+
+/// From its making, not from the earlier moment that it is dated back to.
+pub(crate) fn begin(subject: &Subject) -> Timestamp {
+    subject.not_before.plus(BACKDATE).min(subject.not_after)
+}
+
+pub(crate) fn lifetime(subject: &Subject) -> Duration {
+    subject.not_after.since(begin(subject))
 }

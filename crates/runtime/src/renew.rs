@@ -21,7 +21,7 @@ use crate::client::MeshClient;
 use crate::clock::unix_now;
 use crate::files;
 use crate::identity::Subject;
-use crate::pki::{self, BACKDATE, PkiError};
+use crate::pki::{self, PkiError, begin, is_overdue, lifetime};
 use crate::tls::{Identities, TlsError, TlsFiles, pending_key};
 
 /// Longest wait for one renewal's answer.
@@ -156,12 +156,6 @@ fn finish_interrupted(files: &TlsFiles, pending: &std::path::Path) -> Result<(),
     Ok(())
 }
 
-/// Should people hear that the certificate was not renewed? Renewal begins with a third of the lifetime left, and half of that
-/// has passed. The log, the notice and `doctor` all follow this rule.
-pub fn is_overdue(subject: &Subject, now: Timestamp) -> bool {
-    subject.not_after.since(now) < lifetime(subject) / 6
-}
-
 fn report(subject: &Subject, err: &RenewError, retry_in: Duration) {
     let now = unix_now();
     let left = subject.not_after.since(now);
@@ -171,15 +165,6 @@ fn report(subject: &Subject, err: &RenewError, retry_in: Duration) {
     } else {
         tracing::info!(%identity, left_s, retry_ms, error = %err, "certificate not renewed yet");
     }
-}
-
-/// From its making, not from the earlier moment that it is dated back to.
-fn begin(subject: &Subject) -> Timestamp {
-    subject.not_before.plus(BACKDATE).min(subject.not_after)
-}
-
-fn lifetime(subject: &Subject) -> Duration {
-    subject.not_after.since(begin(subject))
 }
 
 fn due(subject: &Subject) -> Timestamp {
@@ -197,6 +182,7 @@ async fn pause(duration: Duration, shutdown: &CancellationToken) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pki::BACKDATE;
 
     #[test]
     fn a_renewal_is_overdue_with_a_sixth_of_the_lifetime_left_however_long_that_is() {

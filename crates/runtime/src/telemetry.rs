@@ -5,6 +5,7 @@ mod propagate;
 pub mod runs;
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -20,8 +21,6 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 pub use propagate::{extract, inject, span_of};
-
-use crate::monitor::MetricsConfig;
 
 /// Overrides the configured level, in the syntax of `tracing_subscriber`'s `EnvFilter`.
 pub const LEVEL_ENV: &str = "MESH_LOG";
@@ -204,4 +203,12 @@ fn refuse(endpoint: &str, error: &ExporterBuildError) -> TelemetryError {
 fn resource(service_name: &'static str) -> Resource {
     let version = KeyValue::new("service.version", env!("CARGO_PKG_VERSION"));
     Resource::builder().with_service_name(service_name).with_attribute(version).build()
+}
+
+/// The `[metrics]` table of a configuration file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct MetricsConfig {
+    /// Plain HTTP without authentication: a loopback or private address.
+    pub listen: Option<SocketAddr>,
 }

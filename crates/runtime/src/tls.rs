@@ -24,8 +24,9 @@ use serde::{Deserialize, Serialize};
 pub use denials::Denials;
 pub(crate) use load::pending_key;
 
-use crate::grpc::{Net, Tcp};
 use crate::identity::{IdentityError, Subject};
+use crate::net::{Net, Tcp};
+use crate::pki::is_overdue;
 
 /// How often the files are looked at. Reading three small files costs nothing next to a late renewal.
 pub const RELOAD_EVERY: Duration = Duration::from_secs(1);
@@ -134,7 +135,7 @@ impl Identities {
     /// When the certificate ends, if its renewal is overdue.
     pub fn overdue_until(&self, now: Timestamp) -> Option<Timestamp> {
         let subject = &self.current().subject;
-        crate::renew::is_overdue(subject, now).then_some(subject.not_after)
+        is_overdue(subject, now).then_some(subject.not_after)
     }
 
     pub fn authority_not_after(&self) -> Timestamp {

@@ -14,9 +14,9 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-use super::net::{Listener, Socket};
 use super::{CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX};
 use crate::identity::{Peer, subject_of};
+use crate::net::{Listener, Socket};
 use crate::tls::Identities;
 
 /// After a failed accept, mostly for want of file descriptors.

@@ -13,11 +13,11 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
-use super::net::Socket;
 use super::{CONNECT_TIMEOUT, HEADERS_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::clock::unix_now;
 use crate::connect_error::ConnectError;
 use crate::identity::subject_of;
+use crate::net::Socket;
 use crate::tls::{Identities, names};
 
 /// A channel to the coordinator at `address` (`HOST:PORT`), which connects with the first call and again whenever the

@@ -11,12 +11,12 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 
 use super::accept::accept;
-use super::net::Listener;
 use super::{
     CONNECTION_AGE_GRACE, CONNECTION_AGE_MAX, HEADERS_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
     STREAMS_PER_CONNECTION_MAX,
 };
 use crate::access::AuthorizeLayer;
+use crate::net::Listener;
 use crate::shutdown::Shutdown;
 use crate::tls::Identities;
 
