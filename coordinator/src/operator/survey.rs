@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mesh_core::access::{Identity, Role, is_allowed};
+use mesh_core::check;
 use mesh_core::fleet::Service;
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::Manifest;
-use mesh_core::manifest::check;
 use mesh_core::survey::shares::Measure;
 use mesh_core::survey::{Answer, Depth, Examination, Question};
 use mesh_proto::v1;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use mesh_core::access::Identity;
+use mesh_core::check::{self, SOURCE_BYTES_MAX};
 use mesh_core::fleet::{Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, RegionId, ServiceId};
 use mesh_core::lease::LEASE_MAX;
-use mesh_core::manifest::check::SOURCE_BYTES_MAX;
-use mesh_core::manifest::{Manifest, check};
+use mesh_core::manifest::Manifest;
 use mesh_proto::v1;
 use tonic::Status;
 

@@ -12,10 +12,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{RegionId, StepId};
-use crate::manifest::check::Problems;
 use crate::manifest::keys::{Field, Kind, Record, Written, optional};
+use crate::manifest::problems::Problems;
 use crate::manifest::{Manifest, ResourceKind};
-use crate::plan::Role;
+use crate::role::Role;
 
 pub mod postgres;
 pub mod rds;

@@ -1,6 +1,6 @@
 //! The manifest of one service: what it is made of in each region, and how it may be moved.
 //!
-//! This is the model. Parsing it from YAML with positions is `mesh-manifest`; [`check`] holds the rules that need no
+//! This is the model. Parsing it from YAML with positions is `mesh-manifest`; [`crate::check`] holds the rules that need no
 //! position and that a coordinator checks again before it commits.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,6 @@ use crate::ids::{RegionId, ServiceId};
 use crate::kinds::Declared;
 use crate::lease::Fencing;
 
-pub mod check;
 pub mod clients;
 pub mod drills;
 pub mod infrastructure;
@@ -30,6 +29,7 @@ pub use notice::{Channel, Notice, Outlet, Payload, Severity};
 pub use safety::{Predicate, PredicateError, RuleScope, SafetyRule};
 pub use window::Window;
 mod probe;
+pub mod problems;
 pub mod rollouts;
 
 pub use probe::{

@@ -20,7 +20,8 @@ mod role;
 
 pub use crate::kinds::postgres::PostgresStep;
 pub use crate::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
-pub use role::{KINDS, Role, System};
+pub use crate::role::Role;
+pub use role::{KINDS, System};
 
 /// Most steps a plan may have: a bound on the log entry that carries it.
 pub const STEPS_MAX: usize = 64;

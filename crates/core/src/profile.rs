@@ -50,7 +50,7 @@ impl Profile {
         }
     }
 
-    /// `given` says whether the file has a key, by its path as [`crate::manifest::check::Problem`] has it.
+    /// `given` says whether the file has a key, by its path as [`crate::manifest::problems::Problem`] has it.
     pub fn fill(self, manifest: &mut Manifest, given: impl Fn(&str) -> bool) {
         match self {
             Self::Standard => return,
@@ -173,9 +173,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::check;
     use crate::fixtures::{EAST, WEST, maip, region};
     use crate::lease::{Fence, Fencing};
-    use crate::manifest::{Vantage, check};
+    use crate::manifest::Vantage;
     use crate::survey::Level;
 
     fn checked() -> Manifest {

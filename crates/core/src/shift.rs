@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::RegionId;
-use crate::manifest::check::RECORD_SETS_MAX;
+use crate::manifest::problems::RECORD_SETS_MAX;
 use crate::manifest::{Manifest, RecordKind, RecordSet, Routing, StandbyServes, Steer, TrafficRecord, WriterMode};
 
 /// Route 53's highest weight.

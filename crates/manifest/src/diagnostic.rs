@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use mesh_core::manifest::{Manifest, check};
+use mesh_core::check;
+use mesh_core::manifest::Manifest;
 
 use crate::place::Place;
 

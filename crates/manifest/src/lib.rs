@@ -1,7 +1,7 @@
 //! Manifests: YAML in, [`mesh_core::manifest::Manifest`] out, or everything that is wrong with it, each with its place.
 //!
 //! One table ([`fields`]) says which keys there are and what stands in them. The reader and the JSON Schema both come
-//! from it, so they cannot disagree. Rules about several keys at once are [`mesh_core::manifest::check`]'s; here their
+//! from it, so they cannot disagree. Rules about several keys at once are [`mesh_core::check`]'s; here their
 //! problems get a line and a column.
 
 mod build;
@@ -24,7 +24,7 @@ pub use schema::json_schema;
 use diagnostic::Diagnostics;
 
 /// Largest manifest that is read: what the coordinators keep, so that nothing is valid here and refused there.
-pub const MANIFEST_BYTES_MAX: usize = mesh_core::manifest::check::SOURCE_BYTES_MAX;
+pub const MANIFEST_BYTES_MAX: usize = mesh_core::check::SOURCE_BYTES_MAX;
 
 /// Reads one manifest. `file_name` is for the diagnostics only.
 ///

@@ -7,10 +7,10 @@ use crate::access::Role;
 use crate::access::denied::Holder;
 use crate::fleet::{AgentRecord, Authority, AuthorityState, Entity, Fleet, Refusal, Removed, Reply, Service};
 use crate::ids::{AgentId, RegionId, ServiceId};
-use crate::manifest::{Manifest, Resource, Steer, TrafficRecord, WriterMode, check};
+use crate::manifest::{Manifest, Resource, Steer, TrafficRecord, WriterMode};
 use crate::rollout::{Rollout, RolloutSpec};
 use crate::run::{Run, RunState};
-use crate::{shift, steer};
+use crate::{check, shift, steer};
 
 impl Fleet {
     pub(super) fn name_mesh(&mut self, mesh: &str) -> Outcome {

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
 use crate::ids::RegionId;
-use crate::manifest::check::{Problems, check_in_every_region, check_text};
+use crate::manifest::problems::{Problems, check_in_every_region, check_text};
 use crate::manifest::{Manifest, WriterMode};
-use crate::plan::Role;
+use crate::role::Role;
 
 keys! {
     /// The global cluster, and its DB cluster in each region of the service.

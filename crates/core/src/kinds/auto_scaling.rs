@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{Problems, check_regions, check_text};
 use crate::manifest::keys::Percent;
-use crate::plan::Role;
+use crate::manifest::problems::{Problems, check_regions, check_text};
+use crate::role::Role;
 
 keys! {
     /// One group in each region.

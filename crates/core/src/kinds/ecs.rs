@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{Problems, check_regions, check_text};
-use crate::plan::Role;
+use crate::manifest::problems::{Problems, check_regions, check_text};
+use crate::role::Role;
 
 keys! {
     /// One service in each region.
@@ -89,7 +89,9 @@ impl Declares for Ecs {
     }
 
     fn words(&self, region: &RegionId) -> Vec<(&'static str, String)> {
-        let Some(EcsService { cluster, service, tasks }) = self.services.get(region).cloned() else { return Vec::new() };
+        let Some(EcsService { cluster, service, tasks }) = self.services.get(region).cloned() else {
+            return Vec::new();
+        };
         vec![("{cluster}", cluster), ("{service}", service), ("{tasks}", tasks.to_string())]
     }
 

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{Problems, check_regions, check_text};
-use crate::plan::Role;
+use crate::manifest::problems::{Problems, check_regions, check_text};
+use crate::role::Role;
 
 const DEPLOYMENTS_MAX: usize = 64;
 
@@ -54,7 +54,8 @@ pub enum Does {
 }
 
 impl Does {
-    pub const ALL: &[Self] = &[Self::CheckNodes, Self::CheckPods, Self::ScaleNodes, Self::ScalePods, Self::RestoreNodes, Self::RestorePods];
+    pub const ALL: &[Self] =
+        &[Self::CheckNodes, Self::CheckPods, Self::ScaleNodes, Self::ScalePods, Self::RestoreNodes, Self::RestorePods];
 
     pub const fn undo(self) -> Option<Self> {
         match self {
@@ -152,7 +153,8 @@ impl Declares for Eks {
             ("the deployments".to_owned(), "every deployment", own.replicas.to_string())
         } else {
             let names: Vec<&str> = own.deployments.keys().map(String::as_str).collect();
-            let each: Vec<String> = own.deployments.iter().map(|(name, replicas)| format!("{name} {replicas}")).collect();
+            let each: Vec<String> =
+                own.deployments.iter().map(|(name, replicas)| format!("{name} {replicas}")).collect();
             (names.join(", "), "deployments", each.join(", "))
         };
         let mut words = vec![
@@ -163,7 +165,9 @@ impl Declares for Eks {
         ];
         if let Some((group, Nodes { min, max, desired })) = own.group() {
             words.push(("{group}", group.to_owned()));
-            words.extend([("{min}", min), ("{max}", max), ("{desired}", desired)].map(|(word, size)| (word, size.to_string())));
+            words.extend(
+                [("{min}", min), ("{max}", max), ("{desired}", desired)].map(|(word, size)| (word, size.to_string())),
+            );
         }
         words
     }

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{Problems, check_regions, check_text};
-use crate::plan::Role;
+use crate::manifest::problems::{Problems, check_regions, check_text};
+use crate::role::Role;
 
 /// Of one region: they are changed by one step.
 const MAPPINGS_MAX: usize = 16;

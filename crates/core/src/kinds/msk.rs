@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{Declares, Facts, PartOf, Permissions};
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{Problems, check_regions, check_text};
-use crate::plan::Role;
+use crate::manifest::problems::{Problems, check_regions, check_text};
+use crate::role::Role;
 
 keys! {
     /// One cluster in each region.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{Problems, check_regions, check_text};
 use crate::manifest::keys::{Kind, Record, default, optional, record, required};
+use crate::manifest::problems::{Problems, check_regions, check_text};
 
 mod step;
 mod writer;

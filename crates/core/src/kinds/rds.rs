@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RegionId;
 use crate::manifest::Manifest;
-use crate::manifest::check::{ITEMS_MAX, Problems, check_in_every_region, check_text};
 use crate::manifest::keys::{Kind, Record, default, optional, record, required};
+use crate::manifest::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
 
 mod step;
 mod writer;

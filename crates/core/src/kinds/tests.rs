@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
+use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::fleet::Service;
 use crate::ids::StepId;
-use crate::manifest::check::check;
 use crate::manifest::{RegionRole, Resource, WriterMode};
 use crate::plan::{Action, Plan, PredictedLoss, Reversibility};
 use crate::planner::{Evidence, plan_closing, plan_failover, plan_protect, plan_switchover};

@@ -166,10 +166,10 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
+    use crate::check::check;
     use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
     use crate::fleet::Service;
     use crate::ids::StepId;
-    use crate::manifest::check::check;
     use crate::manifest::clients::{Clients, Moved};
     use crate::manifest::{Manifest, RecordData, StandbyServes};
     use crate::plan::{Action, Plan, Role, Step};

@@ -31,12 +31,12 @@ fn both(hook: &str) -> (Action, Action) {
 mod tests {
     use std::collections::BTreeSet;
 
+    use crate::check::check;
     use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
     use crate::fleet::Service;
     use crate::ids::StepId;
     use crate::lease::{Fence, Fencing};
     use crate::manifest::Manifest;
-    use crate::manifest::check::check;
     use crate::plan::{Plan, Reversibility, Step};
     use crate::planner::{Evidence, plan_failover};
 

@@ -178,7 +178,8 @@ fn a_plan_that_the_planner_would_not_make_is_not_genuine() {
 
 #[test]
 fn an_untouched_manifest_has_no_problem_and_each_rule_finds_its_breach() {
-    use crate::manifest::{Manifest, RecordData, ResourceKind, WriterMode, check::check};
+    use crate::check::check;
+    use crate::manifest::{Manifest, RecordData, ResourceKind, WriterMode};
     let good = crate::fixtures::maip();
     assert_eq!(check(&good), Vec::new());
     type Break = fn(&mut Manifest);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RegionId;
 use crate::manifest::Placement;
-use crate::plan::Role;
+use crate::role::Role;
 
 /// What one step does to one DB instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

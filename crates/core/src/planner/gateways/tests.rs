@@ -1,11 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::fleet::Service;
 use crate::ids::StepId;
 use crate::lease::{ApiStage, Fence, Fencing, Throttle};
-use crate::manifest::check::check;
 use crate::manifest::{Manifest, WriterMode};
 use crate::plan::{Action, Plan, Reversibility, Step};
 use crate::planner::{Evidence, plan_failover};

@@ -1,6 +1,7 @@
 use super::*;
+use crate::check::check;
 use crate::fixtures::{self, EAST, WEST, fleet, region, service};
-use crate::manifest::{Routing, check::check};
+use crate::manifest::Routing;
 use crate::plan::Plan;
 use crate::planner::{Evidence, is_genuine, plan_failover, plan_traffic_repair, plan_traffic_setup};
 

@@ -1,9 +1,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::fleet::Service;
 use crate::ids::StepId;
-use crate::manifest::check::check;
 use crate::manifest::{Manifest, PostgresInstance, Resource, ResourceKind};
 use crate::plan::{Plan, PredictedLoss, Reversibility};
 use crate::planner::{Evidence, plan_failover, plan_rejoin};

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Problems, TEXT_MAX, check_body, check_regions, check_status, check_text, check_url, is_host};
+use super::{Problems, TEXT_MAX, check_body, check_status, check_url, is_host};
 use crate::ids::RegionId;
 use crate::kinds::postgres::{is_file_name, is_here};
+use crate::manifest::problems::{check_regions, check_text};
 use crate::manifest::{Check, Manifest, Metric, Probe, ResourceKind, Threshold};
 
 /// CloudWatch takes no more of them (AWS, "Dimension").

@@ -239,8 +239,8 @@ fn blank(word: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::check;
     use crate::fixtures::maip;
-    use crate::manifest::check::check;
     use crate::manifest::steps::{CustomStep, OnFailure, Place, Procedure, ProcedureStep};
 
     fn task(run: &str) -> Task {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::{ITEMS_MAX, Problems, RECORD_SETS_MAX, check_regions, check_text, is_host};
+use super::{ITEMS_MAX, Problems, RECORD_SETS_MAX, is_host};
+use crate::manifest::problems::{check_regions, check_text};
 use crate::manifest::{Manifest, RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, WriterMode};
 
 mod plain;

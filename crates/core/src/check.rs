@@ -7,8 +7,13 @@ use crate::clients::CLIENTS;
 use crate::ids::RegionId;
 use crate::kinds::{postgres, rds};
 use crate::manifest::clients::{Clients, Moved};
+use crate::manifest::problems::check_regions;
 use crate::manifest::{
     Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode,
+};
+
+pub use crate::manifest::problems::{
+    ITEMS_MAX, Problem, Problems, RECORD_SETS_MAX, REGIONS_MAX, SERVICE_NAME_MAX, SOURCE_BYTES_MAX, TEXT_MAX,
 };
 
 mod automatic;
@@ -19,26 +24,6 @@ mod migration;
 mod probe;
 mod rollouts;
 mod traffic;
-
-/// Bounds that keep a plan and a log entry small. No runbook seen so far has a third of them.
-pub const REGIONS_MAX: usize = 8;
-pub const ITEMS_MAX: usize = 16;
-pub const RECORD_SETS_MAX: usize = 16;
-pub const TEXT_MAX: usize = 1024;
-/// Longest source that is read, and kept beside the manifest: it is in the log and in every snapshot.
-pub const SOURCE_BYTES_MAX: usize = 256 * 1024;
-/// Leaves room for `-g<generation>` in the names of its runs.
-pub const SERVICE_NAME_MAX: usize = 40;
-
-/// One thing that is wrong with a manifest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// Like `resources[0].rds.instances.us-west-2`, in the keys of the YAML.
-    pub path: String,
-    pub message: String,
-    /// What to do about it.
-    pub hint: String,
-}
 
 /// All problems, in the order of the manifest; none if it may be applied.
 pub fn check(manifest: &Manifest) -> Vec<Problem> {
@@ -72,22 +57,6 @@ pub fn check(manifest: &Manifest) -> Vec<Problem> {
     migration::check_migration(manifest, &mut found);
     infrastructure::check_infrastructure(manifest, &mut found);
     found.0
-}
-
-/// What was found so far.
-#[derive(Debug, Default)]
-pub struct Problems(Vec<Problem>);
-
-impl Problems {
-    pub fn add(&mut self, path: impl Into<String>, message: impl Into<String>, hint: impl Into<String>) {
-        self.0.push(Problem { path: path.into(), message: message.into(), hint: hint.into() });
-    }
-
-    pub fn unless(&mut self, holds: bool, path: &str, message: impl Into<String>, hint: impl Into<String>) {
-        if !holds {
-            self.add(path, message, hint);
-        }
-    }
 }
 
 fn check_service(manifest: &Manifest, found: &mut Problems) {
@@ -328,42 +297,6 @@ fn check_clients(manifest: &Manifest, found: &mut Problems) {
     found.unless(good, "policy.moved-timeout", "out of range", "1m to 1h");
 }
 
-/// Of a database: the primary or a replica is in each region of the service.
-pub(crate) fn check_in_every_region<T>(
-    manifest: &Manifest,
-    instances: &BTreeMap<RegionId, T>,
-    path: &str,
-    found: &mut Problems,
-) {
-    check_regions(manifest, instances.keys(), path, found);
-    for region in manifest.regions.keys().filter(|region| !instances.contains_key(region)) {
-        found.add(
-            path,
-            format!("no instance in {region}"),
-            "name the primary or replica of every region of the service",
-        );
-    }
-}
-
-pub(crate) fn check_regions<'a>(
-    manifest: &Manifest,
-    regions: impl Iterator<Item = &'a RegionId>,
-    path: &str,
-    found: &mut Problems,
-) {
-    let mut any = false;
-    for region in regions {
-        any = true;
-        found.unless(
-            manifest.regions.contains_key(region),
-            &format!("{path}.{region}"),
-            format!("{region} is no region of this service"),
-            "list it under regions, or correct the name",
-        );
-    }
-    found.unless(any, path, "empty", "name at least one region");
-}
-
 fn check_url(url: &str, path: &str, found: &mut Problems) {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     let good = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(['/', ':', '?']))
@@ -384,11 +317,6 @@ fn check_body(body: Option<&str>, path: &str, found: &mut Problems) {
         "empty or too long",
         "leave it out to accept any body",
     );
-}
-
-pub(crate) fn check_text(text: &str, path: &str, found: &mut Problems) {
-    let good = !text.is_empty() && text.len() <= 255 && !text.contains(|c: char| c.is_whitespace() || c.is_control());
-    found.unless(good, path, format!("{text:?} is empty, too long or has spaces"), "1 to 255 characters");
 }
 
 fn is_host(name: &str) -> bool {

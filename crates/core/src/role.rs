@@ -1,0 +1,189 @@
+//! What a step is for. The order of steps in a plan, and every rule about promotions, fences and undoing, follow from it.
+
+/// What an action does for the plan that it is part of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Looks whether a database can take over. No run goes on without it: it is part of invariant OneWriter.
+    LookAtTarget,
+    /// Looks whether something else is as the plan needs it.
+    Look,
+    /// Closes a region to writes, and proves it.
+    Fence,
+    /// Keeps requests out of a region as well as its system can; it proves nothing.
+    StopRequests,
+    /// Waits until the target has every write of the fenced region.
+    CatchUp,
+    /// Waits until replication is close enough.
+    AwaitLag,
+    /// Gives write authority.
+    Grant,
+    /// Makes a replica a database that can be written. It cannot be undone.
+    Promote,
+    /// Lets a region accept writes again, or for the first time.
+    Admit,
+    /// Makes room for the load, or takes it back.
+    Capacity,
+    /// Keeps, moves or rebuilds data of a region that does not serve.
+    Rebuild,
+    /// Changes what DNS names answer.
+    Traffic,
+    /// Sees that the service answers.
+    Verify,
+    /// Sees who still uses the old region. Nothing waits for it, and no run is held for it.
+    Clients,
+    /// Notifies people. It cannot be taken back.
+    Notify,
+    /// A command of the team's own. The mesh knows only what its step says of it.
+    Custom,
+    /// Looks whether something is as the team's own check wants it.
+    CustomCheck,
+    /// Lets time pass, asks a person, or waits for another run.
+    Pause,
+}
+
+impl Role {
+    /// Does it change anything outside?
+    pub const fn mutates(self) -> bool {
+        match self {
+            Self::LookAtTarget | Self::Look | Self::CatchUp | Self::AwaitLag | Self::Grant | Self::Verify => false,
+            Self::Clients | Self::CustomCheck | Self::Pause => false,
+            Self::Fence
+            | Self::StopRequests
+            | Self::Promote
+            | Self::Admit
+            | Self::Capacity
+            | Self::Rebuild
+            | Self::Traffic
+            | Self::Notify
+            | Self::Custom => true,
+        }
+    }
+
+    /// Does it make a region one that can write, or let it write again?
+    pub const fn lets_write(self) -> bool {
+        match self {
+            Self::Promote | Self::Admit => true,
+            Self::LookAtTarget
+            | Self::Look
+            | Self::Fence
+            | Self::StopRequests
+            | Self::CatchUp
+            | Self::AwaitLag
+            | Self::Grant
+            | Self::Capacity
+            | Self::Rebuild
+            | Self::Traffic
+            | Self::Verify
+            | Self::Clients
+            | Self::Notify
+            | Self::Custom
+            | Self::CustomCheck
+            | Self::Pause => false,
+        }
+    }
+
+    /// Is it part of the proof that the old region accepts no more writes and that none of them is missing?
+    pub const fn closes(self) -> bool {
+        match self {
+            Self::Fence | Self::CatchUp => true,
+            Self::LookAtTarget
+            | Self::Look
+            | Self::StopRequests
+            | Self::AwaitLag
+            | Self::Grant
+            | Self::Promote
+            | Self::Admit
+            | Self::Capacity
+            | Self::Rebuild
+            | Self::Traffic
+            | Self::Verify
+            | Self::Clients
+            | Self::Notify
+            | Self::Custom
+            | Self::CustomCheck
+            | Self::Pause => false,
+        }
+    }
+
+    /// After a promotion a run must go forward until all of these are done.
+    pub const fn is_essential(self) -> bool {
+        match self {
+            Self::Grant | Self::Promote | Self::Traffic => true,
+            Self::LookAtTarget
+            | Self::Look
+            | Self::Fence
+            | Self::StopRequests
+            | Self::CatchUp
+            | Self::AwaitLag
+            | Self::Admit
+            | Self::Capacity
+            | Self::Rebuild
+            | Self::Verify
+            | Self::Clients
+            | Self::Notify
+            | Self::Custom
+            | Self::CustomCheck
+            | Self::Pause => false,
+        }
+    }
+
+    /// No run goes on without it, whoever consents: it keeps one writer. (The fence has a consent of its own.)
+    pub const fn keeps_one_writer(self) -> bool {
+        match self {
+            Self::LookAtTarget | Self::Grant | Self::Promote => true,
+            Self::Look
+            | Self::Fence
+            | Self::StopRequests
+            | Self::CatchUp
+            | Self::AwaitLag
+            | Self::Admit
+            | Self::Capacity
+            | Self::Rebuild
+            | Self::Traffic
+            | Self::Verify
+            | Self::Clients
+            | Self::Notify
+            | Self::Custom
+            | Self::CustomCheck
+            | Self::Pause => false,
+        }
+    }
+
+    /// Without an undo it leaves something behind that nothing can restore.
+    pub const fn is_one_way(self) -> bool {
+        match self {
+            Self::Promote | Self::Notify => true,
+            Self::LookAtTarget
+            | Self::Look
+            | Self::Fence
+            | Self::StopRequests
+            | Self::CatchUp
+            | Self::AwaitLag
+            | Self::Grant
+            | Self::Admit
+            | Self::Capacity
+            | Self::Rebuild
+            | Self::Traffic
+            | Self::Verify
+            | Self::Clients
+            | Self::Custom
+            | Self::CustomCheck
+            | Self::Pause => false,
+        }
+    }
+
+    /// What manifests call steps of this role.
+    pub const fn kind(self) -> Option<&'static str> {
+        match self {
+            Self::LookAtTarget | Self::Look => Some("look"),
+            Self::Fence | Self::StopRequests => Some("fence"),
+            Self::CatchUp | Self::AwaitLag => Some("data"),
+            Self::Promote | Self::Admit => Some("promotion"),
+            Self::Capacity => Some("capacity"),
+            Self::Traffic => Some("traffic"),
+            Self::Verify => Some("verify"),
+            Self::Notify => Some("notice"),
+            Self::Grant | Self::Rebuild | Self::Clients | Self::Custom | Self::CustomCheck | Self::Pause => None,
+        }
+    }
+}
