@@ -29,6 +29,8 @@ grep -rlE '\bsled::' --include='*.rs' coordinator agent cli crates proto | grep 
 grep -rlE '\baws_sdk_' --include='*.rs' coordinator agent cli proto crates/core crates/runtime crates/manifest &&
   complain "an AWS SDK is named outside crates/providers"
 
+tests/cycles.py || complain "modules import each other: docs/architecture.md describes the layers"
+
 # One TLS provider, one HTTP stack.
 for banned in ring openssl-sys native-tls; do
   if cargo tree --locked --workspace -e normal -i "$banned" >/dev/null 2>&1 &&
