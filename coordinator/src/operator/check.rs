@@ -50,7 +50,7 @@ pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::Ste
     settle(node, SETTLED_WITHIN).await;
     let asked = plan.steps.iter().enumerate().map(|(position, step)| async move {
         if step.action.system() != System::Mesh {
-            return ask(node, plan, step, position).await;
+            return for_operators(ask(node, plan, step, position).await);
         }
         if step.action == Action::Grant {
             return check_grant(plan, step, service);
@@ -65,6 +65,14 @@ pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::Ste
         answer(step, Verdict::Ready, text.to_owned(), String::new())
     });
     join_all(asked).await
+}
+
+/// Operators get a denied look as blocked. The watch over the standbys has to tell the two apart.
+fn for_operators(mut check: v1::StepCheck) -> v1::StepCheck {
+    if check.verdict() == Verdict::Denied {
+        check.set_verdict(Verdict::Blocked);
+    }
+    check
 }
 
 /// One agent's look at one step. `position` spreads the steps of a region over its agents.
@@ -83,8 +91,11 @@ pub async fn ask(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::
         Ok(report) => {
             let verdict = match report.verdict() {
                 Verdict::Unspecified => Verdict::Unknown,
-                Verdict::Denied => Verdict::Blocked,
-                verdict @ (Verdict::Ready | Verdict::Satisfied | Verdict::Blocked | Verdict::Unknown) => verdict,
+                verdict @ (Verdict::Ready
+                | Verdict::Satisfied
+                | Verdict::Blocked
+                | Verdict::Denied
+                | Verdict::Unknown) => verdict,
             };
             answer(step, verdict, report.detail, agent)
         }
