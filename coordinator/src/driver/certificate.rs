@@ -1,11 +1,12 @@
 //! While this node leads: people are notified before the authority that issues the mesh's certificates ends, and
 //! when a coordinator or an agent has not renewed its certificate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::apply::certificate_due;
+use mesh_core::ids::AgentId;
 use mesh_core::time::Timestamp;
 use tokio::time::sleep;
 use tracing::info;
@@ -14,18 +15,20 @@ use crate::node::Node;
 
 /// A certificate of one hour is overdue for ten minutes before it ends.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// A coordinator that has not answered for this long may be locked out.
+const SILENT_AFTER_MS: u64 = 5_000;
+
+/// By program, like `agent use1-a`: when its certificate ends.
+type Overdue = BTreeMap<String, Timestamp>;
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    let mut was_none_overdue = false;
+    let mut watch = Watch::default();
     loop {
         let (authority, now) = (node.peers.authority_until(), node.now());
-        let overdue = overdue(&node, now);
-        // A new leader has heard nobody yet, and a program may be restarting: one look does not show that the trouble is over.
-        let is_known = !overdue.is_empty() || was_none_overdue;
-        was_none_overdue = overdue.is_empty();
-        let due = node.replica.with_fleet(|fleet| certificate_due(fleet, authority, &overdue, now));
-        if let Some(command) = due.filter(|_| is_known) {
+        if let Some(overdue) = watch.record(overdue(&node, now), &silent(&node))
+            && let Some(command) = node.replica.with_fleet(|fleet| certificate_due(fleet, authority, &overdue, now))
+        {
             let (noted, overdue) = (node.replica.propose(command).await, overdue.len());
             info!(%authority, overdue, ?noted, "people are notified of a certificate that ends soon, or of its renewal");
         }
@@ -33,8 +36,37 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
+/// What the previous look found. One look proves nothing: a program that has just started renews seconds later, and a new leader
+/// has heard nobody yet.
+#[derive(Default)]
+struct Watch(Option<Overdue>);
+
+impl Watch {
+    /// The programs that two looks in a row found overdue. `None`: it is too early to say that there are none. A program that falls
+    /// silent stays overdue, since its certificate may have ended.
+    fn record(&mut self, mut overdue: Overdue, silent: &BTreeSet<String>) -> Option<Overdue> {
+        let before = self.0.take();
+        let kept = before.iter().flatten().filter(|(program, _)| silent.contains(*program));
+        overdue.extend(kept.map(|(program, until)| (program.clone(), *until)));
+        self.0 = Some(overdue.clone());
+        let before = before?;
+        let is_clear = before.is_empty() && overdue.is_empty();
+        overdue.retain(|program, _| before.contains_key(program));
+        (is_clear || !overdue.is_empty()).then_some(overdue)
+    }
+}
+
+/// The programs of the mesh that the leader does not hear.
+fn silent(node: &Node) -> BTreeSet<String> {
+    let members = node.replica.membership().members.into_iter().filter(|one| one.id != node.id);
+    let members = members.filter(|one| one.last_heard_ms_ago.is_none_or(|ago| ago > SILENT_AFTER_MS));
+    let agents: Vec<AgentId> = node.replica.with_fleet(|fleet| fleet.agents.keys().cloned().collect());
+    let agents = agents.iter().filter(|agent| node.sessions.of(agent).is_none()).map(|agent| format!("agent {agent}"));
+    members.map(|one| format!("coordinator {}", one.id)).chain(agents).collect()
+}
+
 /// The programs whose renewal is overdue, by their own word, and when each certificate ends.
-pub fn overdue(node: &Node, now: Timestamp) -> BTreeMap<String, Timestamp> {
+pub fn overdue(node: &Node, now: Timestamp) -> Overdue {
     let members = node.replica.membership().members.into_iter();
     let others = members.filter_map(|one| Some((one.id, Timestamp::from_millis(one.overdue_certificate_until?))));
     let own = node.peers.overdue_until(now).map(|until| (node.id, until));
@@ -42,4 +74,36 @@ pub fn overdue(node: &Node, now: Timestamp) -> BTreeMap<String, Timestamp> {
     let sessions = node.sessions.live().into_iter();
     let agents = sessions.filter_map(|one| one.overdue_until().map(|until| (format!("agent {}", one.agent), until)));
     coordinators.chain(agents).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const AGENT: &str = "agent use1-a";
+
+    fn found() -> Overdue {
+        Overdue::from([(AGENT.to_owned(), Timestamp::from_millis(7_000))])
+    }
+
+    #[test]
+    fn a_program_that_renews_soon_after_its_start_pages_nobody() {
+        let (mut watch, nobody) = (Watch::default(), BTreeSet::new());
+        assert_eq!(watch.record(Overdue::new(), &nobody), None, "a new leader has heard nobody yet");
+        assert_eq!(watch.record(found(), &nobody), None);
+        assert_eq!(watch.record(Overdue::new(), &nobody), None);
+        assert_eq!(watch.record(Overdue::new(), &nobody), Some(Overdue::new()));
+    }
+
+    #[test]
+    fn a_program_that_is_locked_out_stays_overdue_until_it_is_heard_again() {
+        let (mut watch, nobody, silent) = (Watch::default(), BTreeSet::new(), BTreeSet::from([AGENT.to_owned()]));
+        watch.record(found(), &nobody);
+        assert_eq!(watch.record(found(), &nobody), Some(found()));
+        for _ in 0..3 {
+            assert_eq!(watch.record(Overdue::new(), &silent), Some(found()));
+        }
+        watch.record(Overdue::new(), &nobody);
+        assert_eq!(watch.record(Overdue::new(), &nobody), Some(Overdue::new()));
+    }
 }
