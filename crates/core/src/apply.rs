@@ -53,11 +53,11 @@ pub use steps::{CALL_LIFETIME, writers};
 pub const SERVICES_MAX: usize = 1_000;
 pub const AGENTS_MAX: usize = 10_000;
 pub const KEYS_MAX: usize = 100;
-/// Ended runs of one service that stay in the state; with the next start the oldest leave it, for the history that the
-/// store keeps. So the state is bounded by the number of services, however long they are operated.
+/// How many ended runs of one service stay in the state. When the next run starts, the oldest move to the store's
+/// history, so the size of the state depends on the number of services and not on their age.
 pub const ENDED_RUNS_KEPT: usize = 3;
 
-/// What a command that was accepted changed.
+/// The changes made by an accepted command.
 pub(crate) struct Change {
     pub(crate) reply: Reply,
     pub(crate) touched: Vec<Entity>,
@@ -207,7 +207,7 @@ impl Fleet {
     }
 }
 
-/// Who asked, what it is called, and what it is about.
+/// The command's requester, name, service and run, for the audit.
 fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Option<RunId>) {
     let mesh = || "mesh".to_owned();
     match command {

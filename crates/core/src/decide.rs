@@ -1,9 +1,9 @@
 //! The decision to act: replicated state, verdicts and evidence in; a judgement, rule by rule, and commands out.
 //!
-//! Every rule is evaluated every time, also while nothing is wrong, so that `why-not` can say what would be in the way.
-//! What a leader decides here is checked again when it is committed ([`crate::apply`]), as far as it stands in the
-//! replicated state. Whatever blocks is in that state and expires, or is evidence that a new leader gathers itself:
-//! a leader that dies with the primary blocks nobody.
+//! Every rule is evaluated every time, even while nothing is wrong, so that `why-not` can report what would block a
+//! failover. A leader's decision is checked again when it is committed ([`crate::apply`]), as far as the replicated
+//! state allows. Every blocking condition is either in that state and expires, or is evidence that a new leader gathers
+//! itself. So a leader that fails together with the primary does not block the failover.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,7 @@ pub fn judge_to(
     judged(rules, conclusion, case.next_look())
 }
 
-/// One service, what is known of it, and where it would go.
+/// One service, the evidence about it, and its failover target.
 struct Case<'a> {
     fleet: &'a Fleet,
     service: &'a Service,
@@ -132,7 +132,7 @@ impl<'a> Case<'a> {
         let seen = ["verdict", "quorum", "most-regions"];
         if let Some(rule) = rules.iter().filter(|rule| seen.contains(&rule.rule)).find(stops) {
             let text = rule.text.clone();
-            // Down, but not to be believed, is something else than well.
+            // A "down" verdict that cannot be trusted is reported as blocked, not as healthy.
             let down = self.active.is_some_and(|active| active.verdict == Verdict::Down);
             return if down { Conclusion::Blocked { text } } else { Conclusion::Nothing { text } };
         }

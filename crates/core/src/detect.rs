@@ -1,13 +1,13 @@
-//! From what agents see to a verdict on each region of a service. Pure: evidence and time come in, verdicts go out.
+//! Turns the agents' observations into a verdict on each region of a service. Pure: evidence and time in, verdicts out.
 //!
 //! A region is *down* when a quorum of observers outside it, in at least two regions, has seen one critical check fail
-//! without a break, from a first failure to a last one that lie at least `policy.sustained` apart. All times are the leader's:
-//! an observer says how long ago it saw something, never when, so no clock but the leader's has to be right, and a delay on the way
-//! makes an outage look younger. Whatever is not known, is too old, or comes from an observer that doubts itself
-//! has no vote. Everything else that is not well is *suspect*, with a pattern that names what it looks like.
+//! continuously, with at least `policy.sustained` between the first and the last failure. All times are the leader's:
+//! an observer reports the age of an observation, never its time. So only the leader's clock has to be right, and a
+//! network delay makes an outage look more recent. Evidence that is unknown, too old, or from an observer that doubts
+//! itself has no vote. Any other unhealthy region is *suspect*, with a pattern that names the symptoms.
 //!
-//! Requester-side checks (error rates, alarms) are a second kind of observer: they complete the quorum where at least one
-//! probe fails as well, and alone they make a region suspect, since all who ask them hear the same source.
+//! Requester-side checks (error rates, alarms) are a second kind of observer. They complete the quorum if at least one
+//! probe fails as well. Alone they only make a region suspect, since all observers read them from the same source.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -42,12 +42,12 @@ pub(crate) use votes::{Standing, Vote};
 
 /// Regions that must agree, whatever the number of observers: one region's uplink is no evidence.
 pub const REGIONS_NEEDED: usize = 2;
-/// An observer says something every second; after so long it has no voice.
+/// An observer reports every second. After this much silence, it has no vote.
 pub const SILENCE_MAX: Duration = Duration::from_secs(6);
-/// For so long a new leader counts every registered observer as one that may yet see the region well. An agent misses its
-/// leader after 3 s and needs up to 2 s to find the next.
+/// For this long, a new leader assumes that every registered observer may still report the region as healthy. An agent
+/// notices the loss of its leader after 3 s and needs up to 2 s to find the next.
 pub const SETTLE: Duration = Duration::from_secs(6);
-/// Views of one region that are kept for people; the vote counts all.
+/// The most views of one region that are kept for display. The vote counts all views.
 pub const VIEWS_MAX: usize = 64;
 
 /// All that one leader knows at `now`, in its own clock.
@@ -57,7 +57,7 @@ pub struct Evidence {
     pub led_since: Timestamp,
     pub observers: Observers,
     pub sights: Sights,
-    /// What the last looks at the standbys found, by service.
+    /// The results of the latest standby checks, by service.
     pub looks: BTreeMap<ServiceId, Looks>,
 }
 
@@ -68,7 +68,7 @@ pub struct Observers(Arc<Registered>);
 #[derive(Debug, Default)]
 struct Registered {
     observers: BTreeMap<AgentId, Observer>,
-    /// How many each region has.
+    /// The number of observers in each region.
     by_region: BTreeMap<RegionId, usize>,
 }
 
@@ -93,7 +93,7 @@ impl Deref for Observers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observer {
     pub region: RegionId,
-    /// `None`: this leader never heard of it.
+    /// `None` if this leader has never heard from the observer.
     pub heard_at: Option<Timestamp>,
     pub doubt: Option<Doubt>,
 }
@@ -102,12 +102,13 @@ pub struct Observer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sight {
     pub signal: Arc<Signal>,
-    /// Of the last answer that counts: arrival less the age that the observer gave.
+    /// The time of the last answer that counts: its arrival minus the age that the observer reported.
     pub observed_at: Timestamp,
-    /// First failure of the present unbroken row; none if it does not fail, or its last answer was a pass.
+    /// The first of the current consecutive failures. `None` if the check is not failing, or its last answer was a
+    /// pass.
     pub failing_since: Option<Timestamp>,
     pub heard_at: Timestamp,
-    /// How often it went from passing to failing lately, as the observer counts.
+    /// How often the check recently went from passing to failing, as counted by the observer.
     pub alternations: u32,
 }
 
@@ -163,14 +164,15 @@ pub fn assess(service: &Service, evidence: &Evidence) -> BTreeMap<RegionId, Regi
     verdicts
 }
 
-/// Was its manifest applied so lately that observers may not have answered its checks yet?
+/// Whether the service's checks changed so recently that observers may not have reported on them yet.
 pub fn is_new(service: &Service, now: Timestamp) -> bool {
     let mut checks = service.manifest.checks.iter();
     checks.any(|check| now.since(service.checks_since) < checks::next_within(check))
 }
 
-/// The verdict on one region and what it looks like, as [`assess`] has them, without a word; evidence about that region is
-/// enough. `None` where the others have a say in it: it looks dead, and most regions do not die at once.
+/// The verdict and pattern of one region, as in [`assess`] but without text. Needs only evidence about that region.
+/// Returns `None` if the region looks dead: the verdict then depends on the other regions, since most regions do not
+/// fail at once.
 pub fn glance(service: &Service, region: &RegionId, evidence: &Evidence) -> Option<(Verdict, Pattern)> {
     let verdict = region::assess_region(service, region, evidence, Words::None);
     (!region::looks_dead(&verdict)).then_some((verdict.verdict, verdict.pattern))

@@ -38,11 +38,11 @@ pub struct View {
     pub now: Timestamp,
     /// Agents with a session on this leader.
     pub agents: BTreeMap<AgentId, AgentPresence>,
-    /// After so long without a word an agent's permission to call has ended, and its open intents are unknown.
+    /// After this much silence, an agent's permission to call has expired and its open intents count as unknown.
     pub agent_silence: Duration,
-    /// Since when this leader leads: it has not been listening for longer.
+    /// When this leader took over. It knows nothing about the agents before that time.
     pub led_since: Timestamp,
-    /// What this leader makes of the active region of each service whose automatic run has changed nothing yet.
+    /// This leader's verdict on the active region of each service whose automatic run has changed nothing yet.
     pub active: BTreeMap<ServiceId, Verdict>,
 }
 
@@ -50,13 +50,13 @@ pub struct View {
 pub struct AgentPresence {
     pub region: RegionId,
     pub last_heard: Timestamp,
-    /// Open intents it has.
+    /// The number of open intents that the agent has.
     pub load: u32,
 }
 
 impl View {
-    /// When the agent of an open intent may last have had permission to call. What a leader remembers of an earlier term
-    /// of its own says nothing of the permissions that another leader gave since.
+    /// When the agent of an open intent may last have had permission to call. Contact in an earlier term of this leader
+    /// does not count, because another leader may have given permissions since.
     fn heard(&self, intent: &Intent) -> Timestamp {
         let heard = self.agents.get(&intent.agent).map(|agent| agent.last_heard);
         let heard = heard.filter(|heard| *heard >= self.led_since);
@@ -88,7 +88,7 @@ pub fn next(fleet: &Fleet, view: &View) -> Vec<Command> {
     commands
 }
 
-/// When `next` should be asked again although nothing has happened.
+/// When `next` should be called again if no event occurs before.
 pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
     let mut times = Vec::new();
     for (service, run) in fleet.live_runs() {
@@ -118,11 +118,11 @@ pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
         }
         times.extend(service.open_calls.iter().map(|call| call.until));
     }
-    // A moment that has passed already was looked at by `next`; the one after it is what counts.
+    // `next` has already handled times in the past, so only future ones count.
     times.into_iter().filter(|time| *time > view.now).min()
 }
 
-/// What the agent of an open intent is told, or `None` if the intent is no longer open.
+/// The job to offer to the agent of an open intent, or `None` if the intent is no longer open.
 pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now: Timestamp) -> Option<Job> {
     let run = fleet.runs.get(run)?;
     let work = run.work(step, direction)?;
@@ -135,7 +135,7 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
     let thawed = fleet.thawed_at(run).unwrap_or_default();
     let service = fleet.services.get(&run.plan.service)?;
     let waited = waited_out(service, &action, &step.region, intent.generation).unwrap_or_default();
-    // What goes on without end has its whole time with each attempt.
+    // A step that is retried without limit gets its full timeout for each attempt.
     let started = work.started_at.filter(|_| !run.is_endless(direction)).unwrap_or(intent.opened_at);
     let spent = now.since(started.max(thawed).max(waited));
     Some(Job {
@@ -160,17 +160,18 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
     })
 }
 
-/// Open intents that nobody waits for but the end of their run: people consented to go on without them, and all else is
-/// done. Their agents are asked to give them up, since a run ends only when no call of it can start any more. So are those
-/// that run a command or watch clients in an aborted run: they can take long, and nothing before them is undone until they end.
+/// Open intents that their agents are asked to give up. These are intents that only delay the end of their run: people
+/// consented to continue without them and all else is done, but a run ends only when none of its calls can start any
+/// more. Also included are intents that run a command or watch clients in an aborted run: they can take long, and no
+/// earlier step is undone until they end.
 pub fn needless(fleet: &Fleet) -> Vec<(ServiceId, AgentId, IntentSeq)> {
     let is_over = |work: &Work| matches!(work.state, WorkState::Done | WorkState::Skipped { .. });
-    // Clients are watched for minutes: what was given up must not keep the run from having moved the service meanwhile.
+    // Watching clients takes minutes. An abandoned step must not keep the service from counting as moved meanwhile.
     let settled = |run: &&Run| {
         let mut steps = run.plan.steps.iter().filter(|step| !run.plan.follows_move(step));
         run.state == RunState::Running && steps.all(|step| run.work(&step.id, Direction::Forward).is_some_and(is_over))
     };
-    // Another run has ended them, and their agents may not know.
+    // Another run has ended these runs, and their agents may not know that yet.
     let may_be_left = |run: &&Run| !matches!(run.plan.kind, PlanKind::Fence | PlanKind::Procedure);
     let overridden = fleet.runs.values().filter(|run| run.state.is_terminal()).filter(may_be_left);
     let runs = fleet.live_runs().map(|(_, run)| run).filter(settled).chain(overridden);
@@ -217,7 +218,7 @@ fn lost_intents(run: &Run, view: &View) -> Vec<Command> {
     lost
 }
 
-/// Looks at names whose provider does not answer, of a run that leaves a region.
+/// The steps that check a DNS name and get no answer from its provider, in a run that leaves a region.
 fn looks_in_vain(run: &Run) -> impl Iterator<Item = &Step> {
     let leaves = run.plan.from != run.plan.to;
     let steps = run.plan.steps.iter().filter(move |step| leaves && step.action.looks_at_name());
@@ -230,8 +231,9 @@ fn silent_at(region: &RegionId, view: &View) -> Timestamp {
     heard.max().unwrap_or_default().max(view.led_since).plus(view.agent_silence)
 }
 
-/// Where a region is lost, Route 53's control plane or a zone's server may be lost with it. Its records can be changed later;
-/// the writer moves now. Without a lost region the run is held instead: nothing is fenced for a move that no client would see.
+/// Fails unanswered DNS checks if the old region is lost, since Route 53's control plane or a zone's server may be lost
+/// with it. The writer moves now, and the records can be changed later. If no region is lost, the run is held instead,
+/// so that nothing is fenced for a move that no client would see.
 fn vain_looks(run: &Run, view: &View) -> Vec<Command> {
     if silent_at(&run.plan.from, view) > view.now {
         return Vec::new();
@@ -251,8 +253,8 @@ fn without_agents(region: &RegionId) -> String {
     format!("no agent of {region} is connected")
 }
 
-/// A run is held because no agent of its old region was connected. When one connects, the run closes the region, and no write is
-/// lost. If another step failed as well, a person has to see that first.
+/// Retries a run that is held because no agent of its old region was connected, once one connects. The run then closes
+/// the region, and no write is lost. If another step failed as well, a person has to review that first.
 fn goes_on_closing(run: &Run, view: &View) -> Option<Command> {
     let RunState::Held { need: Need::Consent { region }, .. } = &run.state else { return None };
     let silence = without_agents(region);
@@ -269,7 +271,7 @@ fn goes_on_closing(run: &Run, view: &View) -> Option<Command> {
     (was_silent && is_back).then(|| Command::Retry { run: run.id.clone(), by: "mesh".to_owned() })
 }
 
-/// Steps of the run's present direction that wait and whose turn it is.
+/// The waiting steps that are ready to start in the run's current direction.
 fn candidates<'f>(fleet: &Fleet, run: &'f Run) -> Vec<(&'f Step, Direction, &'f Work)> {
     let only_asks = run.only_asks();
     let direction = match run.state {
@@ -319,16 +321,17 @@ fn due_step(
     if first_change::changes(action) && !first_change::is_due(service, run, view) {
         return None;
     }
-    // Nor is waiting until the region may write.
+    // A step that enables writes waits until its region may write.
     if action.lets_write() && !service.lets_write(&step.region, generation) {
         return None;
     }
     if let Action::Wait { lasting, gates } = &step.action {
-        // With checks, the leader asks them, and says when it is over.
+        // If the wait has gates, the leader evaluates them and ends the wait elsewhere.
         let over = gates.is_empty() && ready_at(run, step, direction, work).plus(*lasting) <= view.now;
         return over.then(|| Command::FinishWait { run: run.id.clone(), step: step.id.clone() });
     }
-    // The commit that made a question due holds the run. Another run is begun by the leader, too.
+    // Nothing to propose: the commit that makes a question due holds the run, and the leader starts other runs
+    // separately.
     if step.action.role() == Role::Pause {
         return None;
     }
@@ -340,12 +343,11 @@ fn due_step(
             && !closes_by_itself(service, run)
             && view.now.since(since.max(view.led_since)) >= view.agent_silence
     };
-    // Waiting for calls of an older generation to run out is not the step's own time. Nor is the time in which everything was
-    // frozen.
+    // The step's timeout excludes the wait for calls of an older generation to expire, and the time of a freeze.
     let waited_out = waited_out(service, action, &step.region, generation);
     let ready = ready_at(run, step, direction, work).max(thawed);
     if waited_out.is_some_and(|until| until > view.now) {
-        // Nobody is there who could carry it out afterwards: people decide now.
+        // If no agent could carry out the step after the wait, fail it now so that people can decide.
         let is_vain = is_deserted(ready) && choose_agent(step, work, view, may_act).is_none();
         return if is_vain { fail(without_agents(&step.region)) } else { None };
     }
@@ -395,7 +397,7 @@ fn due_step(
     }
 }
 
-/// A region that may still accept writes: as soon as one of its agents is there, and without a limit.
+/// Retries the fence of a region that may still accept writes, without limit, whenever one of its agents is connected.
 fn closes_again(run: &Run, step: &Step, work: &Work, view: &View) -> Option<Command> {
     if matches!(&work.state, WorkState::Backoff { until, .. } if *until > view.now) {
         return None;
@@ -404,14 +406,14 @@ fn closes_again(run: &Run, step: &Step, work: &Work, view: &View) -> Option<Comm
     Some(Command::OpenIntent { run: run.id.clone(), step: step.id.clone(), direction: Direction::Forward, agent })
 }
 
-/// Until when calls of an older generation can arrive at what it acts on.
+/// Until when calls of an older generation can still arrive at the action's resource.
 fn waited_out(service: &Service, action: &Action, region: &RegionId, generation: Generation) -> Option<Timestamp> {
     let resource = action.resource(region);
     let bars = |call: &&OpenCall| action.mutates() && call.bars(&resource, generation);
     service.open_calls.iter().filter(bars).map(|call| call.until).max()
 }
 
-/// Its right to write ends, and a fence that needs nobody closes it: time will prove it.
+/// Whether the old region's write authority is ending and its fences need no agent, so that waiting proves it closed.
 fn closes_by_itself(service: &Service, run: &Run) -> bool {
     let authority = service.authority.get(&run.plan.from);
     let ending = authority.is_some_and(|old| matches!(old.state, AuthorityState::Ending { .. }));
@@ -425,7 +427,7 @@ fn is_moot_without_agents(run: &Run, step: &Step, direction: Direction) -> bool 
     direction == Direction::Forward && step.region == run.plan.from && leaves
 }
 
-/// The least loaded agent of the region that was heard of lately; after an unknown outcome another one, if there is.
+/// The least loaded agent of the region that was heard recently. After an unknown outcome, prefers a different agent.
 fn choose_agent(step: &Step, work: &Work, view: &View, may_act: impl Fn(&AgentId) -> bool) -> Option<AgentId> {
     let avoid = work
         .intents
@@ -449,14 +451,14 @@ pub(crate) fn barred_until(service: &Service, run: &Run, step: &Step, direction:
     waited_out(service, action, &step.region, service.intent_generation(run, direction))
 }
 
-/// When a step whose turn it is has used up its time: its run is held then.
+/// When a ready step times out, which holds its run.
 pub(crate) fn deadline(fleet: &Fleet, service: &Service, run: &Run, step: &Step, direction: Direction) -> Timestamp {
     let ready = run.work(&step.id, direction).map(|work| ready_at(run, step, direction, work)).unwrap_or_default();
     let barred = barred_until(service, run, step, direction).unwrap_or_default();
     ready.max(barred).max(fleet.thawed_at(run).unwrap_or_default()).plus(step.timeout)
 }
 
-/// Since when the work's time runs.
+/// The time from which the step's timeout counts.
 pub(crate) fn ready_at(run: &Run, step: &Step, direction: Direction, work: &Work) -> Timestamp {
     if let Some(started) = work.started_at {
         return started;
@@ -469,7 +471,7 @@ pub(crate) fn ready_at(run: &Run, step: &Step, direction: Direction, work: &Work
         let ended = run.work(&other.id, direction).and_then(|work| work.ended_at);
         match direction {
             Direction::Forward => ended.filter(|_| step.after.contains(&other.id)),
-            // It also waits for what was still being carried out when the run was aborted.
+            // An undo also waits for steps that were still in progress when the run was aborted.
             Direction::Undo => {
                 let forward = run.work(&other.id, Direction::Forward);
                 ended.max(forward.and_then(|work| work.intents.last()?.closed_at))
@@ -490,7 +492,7 @@ fn evidence(run: &Run, of: &Step) -> BTreeMap<StepId, String> {
             evidence.insert(id.clone(), read_back);
         }
     }
-    // People who are told read what is lost, too.
+    // Notifications also state the loss.
     if let (Action::SnsNotify { .. }, Ok(key)) = (&of.action, StepId::new(NOTICE_LOSS)) {
         evidence.insert(key, loss_in_words(run));
     }

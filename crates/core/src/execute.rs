@@ -16,10 +16,10 @@ use crate::plan::{Action, Retry, Role, System};
 use crate::run::{Direction, Outcome, OutcomeResult};
 use crate::time::Timestamp;
 
-/// Under this name the evidence of a notice says in words what is expected to be lost, and what was measured.
+/// The key in a notice's evidence whose value describes the expected and the measured loss.
 pub const NOTICE_LOSS: &str = "loss";
 
-/// All that an executor is told about one intent.
+/// Everything that an executor receives about one intent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     pub service: ServiceId,
@@ -37,49 +37,52 @@ pub struct Job {
     pub retry: Retry,
     /// An earlier attempt at the same effect may have sent its call at this time (leader's clock).
     pub maybe_sent_since: Option<Timestamp>,
-    /// The mesh's time: when the job was offered, and, for a provider, now, if it was told since the process began.
+    /// The mesh's time when the job was offered. In the copy for a provider: the current mesh time, if the agent has
+    /// received it since the process started.
     pub mesh_time: Option<Timestamp>,
-    /// An earlier attempt was refused for good, and a person looked and told the run to try again: a fencing token that
-    /// is missing may be created.
+    /// An earlier attempt was permanently refused, and a person retried the run. A missing fencing token may then be
+    /// created.
     pub retried_by_person: bool,
     /// `read_back` of every step that is done in this run: what later steps compare with.
     pub evidence: BTreeMap<StepId, String>,
 }
 
 impl Job {
-    /// For a provider: with the mesh's time as it is now, and with this intent's own doubtful call, of which nobody else
-    /// knows. That was dated by a wall clock; the offer that it followed was not.
+    /// The job as passed to a provider: with the current mesh time, and with this intent's own doubtful call, which
+    /// only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it is
+    /// earlier.
     pub fn for_provider(&self, doubtful_since: Option<Timestamp>, mesh_now: Option<Timestamp>) -> Self {
         let own = doubtful_since.map(|at| self.mesh_time.map_or(at, |offered| offered.min(at)));
         Self { maybe_sent_since: self.maybe_sent_since.or(own), mesh_time: mesh_now, ..self.clone() }
     }
 }
 
-/// Key in the read-back of a look, with a list of texts: what stops no failover, and a person should know before it. After the
-/// first semicolon of each stands what helps.
+/// Key in the read-back of a check. Its value lists warnings that do not stop a failover but that a person should know
+/// beforehand. In each, the remedy follows the first semicolon.
 pub const WARNINGS: &str = "warnings";
 
-/// Key in the read-back of a PostgreSQL fence: whose sessions it ended, with `application`, `address` and `sessions` of each.
+/// Key in the read-back of a PostgreSQL fence. Its value lists the clients whose sessions the fence ended, each with
+/// `application`, `address` and `sessions`.
 pub const ENDED_CLIENTS: &str = "ended_clients";
-/// Begins the reason of an attempt that ended with its time.
+/// Prefix of the reason of an attempt that timed out.
 pub const OUT_OF_TIME: &str = "out of time: ";
 
 /// What the provider shows of the thing a job acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// As wanted, terminal, read back. `read_back` is JSON.
+    /// The resource was read back in the desired terminal state. `read_back` is JSON.
     Satisfied { read_back: String },
     /// The call can be made now. `before` is JSON of what it would replace; the call gets it back.
     Ready { before: String },
-    /// On its way, ours or another's: look again.
+    /// A change is in progress, started by this agent or by someone else: observe again.
     Pending { note: String },
-    /// The precondition does not hold, and waiting will not mend it.
+    /// The precondition does not hold, and waiting will not fix it.
     Blocked { reason: String },
-    /// Blocked, because the provider refused to say how the thing stands.
+    /// Blocked, because the provider refused to report the state of the resource.
     Denied { reason: String },
     /// Blocked, because the target's database has no primary: somebody may have promoted it by hand, and clients may write there.
     WritesAlone { reason: String },
-    /// A newer mutation is there already.
+    /// A newer mutation has already been applied.
     Superseded { found: String },
     /// An earlier call may or may not have been applied, the provider cannot tell, and repeating is not safe.
     Ambiguous { reason: String },
@@ -115,7 +118,7 @@ pub struct Progress {
     pub look_took: Duration,
     /// Observations without an answer, in a row.
     pub unreadable: u32,
-    /// What was there before the first call that can have been applied.
+    /// The provider's state before the first call that may have been applied.
     pub before: Option<String>,
     /// Reference of the newest accepted call.
     pub accepted: Option<String>,
@@ -129,7 +132,7 @@ impl Progress {
         self.in_doubt |= self.lost_a_call();
         self.calls = self.calls.saturating_add(1);
         self.last_call = None;
-        // While no earlier call can have been applied, this is what the next one replaces.
+        // If no earlier call can have been applied, `before` is still the original state.
         if !self.in_doubt {
             self.before = Some(before.to_owned());
         }
@@ -147,7 +150,7 @@ impl Progress {
         self.last_call = Some(result);
     }
 
-    /// Did a call start whose end nobody saw?
+    /// Whether a call was started and its end was never recorded.
     pub fn lost_a_call(&self) -> bool {
         self.calls > 0 && self.last_call.is_none()
     }
@@ -166,18 +169,18 @@ pub enum Next {
 
 /// Shortest pause between observations; it grows with the time spent, to [`POLL_MAX`].
 pub const POLL_MIN: Duration = Duration::from_millis(10);
-/// A pause is this share of the time already spent: what is over is seen at most a hundredth of its own time late.
+/// A pause is the time already spent divided by this, so that a finished change is noticed at most 1 % late.
 const POLL_SHARE: u32 = 100;
-/// A pause is at least so many times as long as the look before it: a provider, or a machine, that answers slowly is
-/// asked less often. AWS answers in 50 to 200 ms, so that it is never asked more than a few times a second.
+/// A pause is at least this many times as long as the previous observation, so that a slow provider or machine is
+/// polled less often. AWS answers in 50 to 200 ms, so it is polled at most a few times a second.
 const POLL_LOOKS: u32 = 2;
-/// One slow answer postpones the next look by this at most.
+/// One slow answer delays the next observation by at most this long.
 const POLL_LOOKS_MAX: Duration = Duration::from_secs(1);
 /// RDS and Route 53 state changes take seconds to minutes: looking more often would only use up API quota.
 pub const POLL_MAX: Duration = Duration::from_secs(5);
 /// After an accepted or unknown call the provider's reads may lag its writes: a repeat waits at least this long.
 pub const SETTLE: Duration = Duration::from_secs(10);
-/// The same, where reads never lag writes: a statement that was sent may need a moment to be carried out.
+/// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
 const SETTLE_POSTGRES: Duration = Duration::from_millis(250);
 /// A job that only waits for permission looks again at least this often.
 const UNPERMITTED_POLL_MAX: Duration = Duration::from_secs(1);
@@ -204,7 +207,7 @@ pub fn next(job: &Job, progress: &Progress, observation: &Observation, permitted
             read_back: ONLY_STANDALONE.to_owned(),
             ..outcome_not_done(job, progress, reason, false)
         }),
-        // Of a call that is several requests at the provider, some may have been applied before the newer one came.
+        // If a call consists of several requests, some may have been applied before the newer change arrived.
         Observation::Superseded { found } if in_doubt(job, progress) && !job.action.provider_checked() => {
             not_done(job, progress, &format!("a newer change was found: {found}"), false)
         }
@@ -243,7 +246,7 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
     let is_program = job.action.system() == System::Program;
     let settle_rest = |since: Duration, wait: Duration| wait.checked_sub(since).filter(|rest| !rest.is_zero());
     if let Some(CallResult::Rejected { reason }) = &progress.last_call {
-        // What refused this call may be an earlier one that was applied and is not readable yet.
+        // The cause of the refusal may be an earlier call that was applied but is not visible yet.
         if let Some(rest) = settle_rest(progress.since_call, settle(job)).filter(|_| in_doubt(job, progress)) {
             return Next::Wait(rest.min(poll(progress)));
         }
@@ -258,7 +261,7 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
             Some(CallResult::Accepted { .. } | CallResult::Rejected { .. }) | None => String::new(),
         };
         let reason = format!("{} calls without success{last}", progress.calls);
-        // What a program says the fourth time it will say again.
+        // A program that has failed on every attempt will fail again.
         if is_program && matches!(progress.last_call, Some(CallResult::NotApplied { .. })) {
             return program_failed(progress, &reason);
         }
@@ -284,13 +287,13 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
     Next::Call { before: before.to_owned() }
 }
 
-/// This agent has seen how the program ended. What became of an earlier attempt does not matter then: a person looks before it is run
-/// again.
+/// Ends the intent of a program that this agent saw fail. The result of an earlier attempt does not matter then,
+/// because a person checks before the program runs again.
 fn program_failed(progress: &Progress, reason: &str) -> Next {
     finish(progress, OutcomeResult::Refused { retry: false }, reason, "")
 }
 
-/// A PostgreSQL server shows what it has done at once, and refuses what it has done already.
+/// How long to wait before repeating a call. PostgreSQL needs less: it shows changes at once and refuses duplicates.
 fn settle(job: &Job) -> Duration {
     if job.action.is_postgres() { SETTLE_POSTGRES } else { SETTLE }
 }
@@ -324,7 +327,8 @@ fn in_doubt(job: &Job, progress: &Progress) -> bool {
     progress.in_doubt || progress.lost_a_call() || job.maybe_sent_since.is_some()
 }
 
-/// Grows with the time already spent, so that a ten-minute promotion is not asked for twenty times a second.
+/// The pause between observations. It grows with the time spent, so that a ten-minute promotion is not polled twenty
+/// times a second.
 fn poll(progress: &Progress) -> Duration {
     let looks = progress.look_took.saturating_mul(POLL_LOOKS).min(POLL_LOOKS_MAX);
     (progress.elapsed / POLL_SHARE).max(looks).clamp(POLL_MIN, POLL_MAX)

@@ -37,11 +37,11 @@ pub mod shares;
 #[cfg(test)]
 mod tests;
 
-/// Automatic runs that move at a time, and services of one wave of a plan: as many as a person can watch, and few enough
-/// that their calls stay below Route 53's five requests a second.
+/// The most automatic runs that move services at a time, and the most services in one wave of a plan. A person can
+/// watch this many, and their calls stay below Route 53's limit of five requests a second.
 pub const WAVE_SIZE: usize = 4;
 
-/// Everything that the coordinators agree on, Raft's own membership apart.
+/// Everything that the coordinators agree on, except Raft's own membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fleet {
     /// Name of the mesh, set once at bootstrap.
@@ -51,35 +51,35 @@ pub struct Fleet {
     pub services: BTreeMap<ServiceId, Service>,
     pub runs: BTreeMap<RunId, Run>,
     pub agents: BTreeMap<AgentId, AgentRecord>,
-    /// Agents that are gone for good. Nothing waits for them, and no agent gets one of their names.
+    /// Agents that are permanently gone. Nothing waits for them, and their names cannot be reused.
     pub retired: BTreeMap<AgentId, AgentRecord>,
     pub keys: BTreeMap<KeyId, EnrolledKey>,
-    /// Whose certificates are refused. Nothing leaves it.
+    /// The identities whose certificates are refused. Entries are never removed.
     pub denied: Denied,
     /// Names in the certificates of each member of the coordinators' group, by node id.
     pub coordinators: BTreeMap<u64, BTreeSet<String>>,
     /// Events of AWS Health.
     pub events: Events,
-    /// Holds back the whole mesh.
+    /// A freeze of the whole mesh.
     pub freeze: Option<Freeze>,
-    /// The numbers of a service that is new to the mesh begin here.
+    /// The version, generation and intent numbers of a new service start from these values.
     pub removed: Removed,
-    /// What every coordinator of the mesh can apply, beyond what the first version could (see [`level`]).
+    /// The feature level that every coordinator of the mesh can apply (see [`level`]).
     pub level: u32,
     pub erased: Erased,
 }
 
-/// What two people had removed from the history. Its hashes stay there.
+/// What was erased from the history with the approval of two people. The hashes stay in the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Erased {
-    /// Audit records without their content, by index.
+    /// Indexes of the audit records whose content was erased.
     pub records: BTreeSet<u64>,
-    /// Ended runs of which only the audit says that they were.
+    /// Ended runs that were erased. Only the audit shows that they existed.
     pub runs: BTreeSet<RunId>,
 }
 
-/// Beyond all that a removed service had: agents, providers and the history must never take a new one for the old one of
-/// the same name.
+/// Numbers beyond any that a removed service used, so that agents, providers and the history never mistake a new
+/// service for a removed one of the same name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removed {
     pub version: u64,
@@ -96,7 +96,7 @@ pub struct Service {
     pub source: String,
     pub applied_by: String,
     pub applied_at: Timestamp,
-    /// Since when its health is looked at by the present checks. What was seen before says nothing about these.
+    /// When the current health checks took effect. Earlier observations do not count for them.
     pub checks_since: Timestamp,
     /// Highest generation given out.
     pub generation: Generation,
@@ -108,43 +108,46 @@ pub struct Service {
     pub authority: BTreeMap<RegionId, Authority>,
     /// The run that has not ended, if any (invariant BlastCap).
     pub current_run: Option<RunId>,
-    /// The procedure that has not ended, if any. It goes on beside the run, and a move of the service holds it.
+    /// The procedure that has not ended, if any. It runs alongside the current run; a move of the service holds it.
     pub procedure: Option<RunId>,
     /// Regions that lost their authority without proof that they accept no more writes (invariant FenceOnReturn).
     pub closing: BTreeMap<RegionId, Closing>,
-    /// What closed regions had accepted and their successors lack, until a person has looked at it; oldest first.
+    /// Writes that closed regions accepted and their successors lack, oldest first. Kept until a person has reviewed
+    /// them.
     pub left_behind: Vec<LeftBehind>,
-    /// Restored from a backup, or somebody else has decided about it: it may have moved, and nobody has said which region
-    /// writes. No region gets a lease, and agents go on answering health checks as before.
+    /// The service may have moved, and the writing region is not confirmed: the state was restored from a backup, or an
+    /// agent knows a newer generation. No region gets a lease, and agents keep answering health checks as before.
     pub unconfirmed: bool,
-    /// Of an unconfirmed one: a person has said that the active region writes. It gets leases once all others are closed.
+    /// For an unconfirmed service: a person has named the active region as the writer. That region gets leases once all
+    /// others are closed.
     pub named: bool,
-    /// Why it is unconfirmed, if it was not a restore.
+    /// Why the service is unconfirmed, if the cause was not a restore.
     pub newer: Option<NewerHeard>,
     /// Calls of ended runs that may still arrive at a provider which cannot refuse them.
     pub open_calls: Vec<OpenCall>,
-    /// May anything outside be changed for it? A new service is only observed until a person arms it.
+    /// Whether the mesh may change external resources of the service. A new service is only observed until it is armed.
     pub armed: bool,
-    /// The ask lists that a region which may write can still use, oldest first. Empty where there are no leases.
+    /// The ask lists that a region with write authority can still use, oldest first. Empty for a service without
+    /// leases.
     pub asks: Vec<AskList>,
-    /// Older ones, which it can still use as well.
+    /// Older ask lists, merged into one entry. The region can still use them, too.
     pub merged_asks: Option<MergedAsks>,
     /// Longest lease that can have been answered since the last grant.
     pub lease_longest: Duration,
     /// When the last automatic run began (invariant NoFlap).
     pub automatic_at: Option<Timestamp>,
-    /// When a person last said that they have looked.
+    /// When a person last acknowledged the automatic actions, which ends the cool-down.
     pub acknowledged_at: Option<Timestamp>,
     pub freeze: Option<Freeze>,
     pub scheduled: Option<Scheduled>,
     pub ttls: Ttls,
-    /// What people are or were notified of.
+    /// The current and past conditions that people are notified of.
     pub episodes: Episodes,
-    /// Where its traffic goes. Empty: to the active region.
+    /// How traffic is split between regions. If empty, all traffic goes to the active region.
     pub shares: Shares,
     /// The newest of its rollouts.
     pub rollout: Option<Rollout>,
-    /// Oldest first; only the last can be going.
+    /// Drills, oldest first. Only the last one can be in progress.
     pub drills: Vec<Drill>,
 }
 
@@ -153,12 +156,12 @@ pub struct Service {
 pub struct NewerHeard {
     pub agent: AgentId,
     pub generation: Generation,
-    /// The highest that was given out.
+    /// The highest generation that this mesh has given out.
     pub known: Generation,
 }
 
-/// A person's word that nothing is to be changed, until then. An expired one stays until the next, so that the time in
-/// which nothing could be done is known.
+/// A person's order to change nothing before `until`. An expired freeze is kept until the next one, to record the
+/// period in which the mesh could not act.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Freeze {
     pub until: Timestamp,
@@ -176,19 +179,19 @@ pub struct Authority {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "state")]
 pub enum AuthorityState {
-    /// It may write.
+    /// The region may write.
     Granted,
-    /// Revoked: `wanted` is to write next, and nobody may until this region is closed.
+    /// Revoked: generation `wanted` writes next, but not before this region is closed.
     Ending { wanted: Generation },
-    /// Nothing of it can write any more.
+    /// `proof` shows that the region can no longer write.
     Proven { run: RunId, proof: Proof },
-    /// Proven by the fence steps of `run`.
+    /// The fence steps of `run` proved that the region is closed.
     Closed { run: RunId },
-    /// Two people accepted that it is not proven.
+    /// Two people accepted that the region is not proven closed.
     ClosedByConsent { run: RunId, keys: Vec<KeyId> },
 }
 
-/// How a region is closed that may still accept writes.
+/// Tracks the closing of a region that may still accept writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Closing {
     /// The run that closes it.
@@ -203,18 +206,18 @@ pub struct LeftBehind {
     /// The failover that left them.
     pub run: RunId,
     pub region: RegionId,
-    /// Up to when the successor has everything. None: never measured.
+    /// The successor has all writes up to this time. `None` if that was never measured.
     pub through: Option<Timestamp>,
     /// The old region accepted nothing after this.
     pub closed_at: Timestamp,
-    /// Of the old PostgreSQL servers' logs, beyond what their successors have. None: not countable.
+    /// Bytes of the old PostgreSQL servers' logs that their successors lack. `None` if they cannot be counted.
     pub bytes: Option<u64>,
-    /// Where the old data is kept, in words.
+    /// Where the old data is kept, as text for people.
     pub copies: Vec<String>,
     pub reconciled: Option<Reconciled>,
 }
 
-/// A person's word that these writes were dealt with.
+/// A person's confirmation that the writes left behind were dealt with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reconciled {
     pub by: String,
@@ -222,7 +225,7 @@ pub struct Reconciled {
     pub note: String,
 }
 
-/// A mutating call whose fate is unknown: nothing newer goes to `resource` before `until`.
+/// A mutating call with an unknown result. No call of a newer generation is sent to `resource` before `until`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenCall {
     pub resource: String,
@@ -231,7 +234,7 @@ pub struct OpenCall {
 }
 
 impl OpenCall {
-    /// Stands for whatever a service has: after a restore nobody knows what was sent.
+    /// Matches every resource of a service. Used after a restore, when it is unknown which calls were sent.
     pub const ANYTHING: &str = "*";
 
     /// Must a call of `generation` to `resource` wait for this one?
@@ -244,9 +247,10 @@ impl OpenCall {
 pub struct AgentRecord {
     pub region: RegionId,
     pub registered_at: Timestamp,
-    /// Where other agents ask it for promises, if it gives any.
+    /// The address at which other agents ask this agent for promises, if it gives any.
     pub address: Option<String>,
-    /// What this name stands for. None until the agent has told it, or after a person has said that another takes its place.
+    /// The journal that is bound to the agent's name. `None` until the agent has reported it, or after a person has
+    /// allowed another journal to replace it.
     pub journal: Option<JournalId>,
 }
 
@@ -260,7 +264,7 @@ pub struct EnrolledKey {
     pub enrolled_at: Timestamp,
 }
 
-/// A state change to be committed. `by` is the SPIFFE id of who asked.
+/// A state change to be committed. `by` is the SPIFFE id of the requester.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "command")]
 pub enum Command {
@@ -268,14 +272,14 @@ pub enum Command {
     NameMesh {
         mesh: String,
     },
-    /// `expected_version` is that which the difference was shown against; 0 for a new service.
+    /// `expected_version` is the version that the displayed diff was based on; 0 for a new service.
     ApplyManifest {
         manifest: Box<Manifest>,
         source: String,
         by: String,
         expected_version: u64,
     },
-    /// Lets the mesh change things outside for a service, or no longer.
+    /// Allows or forbids the mesh to change external resources of a service.
     SetArmed {
         service: ServiceId,
         armed: bool,
@@ -298,7 +302,7 @@ pub enum Command {
         agent: AgentId,
         generation: Generation,
     },
-    /// Leader: whatever right to write is older than `wanted` ends, in every region but the one that a person has named.
+    /// Leader: revokes all write authority older than `wanted`, except in the region that a person has named.
     EndOthers {
         service: ServiceId,
         wanted: Generation,
@@ -306,22 +310,22 @@ pub enum Command {
     /// Leader: the region that a person has named may write.
     ConfirmWriter {
         service: ServiceId,
-        /// Why no other region can write any more. Empty where there are no leases.
+        /// The proof that each other region can no longer write. Empty for a service without leases.
         closed: BTreeMap<RegionId, Proof>,
-        /// What closes the databases of other regions, where only steps do.
+        /// The plans that close the databases of other regions, where only fence steps can close them.
         closing: Vec<Plan>,
     },
-    /// The agent of this name has this journal, and no other agent gets a session under the name.
+    /// Binds the agent's name to this journal. No agent with another journal gets a session under that name.
     BindJournal {
         agent: AgentId,
         journal: JournalId,
     },
-    /// The agent's journal is lost: the next one that comes under its name takes its place.
+    /// The agent's journal is lost: the next journal that is reported under the agent's name replaces it.
     ForgetJournal {
         agent: AgentId,
         by: String,
     },
-    /// An agent is gone for good: nothing waits for it any more, and its name is refused.
+    /// An agent is permanently gone: nothing waits for it any more, and its name is refused.
     RetireAgent {
         agent: AgentId,
         by: String,
@@ -371,7 +375,7 @@ pub enum Command {
         direction: Direction,
         agent: AgentId,
     },
-    /// The outcome as the agent reported it, or unknown from a leader that lost the agent.
+    /// Records the outcome that the agent reported, or an unknown outcome if the leader lost contact with the agent.
     CloseIntent {
         run: RunId,
         step: StepId,
@@ -379,7 +383,7 @@ pub enum Command {
         seq: IntentSeq,
         outcome: Outcome,
     },
-    /// Leader: the open intent makes no progress, by the report of its agent; or does again.
+    /// Leader: the agent reports that the open intent has stalled, or that it makes progress again.
     NoteStall {
         run: RunId,
         step: StepId,
@@ -387,7 +391,7 @@ pub enum Command {
         seq: IntentSeq,
         stall: Option<Stall>,
     },
-    /// Leader: a step that no attempt can finish in time.
+    /// Leader: fails a step that no attempt can finish in time.
     FailStep {
         run: RunId,
         step: StepId,
@@ -408,24 +412,24 @@ pub enum Command {
     Revoke {
         run: RunId,
     },
-    /// Leader: nothing of `region` can write any more. While a run unwinds, its old region has the authority again with
-    /// this.
+    /// Leader: `region` can no longer write. If the run is unwinding, this returns write authority to its old region.
     ProveClosed {
         run: RunId,
         region: RegionId,
         proof: Proof,
     },
-    /// Leader: whom holders of leases ask for promises from here on.
+    /// Leader: sets the agents that lease holders ask for promises from now on.
     SetAskList {
         service: ServiceId,
         members: BTreeSet<AgentId>,
     },
-    /// Leader: nobody uses the ask list of this version any more, or the older ones that were merged up to it.
+    /// Leader: retires the ask list of this version, or the older lists merged up to it, since no agent uses them any
+    /// more.
     RetireAskLists {
         service: ServiceId,
         version: u64,
     },
-    /// Where an agent is asked for promises.
+    /// Records the address at which an agent is asked for promises.
     NoteAddress {
         agent: AgentId,
         address: Option<String>,
@@ -443,7 +447,7 @@ pub enum Command {
         by: String,
         reason: String,
     },
-    /// Gives every failed step of a held run a new chance.
+    /// Retries every failed step of a held run.
     Retry {
         run: RunId,
         by: String,
@@ -472,14 +476,14 @@ pub enum Command {
         approvals: Vec<Approval>,
         by: String,
     },
-    /// Removes the content of these audit records from the history, and the runs that they began.
+    /// Erases the content of these audit records from the history, and the runs that they started.
     Erase {
         records: BTreeSet<u64>,
         runs: BTreeSet<RunId>,
         approvals: Vec<Approval>,
         by: String,
     },
-    /// Nothing is changed outside for the service, or for any, until then.
+    /// Forbids external changes before `until`, for one service or, if `service` is `None`, for all.
     Freeze {
         service: Option<ServiceId>,
         until: Timestamp,
@@ -490,12 +494,12 @@ pub enum Command {
         service: Option<ServiceId>,
         by: String,
     },
-    /// A person has looked at what was done automatically: the cool-down ends.
+    /// A person has reviewed the automatic actions, which ends the cool-down.
     Acknowledge {
         service: ServiceId,
         by: String,
     },
-    /// The leader starts a switchover at that time.
+    /// Schedules a switchover, which the leader starts at `at`.
     Schedule {
         service: ServiceId,
         to: RegionId,
@@ -512,7 +516,7 @@ pub enum Command {
         at: Timestamp,
         reason: String,
     },
-    /// Leader: the TTLs of its names go down before a scheduled switchover, and up again some time after it.
+    /// Leader: lowers the TTLs of the service's names before a scheduled switchover, or raises them some time after it.
     SetTtls {
         service: ServiceId,
         short: bool,
@@ -522,11 +526,11 @@ pub enum Command {
         service: ServiceId,
         kind: drills::Kind,
         to: RegionId,
-        /// It does not leave its region after this.
+        /// The drill does not move the service out of its region after this time.
         until: Timestamp,
         by: String,
     },
-    /// The leader knows what came of a drill, or a person ends it.
+    /// Ends a drill, because the leader knows its result or a person stops it.
     EndDrill {
         service: ServiceId,
         result: drill::Outcome,
@@ -537,74 +541,76 @@ pub enum Command {
     NoteOverdueDrill {
         service: ServiceId,
     },
-    /// Leader: what would have been done (mode `notify`), or is blocked (modes `fence` and `full`).
+    /// Leader: records a failover that would have started (mode `notify`) or is blocked (modes `fence` and `full`).
     NoteAutomatic {
         service: ServiceId,
         to: RegionId,
         text: String,
     },
-    /// Leader: no standby could take over, or the reason has changed, or it has lasted for too long.
+    /// Leader: no standby could take over. Also sent when the reason changes, or the condition lasts too long.
     NoteUnprotected {
         service: ServiceId,
-        /// The first region that could not.
+        /// The first region that could not take over.
         to: RegionId,
-        /// When a look first found it.
+        /// When a check first found the problem.
         since: Timestamp,
         cause: fitness::Cause,
         text: String,
     },
-    /// Leader: what [`Command::NoteAutomatic`] or [`Command::NoteUnprotected`] began is over.
+    /// Leader: ends the episode that [`Command::NoteAutomatic`] or [`Command::NoteUnprotected`] started.
     EndEpisode {
         service: ServiceId,
         kind: Kind,
     },
-    /// Leader: the state of these coordinators differs from that of the others, or did a moment ago. None: that is over.
+    /// Leader: the state of these coordinators differs from that of the others, or did a moment ago. An empty set means
+    /// that the states agree again.
     NoteReplicas {
         differing: BTreeSet<u64>,
         /// No majority holds the same state.
         unclear: bool,
     },
-    /// Leader: the authority that issues the mesh's certificates ends soon, or programs have not renewed theirs.
+    /// Leader: the mesh's certificate authority expires soon, or programs have not renewed their certificates.
     NoteCertificate {
-        /// When the first one ends. None: the trouble is over.
+        /// When the first certificate expires. `None` if the problem is resolved.
         until: Option<Timestamp>,
-        /// For people. Empty: it is the authority.
+        /// The affected programs, as text for people. Empty if the certificate authority expires.
         programs: Vec<String>,
     },
-    /// Leader: an agent has heard of an event of AWS Health.
+    /// Leader: an agent has received an AWS Health event.
     NoteAwsEvent {
         id: String,
-        /// Where it was heard.
+        /// The region in which the event was received.
         region: RegionId,
         facts: AwsFacts,
         /// The agent that notified people of it already, while there was no quorum.
         sent_by: Option<String>,
-        /// One that is not possible when this is applied is left out: its notice stays due.
+        /// Notices to assign to agents. One that cannot be assigned when the command is applied is skipped and stays
+        /// due.
         asks: Vec<Ask>,
     },
     /// Leader: an agent may publish this notice.
     AskNotice {
         service: ServiceId,
         kind: Kind,
-        /// The event of AWS Health that it is about.
+        /// The AWS Health event that the notice is about.
         event: Option<String>,
         step: StepId,
-        /// When its episode began.
+        /// When the notice's episode began.
         at: Timestamp,
         topic: String,
         agent: AgentId,
     },
-    /// A person has a test notice sent through each channel.
+    /// A person requests a test notice through each channel.
     TestNotices {
         service: ServiceId,
         by: String,
     },
-    /// A person deals with what people were notified of about the service: the reminders end.
+    /// A person acknowledges the notifications about the service, which stops the reminders.
     AcknowledgeNotices {
         service: ServiceId,
         by: String,
     },
-    /// What came of a notice that an agent had.
+    /// Records the outcome of a notice that was assigned to an agent.
     CloseNotice {
         service: ServiceId,
         seq: IntentSeq,
@@ -621,10 +627,10 @@ pub enum Command {
         service: ServiceId,
         order: rollout::Order,
         by: String,
-        /// By order: the rollout's name, a reason, or what a gate says.
+        /// Depending on `order`: the rollout's name, a reason, or the result of a gate.
         text: String,
     },
-    /// Leader: more is expected to be lost than when the run's approvals were given.
+    /// Leader: the expected loss has grown since the run's approvals were given.
     NoteLoss {
         run: RunId,
         loss: PredictedLoss,
@@ -633,12 +639,13 @@ pub enum Command {
     RaiseLevel {
         level: u32,
     },
-    /// First command of a group that was founded from a backup: whatever followed the backup is unknown.
+    /// The first command of a group that was founded from a backup. Everything that happened after the backup is
+    /// unknown.
     Restored {
         /// Checksum of the backup.
         backup: Hash32,
         made_at: Timestamp,
-        /// Since when the old group had no majority, so that no call was sent any more.
+        /// When the old group lost its majority. No calls were sent after that.
         lost_at: Timestamp,
         by: String,
     },
@@ -672,10 +679,10 @@ pub enum Entity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub reply: Reply,
-    /// Sorted, without doubles. [`Entity::Mesh`] (the time) is always among them.
+    /// Sorted, without duplicates. Always includes [`Entity::Mesh`], since the time changes.
     pub touched: Vec<Entity>,
     pub note: AuditNote,
-    /// Ended runs that left the state, for whoever keeps the history.
+    /// Ended runs that were removed from the state, for the store to keep in the history.
     pub retired: Vec<Run>,
 }
 
@@ -686,7 +693,7 @@ pub enum Reply {
     ManifestApplied {
         version: u64,
     },
-    /// `existing`: the same command was given before and its run is still going.
+    /// `existing`: the same command was given before, and its run is still in progress.
     RunStarted {
         run: RunId,
         existing: bool,
@@ -711,13 +718,13 @@ pub struct Refusal {
 pub enum RefusalCode {
     /// The request itself is wrong.
     Invalid,
-    /// It names something that does not exist.
+    /// The request names something that does not exist.
     NotFound,
     /// The state changed since the request was made, or a run is in the way.
     Conflict,
-    /// A rule forbids it now.
+    /// A rule forbids the request at this time.
     Precondition,
-    /// It needs approvals that are not there.
+    /// Required approvals are missing.
     NeedsApproval,
 }
 

@@ -1,10 +1,10 @@
 //! May an agent start a mutating call now?
 //!
-//! A call may start only while the leader was heard a moment ago, the intent was offered in the present session, its run
-//! is neither paused nor halted, and no older call of the same service is still out. Notices beside the runs neither wait for
-//! other calls nor hold them up.
+//! A call may start only if the leader was heard recently, the intent was offered in the current session, its run is
+//! neither paused nor halted, and no older call of the same service is in flight. Notices sent outside of runs neither
+//! wait for other calls nor delay them.
 //!
-//! A run that two people ordered while no coordinator answers has its calls permitted for as long as no leader is heard.
+//! A run that two people ordered while no coordinator answers may make calls until a leader is heard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,9 +16,10 @@ use crate::lease::Stamp;
 use crate::notice;
 use crate::plan::System;
 
-/// How long an answered ping permits calls, from its sending. The leader counts on it: `agent.proto`, Ping.
+/// How long an answered ping permits calls, counted from when it was sent. The leader relies on this value: see Ping in
+/// `agent.proto`.
 pub const PERMIT_FOR: Duration = Duration::from_secs(5);
-/// Pings that may be out at once: more than a session outlives.
+/// The most unanswered pings that are tracked. A session ends before it has this many.
 const PINGS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]
@@ -28,15 +29,15 @@ pub struct Gate {
     /// Pings of this session without an answer, and when they were sent.
     pings: BTreeMap<u64, Stamp>,
     last_nonce: u64,
-    /// Runs that the newest answer called paused.
+    /// Runs that the newest answer reported as paused.
     paused: BTreeSet<RunId>,
     /// Halted runs, with the last nonce before the halt: only a later ping's answer can lift it.
     halted: BTreeMap<RunId, u64>,
-    /// Intents offered in this session. Others may have been closed while nobody could tell us.
+    /// Intents offered in this session. Others may have been closed while the agent was disconnected.
     offered: BTreeSet<IntentId>,
-    /// Runs that two people ordered; those of the present silence alone.
+    /// Runs that two people ordered since a leader last answered.
     ordered: BTreeSet<RunId>,
-    /// When a leader last answered, in whatever session; or when this process began.
+    /// When a leader last answered in any session, or else when this process started.
     led: Stamp,
     was_led: bool,
     calls: BTreeMap<CallId, Call>,
@@ -44,7 +45,7 @@ pub struct Gate {
     draining: bool,
 }
 
-/// Names a call that is out.
+/// Identifies a call in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(u64);
 
@@ -55,7 +56,7 @@ struct Call {
     token: Token,
     /// A program may take hours, and a failover does not wait for it.
     is_program: bool,
-    /// Its receiver may hang, and a failover does not wait for that.
+    /// The receiver of a notice may hang, and a failover does not wait for it.
     is_notice: bool,
 }
 
@@ -65,7 +66,7 @@ impl Gate {
         Self { led: now, ..Self::default() }
     }
 
-    /// A new session: its leader must be heard, and what an earlier one offered must be offered again, before a call.
+    /// Starts a new session. Before any call, its leader must answer a ping and offer the intent again.
     pub fn session_started(&mut self) {
         self.heard = None;
         self.offered.clear();
@@ -97,7 +98,7 @@ impl Gate {
         self.pings.retain(|other, _| *other > nonce);
         self.heard = Some(sent);
         (self.led, self.was_led) = (now, true);
-        // From here on the leader decides.
+        // A leader has answered, so emergency orders no longer apply.
         self.ordered.clear();
         self.halted.retain(|run, mark| nonce <= *mark || paused.contains(run));
         self.paused = paused;
@@ -132,7 +133,7 @@ impl Gate {
         self.offered.insert(intent);
     }
 
-    /// The intent is over: nothing of it may be called.
+    /// Forgets an intent that has ended, so that it can start no more calls.
     pub fn forget(&mut self, intent: &IntentId) {
         self.offered.remove(intent);
     }
@@ -168,7 +169,7 @@ impl Gate {
         (given || self.ordered.contains(&job.run)) && !stopped && !waits
     }
 
-    /// The call is out until [`Self::end_call`]. Ask [`Self::permits`] first, under the same lock.
+    /// Records a call as in flight until [`Self::end_call`]. Check [`Self::permits`] first, under the same lock.
     pub fn record_call(&mut self, job: &Job) -> CallId {
         self.last_call = self.last_call.saturating_add(1);
         let id = CallId(self.last_call);
@@ -179,7 +180,7 @@ impl Gate {
         id
     }
 
-    /// The call's end is in the journal, or it was never sent.
+    /// Removes a call whose end is in the journal, or that was never sent.
     pub fn end_call(&mut self, call: CallId) {
         self.calls.remove(&call);
     }

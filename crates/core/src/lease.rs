@@ -5,9 +5,10 @@
 //! agent out of lease: asks every agent of its ask list for a promise; with all of them it holds for P from the asking
 //! revoke: "g ends, h wanted" is committed, told, acknowledged on disk; closed once nobody of the region can write at g
 //! ```
-//! Who holds counts the greatest advance of its clocks, from the earliest moment that may count. Who waits counts the
-//! least advance, from the latest, and longer by [`DRIFT_PERCENT`] and a margin. Nothing here reads a clock: [`Holder`]
-//! is an agent's side, [`crate::ledger`] the leader's. `tests/models` drives exactly these.
+//! The holder of a right counts the greatest advance of its clocks, from the earliest possible start. The side that
+//! waits for the right to end counts the least advance, from the latest possible start, and adds [`DRIFT_PERCENT`] and
+//! a margin. Nothing here reads a clock. [`Holder`] is an agent's side and [`crate::ledger`] the leader's;
+//! `tests/models` drives exactly this code.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,25 +24,25 @@ pub mod holder;
 pub use fence::{ApiStage, Fence, Fencing, Throttle};
 pub use holder::{Holder, NoRight, Record, Refused, Standing, StandingKind};
 
-/// How much faster or slower than another clock one may run: a hundred times what the kernel's clock discipline slews
-/// by itself (500 ppm, adjtimex(2)), and more than a quartz drifts.
+/// How much faster or slower than another one a clock may run. This is well above the rate at which the kernel slews a
+/// clock (500 ppm, adjtimex(2)), and more than a quartz drifts.
 pub const DRIFT_PERCENT: u32 = 1;
 pub const LEASE_DEFAULT: Duration = Duration::from_secs(15);
-/// The longest that a manifest may ask for: a dead region's successor waits for it.
+/// The longest lease that a manifest may request. The successor of a dead region has to wait for the lease to end.
 pub const LEASE_MAX: Duration = Duration::from_secs(60);
-/// Covers pauses that stop every clock of a machine at once (`pause_max`, of which nobody can tell the agent) and what
-/// drifts more than [`DRIFT_PERCENT`].
+/// Covers pauses that stop every clock of a machine at once (`pause_max`), which the agent cannot detect, and drift
+/// beyond [`DRIFT_PERCENT`].
 pub const MARGIN_DEFAULT: Duration = Duration::from_secs(2);
-/// Ask lists of one service that a region may still use. Beyond it the oldest ones become one: [`MergedAsks`].
+/// The most ask lists of one service that a region may still use. Beyond that, the oldest are merged: [`MergedAsks`].
 pub const ASK_LISTS_MAX: usize = 16;
 /// Agents on one ask list: all of them are asked for each promise.
 pub const ASK_MEMBERS_MAX: usize = 64;
-/// Agents that are kept of the lists which became one.
+/// The most agents that are kept for the merged ask lists.
 const MERGED_MEMBERS_MAX: usize = 256;
-/// Agents that a proof names, of those that it is made of.
+/// The most agents that a proof lists by name.
 pub(crate) const PROOF_AGENTS_MAX: usize = 256;
-/// Agents on one ask list of a region that the service does not have. They only promise: two let a region go on writing while
-/// the service's other regions are lost, and each further one is one more that has to answer.
+/// The most agents on one ask list from a region that the service does not use. They only give promises. Two let a
+/// region keep writing while the service's other regions are lost; each additional one would also have to answer.
 pub const ASK_WITNESSES_MAX: usize = 2;
 
 /// One reading of CLOCK_BOOTTIME, CLOCK_MONOTONIC and CLOCK_REALTIME.
@@ -53,15 +54,15 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// The greatest time that any of the clocks says has passed since `earlier`: for whoever holds a right.
+    /// The greatest time that any of the clocks has advanced since `earlier`. The holder of a right uses this.
     pub fn since(self, earlier: Self) -> Duration {
         let boottime = self.boottime.saturating_sub(earlier.boottime);
         let monotonic = self.monotonic.saturating_sub(earlier.monotonic);
         boottime.max(monotonic).max(self.realtime.saturating_sub(earlier.realtime))
     }
 
-    /// The time that has certainly passed since `earlier`, for whoever waits for another's right to end: a suspended
-    /// machine's monotonic clock stands still, and the wall clock proves nothing.
+    /// The time that has certainly passed since `earlier`, used when waiting for another's right to end. Only the
+    /// monotonic clock counts: it stops while the machine is suspended, and the wall clock proves nothing.
     pub fn certainly_since(self, earlier: Self) -> Duration {
         self.monotonic.saturating_sub(earlier.monotonic)
     }
@@ -73,17 +74,18 @@ impl Stamp {
     }
 }
 
-/// As long as `duration` by any clock that drifts within [`DRIFT_PERCENT`].
+/// Extends `duration` so that it has passed on any clock that drifts within [`DRIFT_PERCENT`].
 pub fn stretched(duration: Duration) -> Duration {
     duration.saturating_add(duration.saturating_mul(DRIFT_PERCENT) / 100)
 }
 
-/// What has certainly passed where another clock, that drifts within [`DRIFT_PERCENT`], says `duration`.
+/// The time that has certainly passed when another clock, drifting within [`DRIFT_PERCENT`], has advanced by
+/// `duration`.
 pub fn shrunk(duration: Duration) -> Duration {
     duration.saturating_sub(duration.saturating_mul(DRIFT_PERCENT) / 100)
 }
 
-/// Length of a lease, and of the promises that prolong it, with what its waits add.
+/// The length of a lease and of the promises that extend it, and the margin that is added when waiting for their end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Terms {
     pub length: Duration,
@@ -91,13 +93,14 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// From the answering of a lease until it has certainly ended.
+    /// The time from granting a lease until it has certainly ended.
     pub fn waited_out(self) -> Duration {
         stretched(self.length).saturating_add(self.margin)
     }
 }
 
-/// The agents whose promises together are a hold. Committed; those of the asker's own region are not asked.
+/// The agents that must all promise for a holder to get a hold. The list is committed. Agents of the asker's own region
+/// are not asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AskList {
     /// From 1, one higher with every change.
@@ -105,22 +108,22 @@ pub struct AskList {
     pub members: BTreeSet<AgentId>,
 }
 
-/// Ask lists that made room for newer ones. A region may still use each of them.
+/// Old ask lists that were merged to make room for newer ones. A region may still use each of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MergedAsks {
-    /// Higher than theirs; no list has this one.
+    /// Higher than the versions of the merged lists, and not used by any list.
     pub version: u64,
-    /// The agents of all of them.
+    /// The agents that are on any of the merged lists.
     pub members: BTreeSet<AgentId>,
-    /// Those that are on each of them: none of the lists gives a hold without the promise of such an agent.
+    /// The agents that are on every merged list. No list gives a hold without their promises.
     pub common: BTreeSet<AgentId>,
-    /// Any agent of the mesh may have been the whole of such a list, with a lease of any length: nobody knows what was asked
-    /// before a restore, or the agents were too many to be kept. The sets are empty then.
+    /// Any single agent of the mesh may have made up such a list, with a lease of any length. Set after a restore, when
+    /// the earlier lists are unknown, or if there were too many agents to keep. Both sets are then empty.
     pub anybody: bool,
 }
 
 impl MergedAsks {
-    /// With one more list. `version` is that of both from here on.
+    /// Merges one more list into `merged`. The result has the given `version`.
     pub fn with(merged: Option<Self>, members: BTreeSet<AgentId>, version: u64) -> Self {
         let Some(older) = merged else { return Self { version, common: members.clone(), members, anybody: false } };
         let all: BTreeSet<AgentId> = older.members.union(&members).cloned().collect();
@@ -136,7 +139,7 @@ impl MergedAsks {
     }
 }
 
-/// What the leader says of one service to one agent, after ReadIndex.
+/// What the leader reports to one agent about one service, after ReadIndex.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct News {
     /// The highest generation that was granted or is wanted: nothing older may write any more.
@@ -144,12 +147,12 @@ pub struct News {
     pub lease: Option<Lease>,
 }
 
-/// For the agent that it is told to, counted from the sending of its nonce.
+/// A lease for the agent that receives it, counted from when that agent sent its nonce.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lease {
     pub generation: Generation,
     pub length: Duration,
-    /// Whom to ask when no leader answers: the list without the agents of this region.
+    /// The agents to ask when no leader answers: the ask list without the agents of the holder's region.
     pub asks: AskList,
 }
 
@@ -160,9 +163,9 @@ pub struct Ack {
     pub floor: Generation,
     /// How long its promises to holders of generations below `floor` still run, by its own clock.
     pub promise_left: Duration,
-    /// For how long, by its own clock, none of its promises has run; [`Duration::MAX`] if it never gave one.
+    /// How long ago the agent's last promise expired, by its own clock; [`Duration::MAX`] if it never gave one.
     pub free_for: Duration,
-    /// The generation at which it may write, or has a call out that lets somebody write.
+    /// The generation at which the agent may write, or has a call in flight that enables writes.
     pub writes: Option<Generation>,
     /// Newest ask list that it knows; 0 without one.
     pub asks: u64,
@@ -175,7 +178,7 @@ impl Ack {
     }
 }
 
-/// A request for a promise not to take anything newer than `generation` for `length`, from its giving.
+/// A request for a promise to accept nothing newer than `generation` for `length`, counted from when it is given.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ask {
     pub generation: Generation,
@@ -188,9 +191,11 @@ pub struct Ask {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "proof")]
 pub enum Proof {
-    /// Every one of these agents, all of the region that could write, gave its right up on disk, and the fence was seen.
+    /// These agents, all those of the region that could write, have durably given up their right, and the fence was
+    /// seen.
     Fenced { agents: BTreeSet<AgentId> },
-    /// Its leases have ended, the agents `promises` prolong none any more, and the dead-man fence has had its time.
+    /// The region's leases have ended, the agents in `promises` no longer extend them, and the dead-man fence has had
+    /// time to react.
     LeaseEnded { waited: Duration, promises: BTreeSet<AgentId> },
     /// The manifest says `unfenced: accepted`.
     Accepted,
@@ -211,7 +216,7 @@ impl std::fmt::Display for Proof {
     }
 }
 
-/// The leader's monotonic clock: time since a moment before its election that is the same all along.
+/// The leader's monotonic clock: the time since a fixed moment before its election.
 pub type Mono = Duration;
 
 #[cfg(test)]

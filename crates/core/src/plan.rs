@@ -31,16 +31,16 @@ pub const BEFORE_DRAIN: &str = "before-drain";
 /// in it (AWS General Reference, "Signature Version 4"), and that date may be up to five minutes ahead of AWS's clock,
 /// if the agent's is.
 pub const CALL_LIFETIME: Duration = Duration::from_secs(600);
-/// A statement to PostgreSQL names the time of the server's own clock after which it does nothing, two seconds after its
-/// session began; the rest is for a clock that is being slewed.
+/// A statement sent to PostgreSQL carries a deadline on the server's own clock, two seconds after its session began,
+/// and does nothing after it. The remainder allows for a clock that is being slewed.
 const POSTGRES_CALL_LIFETIME: Duration = Duration::from_secs(5);
 
-/// How long a program may go on after its agent was last heard: the agent ends it [`PROGRAM_ALONE`] after it last heard a
-/// leader. The rest is for clocks and for the leader's own wait.
+/// How long a program may keep running after its agent was last heard. The agent stops it [`PROGRAM_ALONE`] after it
+/// last heard a leader; the remainder allows for clock drift and for the leader's own wait.
 pub const PROGRAM_LIFETIME: Duration = Duration::from_secs(60);
-/// Longer than any election, and than a restart of all coordinators one by one.
+/// How long a program may run without a leader: longer than any election or a rolling restart of all coordinators.
 pub const PROGRAM_ALONE: Duration = Duration::from_secs(45);
-/// The name under which its plan is a procedure.
+/// The procedure name of a migration's plan.
 pub const MIGRATION: &str = "migration";
 /// A plan may state a loss that is smaller than the present one by this much. CloudWatch reports the lag of a replica once a
 /// minute, so the expected loss of a healthy service rises and falls by more than a minute.
@@ -52,18 +52,18 @@ pub struct Plan {
     pub kind: PlanKind,
     pub from: RegionId,
     pub to: RegionId,
-    /// Version of the manifest that it was made from; it can start only while that is the current one.
+    /// Version of the manifest that the plan was made from. The plan can start only while this version is current.
     pub manifest_version: u64,
-    /// Generation of the run that will carry it out; it can start only while this is the next one.
+    /// Generation of the run that will carry out the plan. The plan can start only while this is the next generation.
     pub generation: Generation,
-    /// In an order in which each stands after all that it waits for.
+    /// The steps, ordered so that each comes after all steps that it waits for.
     pub steps: Vec<Step>,
-    /// What this plan does not do, or needs that may be missing. For people.
+    /// Warnings for people: what this plan does not do, and prerequisites that may be missing.
     pub warnings: Vec<String>,
     pub loss: PredictedLoss,
-    /// Of a shift: the shares that it brings. Empty: all traffic goes to the active region, without weights.
+    /// The traffic shares that a shift sets. If empty, all traffic goes to the active region, without weights.
     pub shares: Shares,
-    /// Of the manifest's procedures, which one this is.
+    /// The name of the manifest's procedure that this plan runs.
     pub procedure: Option<String>,
 }
 
@@ -71,22 +71,22 @@ pub struct Plan {
 #[serde(rename_all = "kebab-case")]
 pub enum PlanKind {
     Failover,
-    /// The planned move: nothing is lost, or the old region goes on.
+    /// A planned move: either no write is lost, or the old region keeps serving.
     Switchover,
     /// Creates the fencing token of each traffic record, adopting the records as they are.
     TrafficSetup,
     /// Points every traffic record at the active region again.
     TrafficRepair,
-    /// Changes which part of the clients is sent where.
+    /// Changes the share of clients that each region gets.
     Shift,
     /// Makes the former primaries of a region replicas again.
     Rejoin,
-    /// Makes a region that was left a standby again: each of its databases a replica of the active region's.
+    /// Makes a formerly active region a standby again: each of its databases becomes a replica of the active region's.
     Protect,
     /// Closes `from`, which lost its write authority without proof that it accepts no more writes (invariant
     /// FenceOnReturn). The mesh begins it; no client can.
     Fence,
-    /// A runbook of the team's own that moves nothing. It goes on beside whatever else is done for the service.
+    /// A user-defined runbook that moves nothing. It runs alongside the other runs of the service.
     Procedure,
 }
 
@@ -107,7 +107,7 @@ impl fmt::Display for PlanKind {
 }
 
 impl PlanKind {
-    /// Does it give another region the service, and the authority to write?
+    /// Whether the plan moves the service, and the write authority, to another region.
     pub const fn moves(self) -> bool {
         match self {
             Self::Failover | Self::Switchover => true,
@@ -128,15 +128,15 @@ impl PlanKind {
 pub enum PredictedLoss {
     /// No database is promoted.
     Nothing,
-    /// Accepted writes of the last `lag` may be missing; measured by `observer`, `age` before the outage began, or before
-    /// the plan was made.
+    /// Writes accepted during the last `lag` may be missing. `observer` measured this `age` before the outage began, or
+    /// before the plan was made.
     Lag {
         lag: Duration,
         age: Duration,
         observer: String,
-        /// What it was read from, of which resource. Empty from before it was kept.
+        /// The signal and resource that the lag was read from. Empty in records that predate this field.
         signal: String,
-        /// Zero from before it was kept.
+        /// Zero in records that predate this field.
         measured_at: Timestamp,
     },
     /// Lag was never measured while both regions were up.
@@ -156,7 +156,7 @@ pub struct Step {
     pub timeout: Duration,
     pub retry: Retry,
     pub reversibility: Reversibility,
-    /// What undoes it, when it is reversible.
+    /// The action that undoes the step, if it is reversible.
     pub undo: Option<Action>,
 }
 
@@ -170,11 +170,11 @@ pub struct Retry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reversibility {
-    /// It leaves nothing behind that an abort would have to undo.
+    /// The step leaves nothing behind that an abort would have to undo.
     NothingToUndo,
-    /// `undo` restores what was.
+    /// `undo` restores the previous state.
     Reversible,
-    /// No undo: after it the run goes forward or is held.
+    /// The step cannot be undone: after it, the run goes forward or is held.
     OneWay,
 }
 
@@ -194,62 +194,65 @@ impl fmt::Display for Reversibility {
 pub enum Action {
     /// Committed by the coordinators: `to` gets write authority once every older region is closed.
     Grant,
-    /// Looks whether Route 53 can be asked, and would take these record sets for the name.
+    /// Checks that Route 53 is reachable and would accept these record sets for the name.
     Route53Check { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Replaces all record sets of a name in one batch that also moves the fencing token.
     Route53Replace { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Creates the fencing token of a name if it has none; leaves its records alone.
     Route53CreateToken { zone_id: String, record: String },
-    /// CreateHealthCheck of `url`, which agents of `about` answer; until Route 53 sees what they answer now. `passes`: that is
-    /// where traffic goes.
+    /// Calls CreateHealthCheck for `url`, which the agents of `about` answer, and waits until Route 53 sees their
+    /// current answer. `passes`: traffic goes to that region.
     Route53HealthCheck { about: RegionId, url: String, passes: bool },
     /// Replaces all record sets of a name by failover sets, and creates its fencing token if there is none. `checked_by`: the
     /// step that created the health check of each set, by set identifier.
     Route53SetUp { zone_id: String, record: String, sets: Vec<RecordSet>, checked_by: BTreeMap<String, StepId> },
-    /// Looks whether a name can be moved by the agents' answers: the target's agents answer health checks, the zone's name
-    /// servers answer, and the failover sets are there, if Route 53's control plane can say so.
+    /// Checks that the agents' answers can move a name: the target's agents answer health checks, the zone's name
+    /// servers answer, and the failover sets exist (if Route 53's control plane is reachable).
     SteerCheck { zone_id: String, record: String, sets: Vec<RecordSet> },
     /// Its committed intent changes what the agents answer to Route 53's health checks. Waits until the zone's name servers
     /// answer `sets`. Calls no control plane.
     SteerMove { zone_id: String, record: String, sets: Vec<RecordSet> },
-    /// Looks whether the zone's server takes updates with this agent's key, and would take these records for the name.
+    /// Checks that the zone's server accepts updates with this agent's key, and would accept these records for the
+    /// name.
     DnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
     /// Replaces all records of a name in one update. The server refuses it unless the name has the expected fencing token.
     DnsReplace { zone: String, record: String, sets: Vec<RecordSet> },
     /// Creates the fencing token of a name if it has none; leaves its records alone.
     DnsCreateToken { zone: String, record: String },
-    /// Looks whether agents answer the name.
+    /// Checks that agents answer queries for the name.
     MeshDnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
-    /// Its committed intent changes what agents answer. Waits until each of the zone's name servers that answers shows it.
+    /// Its committed intent changes what agents answer. Waits until every responding name server of the zone returns
+    /// the new answer.
     MeshDnsAnswer { zone: String, record: String, sets: Vec<RecordSet> },
-    /// The operator's own command on the agent's host that closes the region, by its name in the agent's configuration.
+    /// Runs the operator's own command that closes the region, on the agent's host. `hook` is its name in the agent's
+    /// configuration.
     HookFence { hook: String },
-    /// The command that opens it again.
+    /// Runs the operator's command that reopens the region.
     HookUnfence { hook: String },
     /// UpdateStage of an HTTP API: no request of any route is let through. The former limits are noted on the stage.
     ApiGatewayClose { api: String, stage: String },
-    /// What the close noted, exactly; `open` where it noted nothing.
+    /// Restores exactly the limits that the close noted on the stage, or sets `open` if it noted none.
     ApiGatewayOpen { api: String, stage: String, open: Throttle },
     /// GET `url` through the public name until it passes `consecutive` times in a row.
     HttpVerify { url: String, expect_status: u16, body_contains: Option<String>, consecutive: u32 },
     /// Publish to an SNS topic; on a FIFO topic the intent's key is the deduplication id.
     SnsNotify { topic_arn: String, subject: String, message: String },
-    /// Waits until `percent` of the requests that the load balancers of `from` had are gone from them.
+    /// Waits until the requests to the load balancers of `from` have dropped by `percent`.
     ClientsLeave { from: RegionId, balancers: BTreeSet<String>, percent: u32 },
     /// Waits until the resolvers of the step's region answer each name with one of these record sets, for each of their types.
     ResolversAnswer { names: BTreeMap<String, Vec<RecordSet>> },
-    /// A command of the team's own, or the wait until its check passes.
+    /// Runs a user-defined command, or waits until its check passes.
     RunProgram { program: Program },
-    /// Committed by the coordinators once this time has passed since the steps before it ended. These checks, asked about the
-    /// step's region, must pass meanwhile: one that fails holds the run.
+    /// Committed by the coordinators once `lasting` has passed since the preceding steps ended. The checks in `gates`
+    /// must pass for the step's region meanwhile; a failure holds the run.
     Wait { lasting: Duration, gates: Vec<String> },
-    /// People say that the run may go on.
+    /// Waits until people approve that the run continues.
     Approve { question: Question },
     /// Another run of the service, which the coordinators start and follow. The step is done when that run is.
     OtherRun { kind: PlanKind, to: RegionId },
-    /// What a module of [`crate::kinds`] does with its resource.
+    /// An action that a module of [`crate::kinds`] defines for its resource.
     Kind { act: Act },
-    /// One request to a webhook, or one e-mail. No plan has it: it is sent beside runs.
+    /// One request to a webhook, or one e-mail. Never part of a plan: it is sent independently of runs.
     Notify { outlet: Outlet, alert: Alert },
     /// A step on a DB instance. In JSON it has its own `type`, as the variants above do.
     #[serde(untagged)]
@@ -262,36 +265,36 @@ pub enum Action {
 /// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::words).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
-    /// Of its step.
+    /// The name of the program's step.
     pub name: String,
     /// Empty: the step waits until the check passes.
     pub run: Vec<String>,
     /// Empty: exit code 0 of `run` means done.
     pub check: Vec<String>,
-    /// What the check prints, trimmed, when it is done. None: exit code 0 says so.
+    /// The trimmed output that the check prints when the step is done. If `None`, exit code 0 means done.
     pub expect: Option<String>,
-    /// Running it twice, or beside itself, does no harm.
+    /// Running the program twice, even concurrently, does no harm.
     pub repeatable: bool,
     /// Its output is kept for later steps.
     pub saves: bool,
-    /// It takes back what the check looks for.
+    /// The program is an undo: it is done when the check no longer passes.
     pub undoes: bool,
-    /// The steps whose outputs its words name, by that name.
+    /// The steps whose outputs the templates refer to, keyed by the name used in the templates.
     pub inputs: BTreeMap<String, StepId>,
     pub on_failure: OnFailure,
-    /// It is run again and again. None: once.
+    /// How the program is repeated. `None` if it runs once.
     pub again: Option<Again>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Again {
-    /// Counted from the end of the run before.
+    /// The interval, counted from the end of the previous execution.
     pub every: Duration,
-    /// The step whose end is its end, too.
+    /// The repetition stops when this step ends.
     pub until: StepId,
 }
 
-/// What people read, and what its receiver tells it from others by.
+/// The text of a notification, and the key by which its receiver distinguishes it from others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
     pub service: ServiceId,
@@ -308,7 +311,7 @@ pub struct Alert {
 }
 
 impl Step {
-    /// Is it run again and again, until another step is done?
+    /// How the step is repeated until another step is done, if it repeats.
     pub fn again(&self) -> Option<&Again> {
         let Action::RunProgram { program } = &self.action else { return None };
         program.again.as_ref()
@@ -478,7 +481,8 @@ impl Action {
 }
 
 impl Plan {
-    /// Does the step watch or drain clients? The service counts as moved without it, and it never holds a run.
+    /// Whether the step watches or drains clients. The service counts as moved before such a step ends, and the step
+    /// never holds a run.
     pub fn follows_move(&self, step: &Step) -> bool {
         step.action.role() == Role::Clients || self.drains(step)
     }
@@ -489,12 +493,12 @@ impl Plan {
         self.kind == PlanKind::Switchover && (is_wait(&step.id) || step.after.iter().any(is_wait))
     }
 
-    /// `failover`, `procedure migrate`.
+    /// The kind of plan as text, such as `failover` or `procedure migrate`.
     pub fn what(&self) -> String {
         self.procedure.as_ref().map_or_else(|| self.kind.to_string(), |name| format!("{} {name}", self.kind))
     }
 
-    /// Is it a move for good to another region, in phases that take weeks?
+    /// Whether the plan is a migration: a permanent move to another region, in phases that take weeks.
     pub fn is_migration(&self) -> bool {
         self.kind == PlanKind::Procedure && self.procedure.as_deref() == Some(MIGRATION)
     }
@@ -503,9 +507,10 @@ impl Plan {
         self.steps.iter().find(|step| step.id == *id)
     }
 
-    /// Why this plan may not be committed, if anything: a bound, an unknown or later predecessor, a doubled id.
+    /// Returns why this plan may not be committed, for example: too many steps, an unknown or later predecessor, or a
+    /// duplicate id.
     pub fn check(&self) -> Result<(), String> {
-        // A region whose fence closes by itself needs no step, only the proof.
+        // A region with a dead-man fence needs no step, only the proof that it is closed.
         if self.steps.is_empty() && self.kind != PlanKind::Fence {
             return Err("a plan needs at least one step".to_owned());
         }
@@ -529,7 +534,7 @@ impl Plan {
 }
 
 impl PredictedLoss {
-    /// The writes of how long a time; absent when nobody knows.
+    /// The time span of the writes that may be lost. `None` if it is unknown.
     pub fn total(&self) -> Option<Duration> {
         match self {
             Self::Nothing => Some(Duration::ZERO),
@@ -546,7 +551,7 @@ impl PredictedLoss {
         }
     }
 
-    /// When the outage that it is counted to was first seen, or the plan was made.
+    /// The time up to which the loss is counted: when the outage was first seen, or when the plan was made.
     pub fn counted_to(&self) -> Option<Timestamp> {
         match self {
             Self::Lag { age, measured_at, .. } if *measured_at > Timestamp::default() => Some(measured_at.plus(*age)),
@@ -554,7 +559,7 @@ impl PredictedLoss {
         }
     }
 
-    /// Is it more than the other? What nobody knows is more than anything known.
+    /// Whether this loss is greater than `other`. An unknown loss is greater than any known loss.
     pub fn exceeds(&self, other: &Self) -> bool {
         match (self.total(), other.total()) {
             (_, None) => false,
@@ -575,7 +580,7 @@ impl PredictedLoss {
         self.total().is_some_and(|total| total <= objective)
     }
 
-    /// What is expected after `time` more, in which the old region may go on accepting writes.
+    /// The expected loss after a further `time` in which the old region may keep accepting writes.
     pub fn after(&self, time: Duration) -> Self {
         let mut later = self.clone();
         if let Self::Lag { age, .. } = &mut later {
@@ -584,7 +589,7 @@ impl PredictedLoss {
         later
     }
 
-    /// The word for it in the subjects of approvals.
+    /// The loss as it is written in the subject of an approval.
     pub fn bound(&self) -> String {
         match self.total() {
             Some(Duration::ZERO) => "nothing".to_owned(),
@@ -593,7 +598,7 @@ impl PredictedLoss {
         }
     }
 
-    /// Does an approval that was given for `bound` cover it?
+    /// Whether an approval that was given for `bound` covers this loss.
     pub fn is_covered_by(&self, bound: &str) -> bool {
         let accepted = match bound {
             "unknown" => return true,
@@ -607,7 +612,7 @@ impl PredictedLoss {
         }
     }
 
-    /// For people.
+    /// The loss as text for people.
     pub fn in_words(&self) -> String {
         match self {
             Self::Nothing => "nothing: no database is promoted".to_owned(),

@@ -18,7 +18,7 @@ use crate::wording::words;
 pub const INTENTS_MAX: usize = 64;
 /// Most lines a run's timeline keeps.
 pub const TIMELINE_MAX: usize = 1024;
-/// Who starts an automatic run, in the audit and in the run.
+/// The requester of an automatic run, as recorded in the audit and in the run.
 pub const BY_ITSELF: &str = "mesh";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,15 +37,15 @@ pub struct Run {
     pub ended_at: Option<Timestamp>,
     /// Why it began.
     pub cause: Cause,
-    /// What is expected to be lost, as far as it is known now: the plan's, or more.
+    /// The currently expected loss: the plan's, or more.
     pub loss: PredictedLoss,
     /// What was lost, once the promotion has shown it.
     pub measured: Option<MeasuredLoss>,
-    /// Mode `fence`: no one-way step is opened before this is there.
+    /// In mode `fence`, no one-way step is opened until this is set.
     pub released: Option<Release>,
     /// Safety rules that two people set aside for exactly this plan, by name.
     pub overrides: BTreeSet<String>,
-    /// Regions that it was going to before, and why they could not take over.
+    /// The run's earlier targets, and why each could not take over.
     pub former_targets: BTreeMap<RegionId, String>,
 }
 
@@ -55,37 +55,37 @@ pub enum Cause {
     /// A person asked for it.
     #[default]
     Asked,
-    /// A person asked for it, though its service was frozen, for this reason. A freeze of later halts it.
+    /// A person requested the run despite a freeze of its service, for this reason. A later freeze halts the run.
     DespiteFreeze { reason: String },
-    /// The mesh decided by itself, from this.
+    /// The mesh started the run automatically, based on this judgement.
     Automatic { judgement: Box<JudgementRecord> },
 }
 
-/// What the accepted writes that the target has not amount to.
+/// How many accepted writes the target lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "kind")]
 pub enum MeasuredLoss {
     Nothing {
         because: String,
     },
-    /// The writes of so long a time.
+    /// The writes of a period of length `lost`.
     Time {
         lost: Duration,
         source: String,
     },
-    /// So many bytes of the old primary's log.
+    /// `lost` bytes of the old primary's log.
     Bytes {
         lost: u64,
         source: String,
     },
-    /// The old primary cannot be asked: what is known is a moment up to which the target has everything.
+    /// The old primary is unreachable. It is only known that the target has all writes up to `through`.
     After {
         through: Timestamp,
         /// When the outage was first seen.
         outage: Option<Timestamp>,
-        /// From here on the old region certainly accepted nothing more. None: nobody proved it.
+        /// The old region accepted no writes after this time. `None` if there is no proof.
         closed: Option<Timestamp>,
-        /// Of the old primary's log, seen there before the outage and missing at the target.
+        /// Bytes of the old primary's log that were seen there before the outage and are missing at the target.
         bytes_at_least: Option<u64>,
         source: String,
     },
@@ -94,7 +94,7 @@ pub enum MeasuredLoss {
     },
 }
 
-/// The approval by which a run of mode `fence` goes beyond what can be undone.
+/// The approval that lets a run in mode `fence` continue with steps that cannot be undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     pub keys: Vec<KeyId>,
@@ -107,7 +107,7 @@ pub enum RunState {
     Running,
     /// Undoing what is reversible, in reverse order, at a generation of its own.
     Unwinding,
-    /// Stopped until a person decides. Not an end of the service's claim: `retry`, `approve` or `abort` go on from here.
+    /// Stopped until a person decides: `retry`, `approve` or `abort`. The run keeps its claim on the service.
     Held {
         reason: String,
         need: Need,
@@ -127,7 +127,7 @@ pub enum Need {
     Consent { region: RegionId },
     /// A person looks at `step`, then retries or aborts.
     Decision { step: StepId },
-    /// So many enrolled keys let it go on to `step`, which cannot be undone.
+    /// `people` enrolled keys must approve before the run continues with `step`, which cannot be undone.
     Approval { step: StepId, people: u32 },
 }
 
@@ -153,18 +153,18 @@ pub struct Approval {
     pub expires_at: Timestamp,
     /// Ed25519, 64 bytes.
     pub signature: Vec<u8>,
-    /// Stamped by the leader; zero before.
+    /// Set by the leader; zero until then.
     pub at: Timestamp,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRun {
     pub forward: Work,
-    /// There once the run unwinds and the step has something to undo.
+    /// Set once the run unwinds, if the step has something to undo.
     pub undo: Option<Work>,
 }
 
-/// The carrying out of a step in one direction.
+/// The execution of a step in one direction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Work {
     pub state: WorkState,
@@ -174,9 +174,9 @@ pub struct Work {
     pub intents: Vec<Intent>,
     /// Why the open intent makes no progress, as its agent reported it.
     pub stall: Option<Stall>,
-    /// When a person last said that it may be tried again.
+    /// When a person last requested a retry.
     pub retried_at: Option<Timestamp>,
-    /// Of a step that is a run of its own: those runs, oldest first.
+    /// For a step that starts another run: the runs that it started, oldest first.
     pub runs: Vec<RunId>,
 }
 
@@ -184,7 +184,7 @@ pub struct Work {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stall {
     pub kind: StallKind,
-    /// What the provider, or the way to it, says.
+    /// The message from the provider, or the error in reaching it.
     pub reason: String,
     pub since: Timestamp,
 }
@@ -203,7 +203,7 @@ pub enum StallKind {
 pub enum WorkState {
     #[default]
     Waiting,
-    /// An intent is out.
+    /// An intent is open: an agent may be carrying it out.
     Open,
     /// The last intent ended without success; the next may be opened from `until`.
     Backoff {
@@ -211,7 +211,7 @@ pub enum WorkState {
         reason: String,
     },
     Done,
-    /// Never needed, or taken over by a decision of two people.
+    /// The step was not needed, or a decision of two people replaced it.
     Skipped {
         reason: String,
     },
@@ -244,7 +244,7 @@ pub struct Intent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
     pub result: OutcomeResult,
-    /// For people.
+    /// Text for people.
     pub detail: String,
     /// JSON of what the provider showed when it was done; later steps may read it.
     pub read_back: String,
@@ -275,13 +275,13 @@ pub struct TimelineEntry {
 }
 
 impl Cause {
-    /// Absent when a person asked.
+    /// The automatic mode that started the run. `None` if a person requested the run.
     pub fn mode(&self) -> Option<AutomaticMode> {
         match self {
             Self::Asked | Self::DespiteFreeze { .. } => None,
             Self::Automatic { judgement } => match &judgement.conclusion {
                 Conclusion::Act { mode, .. } => Some(*mode),
-                // It would not have begun; the stricter of the modes that act.
+                // These conclusions never start a run. Assume the stricter of the modes that act.
                 Conclusion::Nothing { .. } | Conclusion::Blocked { .. } | Conclusion::Notify { .. } => {
                     Some(AutomaticMode::Fence)
                 }
@@ -337,7 +337,7 @@ impl Work {
         self.intents.last().filter(|intent| intent.outcome.is_none())
     }
 
-    /// Does its provider not answer the agent that is at it?
+    /// Whether the provider does not answer the agent that has the open intent.
     pub fn is_unanswered(&self) -> bool {
         self.state == WorkState::Open && self.stall.as_ref().is_some_and(|stall| stall.kind == StallKind::Unanswered)
     }
@@ -350,8 +350,8 @@ impl Work {
             .map(|intent| intent.opened_at)
     }
 
-    /// Of a program: when the last attempt ended of which nobody knows what it did. A person who has the step tried again has
-    /// looked.
+    /// For a program: when the last attempt with an unknown outcome ended. Attempts that ended before a person's retry
+    /// do not count, since that person has checked them.
     pub fn in_doubt_since(&self) -> Option<Timestamp> {
         let unknown = |intent: &&Intent| {
             intent.outcome.as_ref().is_some_and(|outcome| outcome.result == OutcomeResult::Unknown)
@@ -360,7 +360,7 @@ impl Work {
         self.intents.iter().rev().find(unknown).map(|intent| intent.closed_at.unwrap_or(intent.opened_at))
     }
 
-    /// Has an intent been refused for good? The step failed with it, and only a person lets a failed step go on.
+    /// Whether an intent was permanently refused. That failed the step, so only a person's retry can have resumed it.
     pub fn retried_by_person(&self) -> bool {
         let refused = |outcome: &Outcome| outcome.result == OutcomeResult::Refused { retry: false };
         self.intents.iter().any(|intent| intent.outcome.as_ref().is_some_and(refused))
@@ -403,8 +403,8 @@ impl Run {
         }
     }
 
-    /// Is what is expected to be lost now within what an approval accepted? An older approval names no bound: it accepted
-    /// what the plan says.
+    /// Whether the currently expected loss is within the bound that an approval accepted. An older approval has no
+    /// bound: it accepted the loss stated in the plan.
     pub fn covers(&self, bound: Option<&str>) -> bool {
         match bound {
             Some(bound) => self.loss.is_covered_by(bound),
@@ -412,7 +412,8 @@ impl Run {
         }
     }
 
-    /// Has it moved the service, so that only clients are still on their way? Such a run holds nothing back any more.
+    /// Whether the run has moved the service and only waits for clients to follow. Such a run no longer blocks
+    /// anything.
     pub fn has_moved(&self) -> bool {
         let is_clients = |step: &&Step| self.plan.follows_move(step);
         let is_over = |step: &Step| {
@@ -427,7 +428,7 @@ impl Run {
             && self.plan.steps.iter().filter(|step| !is_clients(step)).all(is_over)
     }
 
-    /// Does nothing but an answer keep a procedure from going on? What is done again and again goes on meanwhile.
+    /// Whether the run is a procedure that only waits for an approval. Its repeating steps continue meanwhile.
     pub fn only_asks(&self) -> bool {
         let asks = matches!(self.state, RunState::Held { need: Need::Approval { .. }, .. });
         asks && self.plan.kind == PlanKind::Procedure && self.unwind.is_none()
@@ -468,7 +469,7 @@ pub fn effect_key(run: &RunId, step: &StepId, direction: Direction) -> String {
 }
 
 impl MeasuredLoss {
-    /// For people.
+    /// The loss as text for people.
     pub fn in_words(&self) -> String {
         match self {
             Self::Nothing { because } => format!("nothing: {because}"),
@@ -501,7 +502,7 @@ impl MeasuredLoss {
 }
 
 impl Run {
-    /// Does it go on until the provider shows the result, whatever that takes?
+    /// Whether steps in this direction are retried without limit, until the provider shows the result.
     pub fn is_endless(&self, direction: Direction) -> bool {
         self.plan.kind == PlanKind::Fence && direction == Direction::Forward
     }

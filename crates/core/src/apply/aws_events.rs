@@ -73,7 +73,8 @@ impl Fleet {
         Ok(change)
     }
 
-    /// Takes out what is too old to come again; if there is no room then, the oldest of which people have heard.
+    /// Removes events that are too old to be reported again. If there is still no room, removes the oldest event that
+    /// people were already notified of.
     fn make_room(&mut self) -> Result<Vec<String>, Refusal> {
         let mut leaving = self.events.expired(self.now);
         if leaving.is_empty() && self.events.len() >= EVENTS_MAX {

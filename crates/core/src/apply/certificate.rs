@@ -1,5 +1,5 @@
-//! The authority that issues the mesh's certificates ends soon, or programs have not renewed their certificates: people are
-//! notified once of each. Programs that join the latter while it lasts are the same trouble.
+//! Notifies people when the mesh's certificate authority expires soon, and when programs have not renewed their
+//! certificates, once for each condition. Further overdue programs join the open episode without a new notification.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use crate::fleet::{Command, Fleet};
 use crate::notice::{self, Episode};
 use crate::time::Timestamp;
 
-/// Time enough to find who keeps the root's key.
+/// How early people are warned: enough time to find the person who keeps the root key.
 const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The subject of an episode about programs; that of the authority is empty.
+/// The subject of an episode about programs. An episode about the authority has an empty subject.
 const NOT_RENEWED: &str = "not renewed";
-/// Programs that a notice names.
+/// The most programs that a notice names.
 const NAMED_MAX: usize = 5;
 
-/// What the leader proposes if its issuing authority ends at `authority` (zero: not known). `overdue`: the programs that should
-/// have renewed their certificates by now, like `agent use1-a`, and when each certificate ends.
+/// The command that the leader proposes if its issuing authority expires at `authority` (zero if unknown). `overdue`
+/// has the programs that should have renewed their certificates by now, like `agent use1-a`, with each one's expiry.
 pub fn certificate_due(
     fleet: &Fleet,
     authority: Timestamp,

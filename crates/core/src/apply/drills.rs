@@ -18,7 +18,7 @@ impl Fleet {
     ) -> Outcome {
         let now = self.now;
         let service = self.services.get(id).ok_or_else(|| no_service(id))?;
-        // An order whose answer got lost arrives again.
+        // The request may be a repeat of one whose reply was lost.
         if service.drill().is_some_and(|drill| (drill.kind, &drill.away) == (kind, to)) {
             let text = format!("a drill of {id} does this already");
             return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
@@ -62,12 +62,12 @@ impl Fleet {
         if !drill::unnoted(self, self.now).contains(id) {
             return Err(conflict(format!("no drill of {id} is overdue, or people were notified already")));
         }
-        // The episode follows from the state, now that it is looked at.
+        // The episode is derived from the state, which is evaluated again after this change.
         Ok(changed(id, format!("a drill of {id} is overdue")))
     }
 }
 
-/// A drill begins only while nobody does anything else for the service.
+/// A drill starts only while nothing else is in progress for the service.
 fn check_is_quiet(service: &Service) -> Result<(), Refusal> {
     let id = &service.manifest.service;
     if service.unconfirmed || !service.armed {
@@ -94,8 +94,8 @@ fn check_is_quiet(service: &Service) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Not the last one that passed: it may let the service fail over without a person. Nor the last one that the manifest wants:
-/// the next on the schedule is counted from it.
+/// Drops the oldest drill, with two exceptions: the last one that passed, which may allow automatic failover, and the
+/// last one that the manifest requires, from which the next is scheduled.
 fn forget_oldest(service: &mut Service) {
     let (passed, wanted) = (service.drilled_at(), service.last_wanted_drill().map(|drill| drill.started_at));
     let is_needed = |drill: &Drill| passed.is_some() && drill.passed() == passed || Some(drill.started_at) == wanted;

@@ -1,4 +1,4 @@
-//! Two people have content removed from the history, such as a secret that once stood in a manifest.
+//! Erases content from the history with the approval of two people, such as a secret that was once in a manifest.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,9 @@ use crate::fleet::{Fleet, Reply};
 use crate::ids::RunId;
 use crate::run::Approval;
 
-/// Records of one command: people read what they sign.
+/// The most records that one command erases, so that people can read what they sign.
 pub const ERASED_AT_ONCE: usize = 100;
-/// Each is named in the state for ever.
+/// Bounds the erased records, since each is listed in the state permanently.
 const ERASED_MAX: usize = 1_000;
 
 impl Fleet {

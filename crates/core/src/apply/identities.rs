@@ -1,8 +1,8 @@
-//! Whose certificates are refused, and whose the coordinators' are.
+//! Denied certificates, and the certificate names of the coordinators.
 //!
-//! Raft alone changes who decides. The state has the names in the certificates of its members, so that a coordinator that
-//! is removed loses with its vote the right to speak: [`coordinators_due`] is asked again and again, and a leader that
-//! ends between the two is made up for by the next.
+//! Only Raft changes the membership. The state records the certificate names of the members, so that the certificate of
+//! a removed coordinator is refused as well. [`coordinators_due`] is called repeatedly, so if a leader fails between
+//! the removal and the denial, the next leader completes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use crate::access::Role;
 use crate::access::denied::{Denial, Holder};
 use crate::fleet::{Command, Entity, Fleet, Reply};
 
-/// Names that administrators may deny. Retired agents and removed coordinators come on top.
+/// The most names that administrators may deny. Retired agents and removed coordinators are denied in addition.
 pub const DENIED_MAX: usize = 10_000;
-/// Characters of a reason.
+/// The longest reason, in characters.
 const REASON_MAX: usize = 256;
-/// A coordinator has one certificate; a further name comes when somebody issues it another.
+/// The most certificate names of one coordinator. It has one, and gets another only if a new certificate is issued.
 const NAMES_MAX: usize = 8;
 
 impl Fleet {
@@ -56,7 +56,7 @@ impl Fleet {
         let Some(names) = self.coordinators.remove(&id) else {
             return Err(conflict(format!("no certificate of coordinator {id} is known")));
         };
-        // A host that lost its disk comes in under a new id, with the certificate that it had.
+        // A host that lost its disk rejoins under a new id, with its old certificate.
         let left: Vec<String> = names.into_iter().filter(|name| self.member_named(name).is_none()).collect();
         let reason = format!("coordinator {id} was removed from the mesh");
         let mut touched = Vec::new();
@@ -81,8 +81,8 @@ impl Fleet {
     }
 }
 
-/// What the leader has to commit about the coordinators, given the present members and the names in their certificates, as
-/// far as it knows them. Nobody is retired while a member is unknown: it may have the same certificate.
+/// The commands that bring the recorded coordinators up to date, given the current members and their certificate names
+/// where known. No coordinator is retired while a member's name is unknown, since they may share a certificate.
 pub fn coordinators_due(fleet: &Fleet, members: &BTreeMap<u64, Option<String>>, by: &str) -> Vec<Command> {
     if members.is_empty() {
         return Vec::new();

@@ -1,12 +1,12 @@
-//! An agent's name stands for its journal: what it promised, and the calls that it may have sent. Another journal under the
-//! same name would deny both.
+//! Binds an agent's name to its journal, which records its promises and the calls that it may have sent. Another
+//! journal under the same name would know of neither.
 
 use super::{Change, Outcome, not_found, precondition};
 use crate::fleet::{Entity, Fleet, Refusal, Reply};
 use crate::ids::{AgentId, JournalId, ServiceId};
 
 impl Fleet {
-    /// Is this the journal that the agent's name stands for? `Ok(false)`: the name stands for none yet.
+    /// Checks that `journal` is the one bound to the agent's name. Returns `Ok(false)` if no journal is bound yet.
     pub fn check_journal(&self, agent: &AgentId, journal: Option<JournalId>) -> Result<bool, Refusal> {
         let known = self.agents.get(agent).and_then(|record| record.journal);
         match (known, journal) {
@@ -47,8 +47,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Agent(agent.clone())], text })
     }
 
-    /// A service whose regions may ask this agent for promises. A region that was given up may have an older list than those
-    /// that are left.
+    /// A service whose regions may ask this agent for promises. A region that was given up may use an older list than
+    /// those in the state.
     fn asks(&self, agent: &AgentId) -> Option<&ServiceId> {
         let listed = |id: &&ServiceId| {
             self.services.get(*id).is_some_and(|service| {

@@ -64,7 +64,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text: format!("key {id} revoked") })
     }
 
-    /// What a key approved before it was revoked, perhaps because it was stolen, counts for nothing that is to come.
+    /// Removes a revoked key's approvals from all unfinished runs, since the key may have been stolen.
     fn withdraw_consents(&mut self, key: &KeyId) -> Vec<Entity> {
         let mut touched = Vec::new();
         for run in self.runs.values_mut().filter(|run| !run.state.is_terminal()) {
@@ -77,7 +77,7 @@ impl Fleet {
         touched
     }
 
-    /// As long as nothing was done that it released.
+    /// Withdraws the releases that the key signed, unless a released step has already started.
     fn withdraw_releases(&mut self, key: &KeyId) -> Vec<Entity> {
         let by_key = |run: &&mut crate::run::Run| run.released.as_ref().is_some_and(|known| known.keys.contains(key));
         let mut held = Vec::new();
@@ -100,8 +100,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: Vec::new(), text: format!("membership: {text}") })
     }
 
-    /// Two owners have signed exactly this, unless there are not yet two owners to sign it: with two keys of one person
-    /// nobody could ever add a second.
+    /// Requires the signatures of two owners for `subject`, unless fewer than two owners are enrolled. Without that
+    /// exception, a second owner could never be added.
     pub(super) fn require_two(&self, subject: &str, approvals: &[Approval]) -> Result<(), Refusal> {
         let owners: BTreeSet<&str> = self.keys.values().map(|key| key.owner.as_str()).collect();
         if owners.len() < access::OWNERS_BEFORE_TWO_PERSON {

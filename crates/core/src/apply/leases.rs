@@ -1,4 +1,4 @@
-//! Write authority that is held by leases: how it ends, how its end is proven, whom its holders ask for promises.
+//! Write authority that is held by leases: revoking it, proving that it has ended, and maintaining the ask lists.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::run::{Direction, Need, Run, RunState, WorkState};
 const ADDRESS_MAX: usize = 262;
 
 impl Fleet {
-    /// "g ends, h wanted": from here on no lease of the old region is renewed.
+    /// Revokes the old region's write authority: from now on, none of its leases is renewed.
     pub(super) fn revoke(&mut self, id: &RunId) -> Outcome {
         let now = self.now;
         if let Some(why) = self.runs.get(id).and_then(|run| self.halted(run, now)) {
@@ -40,7 +40,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone()), Entity::Service(service_id)], text })
     }
 
-    /// With the region closed, the run's target may be granted; or, unwinding, its old region has the authority again.
+    /// Records that the region is closed. The run's target may then be granted authority or, if the run is unwinding,
+    /// the old region gets it back.
     pub(super) fn prove_closed(&mut self, id: &RunId, region: &RegionId, proof: &Proof) -> Outcome {
         let now = self.now;
         let run = self.live_run(id)?;
@@ -72,7 +73,7 @@ impl Fleet {
         if unwinding {
             let regained = Authority { generation: wanted, state: AuthorityState::Granted };
             match service.authority.insert(plan.from.clone(), regained) {
-                // Its agents may write all along, by lists that the grant to the other region dropped.
+                // Its agents may have kept writing, using ask lists that the grant to the other region dropped.
                 Some(old) if old.state.is_unproven() => service.asks_are_unknown(),
                 Some(_) | None => service.leases_begin_anew(),
             }
@@ -85,7 +86,7 @@ impl Fleet {
         if unwinding {
             note(run, now, None, format!("{} has write authority again at generation {wanted}", plan.from));
         } else {
-            // A switchover goes on with every write, or not at all.
+            // A switchover continues only if no write is lost.
             let bearable = plan.kind != PlanKind::Switchover && (accepts_loss || is_within(&run.loss, objective));
             go_on_without_fence(run, matches!(proof, Proof::Fenced { .. }), bearable, &text, now);
         }
@@ -139,7 +140,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Agent(id.clone())], text })
     }
 
-    /// Nobody's right is ended for a region where no agent could let the service write.
+    /// Refuses a move if no agent in the target can get a lease, so that the old region's right is not ended in vain.
     pub(super) fn check_target(&self, service: &Service, plan: &Plan) -> Result<(), Refusal> {
         let mut there = self.agents.iter().filter(|(_, record)| record.region == plan.to);
         let moves = plan.kind.moves() && service.manifest.fence.is_leased();
@@ -170,7 +171,8 @@ impl Fleet {
 }
 
 impl Service {
-    /// All older regions are closed: who writes from here on uses the newest ask list and the present terms.
+    /// Called once all older regions are closed: from now on, the writer uses the newest ask list and the current
+    /// terms.
     pub(super) fn leases_begin_anew(&mut self) {
         let older = self.asks.len().saturating_sub(1);
         self.asks.drain(..older);
@@ -178,7 +180,7 @@ impl Service {
         self.lease_longest = self.manifest.fence.length;
     }
 
-    /// Agents of the region that writes may hold by lists that are not known here, until they have heard of the newest one.
+    /// Records that agents of the writing region may use unknown ask lists until they receive the newest one.
     pub(super) fn asks_are_unknown(&mut self) {
         let version = self.next_ask_version();
         let newest = self.asks.pop().map(|list| AskList { version: version.saturating_add(1), ..list });
@@ -186,14 +188,14 @@ impl Service {
         self.merged_asks = Some(MergedAsks::of_anybody(version));
     }
 
-    /// Higher than that of any list from before.
+    /// A version higher than that of any earlier ask list.
     pub(super) fn next_ask_version(&self) -> u64 {
         let merged = self.merged_asks.as_ref().map_or(0, |merged| merged.version);
         self.asks.last().map_or(0, |list| list.version).max(merged).saturating_add(1)
     }
 
-    /// A run that moves no authority: whoever acts for it takes nothing older any more, neither a lease nor a wish for a
-    /// promise. So the region that may write goes on at its generation.
+    /// Advances the writing region to the generation of a run that moves no authority. This is needed because agents
+    /// that act for the run then refuse leases and promise requests of older generations.
     pub(super) fn write_on_at(&mut self, generation: Generation) {
         if self.manifest.fence.is_leased()
             && let Some(authority) = self.authority.get_mut(&self.active)
@@ -204,8 +206,8 @@ impl Service {
     }
 }
 
-/// What the proof makes needless is skipped: the rest of the fence and, where what may be lost is bearable, the wait for
-/// its last writes. Otherwise that wait fails, and two people decide about the loss.
+/// Skips the steps that the proof makes unnecessary: the rest of the fence and, if the possible loss is acceptable, the
+/// wait for the last writes. Otherwise that wait fails, and two people decide about the loss.
 pub(super) fn go_on_without_fence(
     run: &mut Run,
     fenced: bool,
@@ -213,7 +215,7 @@ pub(super) fn go_on_without_fence(
     reason: &str,
     now: crate::time::Timestamp,
 ) {
-    // Whoever closed the region can stop its requests, too.
+    // The agents that fenced the region can also stop its requests.
     let stopped = fenced || !skip(run, reason, now, stops_requests);
     if fence_seen(run) && stopped {
         return;
@@ -239,7 +241,7 @@ pub(super) fn go_on_without_fence(
     }
 }
 
-/// All that is not done of these steps. Is there any?
+/// Skips the selected steps that are not done. Returns true if there were any.
 fn skip(run: &mut Run, reason: &str, now: crate::time::Timestamp, which: impl Fn(&Plan, &Step) -> bool) -> bool {
     let mut any = false;
     let skipped = run.plan.steps.iter().filter(|step| which(&run.plan, step)).map(|step| step.id.clone());
@@ -254,7 +256,7 @@ fn skip(run: &mut Run, reason: &str, now: crate::time::Timestamp, which: impl Fn
     any
 }
 
-/// A grant that failed for want of a proof is due again.
+/// Makes a grant that failed for lack of a proof due again.
 pub(super) fn retry_grant(run: &mut Run) {
     let grants: Vec<StepId> =
         run.plan.steps.iter().filter(|step| step.action == Action::Grant).map(|step| step.id.clone()).collect();

@@ -83,13 +83,13 @@ impl Fleet {
         self.services.insert(id.clone(), service);
         let text = format!("{id}: version {version} of the manifest");
         let mut touched = vec![Entity::Service(id)];
-        // Where clients are looked for follows from the former manifest.
+        // The steps that watch clients were planned from the previous manifest.
         let reason = format!("version {version} of the manifest was stored");
         touched.extend(watching.into_iter().flat_map(|run| self.leave_clients(&run, &reason)));
         Ok(Change { reply: Reply::ManifestApplied { version }, touched, text })
     }
 
-    /// A name of the manifest that agents answer themselves, and do for another service.
+    /// A DNS name of the manifest that agents already answer for another service, and that service.
     fn answered_already(&self, manifest: &Manifest) -> Option<(&str, &ServiceId)> {
         let others = self.services.values().map(|service| &service.manifest);
         others
@@ -160,7 +160,8 @@ impl Fleet {
 }
 
 impl Fleet {
-    /// Of runs that go on: whoever is gone for good never says what came of a step whose run was overridden.
+    /// Refuses if the agent has an open intent in an unfinished run. Ended runs do not count: an agent that is
+    /// permanently gone never reports the outcome of a step whose run was overridden.
     pub(super) fn check_has_no_step(&self, agent: &AgentId) -> Result<(), Refusal> {
         let has_step =
             |run: &&Run| !run.state.is_terminal() && run.open_intents().any(|(_, _, intent)| intent.agent == *agent);
@@ -173,7 +174,7 @@ impl Fleet {
     }
 }
 
-/// Do agents go on asking what they asked, about the same?
+/// Whether both manifests have the same checks on the same resources.
 fn asks_the_same(former: &Manifest, manifest: &Manifest) -> bool {
     let named = |manifest: &Manifest| -> Vec<Resource> {
         let is_named = |resource: &&Resource| {
@@ -188,7 +189,7 @@ fn answered_by_agents(manifest: &Manifest) -> impl Iterator<Item = &str> {
     manifest.traffic.iter().filter(|record| record.steer == Steer::MeshDns).map(|record| record.record.as_str())
 }
 
-/// A service as it is taken over: its primary is active and, where one region writes, has the authority.
+/// The initial state of a new service: its primary region is active and, for a `single` service, has write authority.
 fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
     let primary = manifest.primary().cloned().ok_or_else(|| invalid("no region is the primary"))?;
     let authority = match manifest.writer {
@@ -233,7 +234,8 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
     })
 }
 
-/// A run that is held may wait for what only a new manifest can mend. Its plan stays as it is, and what it closes and promotes must.
+/// A held run may need a fix that only a new manifest can bring. Its plan does not change, so the resources that it
+/// closes and promotes must not change either.
 fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<Service, Refusal> {
     let (id, former) = (&manifest.service, &service.manifest);
     let is_held = run.is_some_and(|run| matches!(run.state, RunState::Held { .. }));

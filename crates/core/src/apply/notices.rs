@@ -13,7 +13,8 @@ use crate::time::Timestamp;
 use crate::wording::words;
 
 impl Fleet {
-    /// After every change: what needs a person now, and what no longer does. True if an episode began or ended.
+    /// Starts and ends the episodes that follow from the state, after every change. Returns true if any started or
+    /// ended.
     pub(super) fn follow_episodes(&mut self, id: &ServiceId) -> bool {
         let now = self.now;
         let Some(service) = self.services.get(id) else { return false };
@@ -21,8 +22,8 @@ impl Fleet {
         let (runs, observed) = (self.moving(service).is_some(), !service.armed);
         let Some(service) = self.services.get_mut(id) else { return false };
         let mut changed = notice::follow(service, &items, now);
-        // A run answers what was said before it; and nobody is moving the service without one. What is only observed is not
-        // looked at.
+        // A run that moves the service ends the episodes that called for it, and `Began` ends with that run. A service
+        // that is only observed is not monitored for these conditions.
         let over = [
             (Kind::Blocked, runs),
             (Kind::ShouldMove, runs),
@@ -57,7 +58,7 @@ impl Fleet {
         if service.episodes.get(&kind).is_some_and(|episode| episode.lasts(now)) {
             return Err(conflict(format!("people were already notified of this about {id}")));
         }
-        // Nobody has heard yet that it was healthy, and it is not true any more.
+        // The recovery notice has not been sent yet, and is no longer true.
         if service.episodes.get(&Kind::Recovered).is_some_and(Episode::is_unheard) {
             service.episodes.remove(&Kind::Recovered);
         }
@@ -65,7 +66,7 @@ impl Fleet {
         Ok(changed(id, text))
     }
 
-    /// What a leader had committed is over, by what it sees now.
+    /// Ends an episode that a leader had committed, because the leader no longer sees the condition.
     pub(super) fn end_episode(&mut self, id: &ServiceId, kind: Kind) -> Outcome {
         let now = self.now;
         if kind.is_derived() {
@@ -84,7 +85,7 @@ impl Fleet {
         Ok(changed(id, format!("{id}: {} is over", kind.name())))
     }
 
-    /// A person deals with everything that people are notified of now: nobody is reminded of it any more.
+    /// A person acknowledges all open episodes of the service, which stops their reminders.
     pub(super) fn acknowledge_notices(&mut self, id: &ServiceId, by: &str) -> Outcome {
         let service = self.noting(id)?;
         let open = service.episodes.iter_mut().filter(|(kind, episode)| {
@@ -104,8 +105,8 @@ impl Fleet {
         ))
     }
 
-    /// A run that moves the service is news, whatever comes of it. The topics of SNS hear only of those that nobody asked for:
-    /// who started a run knows of it, and its end is published there by a step of the run.
+    /// Announces the start of a run that moves the service. SNS topics are notified only of automatic runs: a person
+    /// who started a run knows about it, and a step of the run publishes its end there.
     pub(super) fn note_began(&mut self, run: &RunId, plan: &Plan, by: &str, automatic: bool) {
         let now = self.now;
         let Some(service) = self.services.get_mut(&plan.service) else { return };
@@ -142,7 +143,8 @@ impl Fleet {
         };
         let mut episode = Episode::new(kind, now, run.id.as_str(), to, &text, &service.manifest);
         episode.ended = Some(now);
-        // A step of the run publishes that it is done; and who gave up a run that nobody else has heard of knows of it.
+        // Skip the topics if a step of the run publishes the result, or if the run was manual and never announced
+        // there.
         if kind == Kind::Moved || !matches!(run.cause, Cause::Automatic { .. }) {
             episode.without_topics(&service.manifest);
         }
@@ -240,7 +242,7 @@ impl Fleet {
         Ok(of_event(changed(id, text), event.as_deref()))
     }
 
-    /// What `change` returns. None: there is no such episode.
+    /// Applies `change` to the episode and returns its result, or `None` if there is no such episode.
     fn change_episode<T>(
         &mut self,
         id: &ServiceId,
@@ -259,7 +261,8 @@ impl Fleet {
     }
 }
 
-/// The region that was down is healthy, and the service is still there. Who was notified of the one hears of the other.
+/// The region that was down is healthy, and the service has not moved. If people were notified of the outage, they are
+/// notified of the recovery.
 fn recovered(service: &mut Service, kind: Kind, now: Timestamp) -> String {
     let (id, active) = (&service.manifest.service, service.active.clone());
     let Some(over) = service.episodes.get(&kind) else { return format!("{id} is healthy again in {active}") };

@@ -1,4 +1,4 @@
-//! What people tell a run: pause, resume, abort, retry, approve.
+//! The orders that people give to a run: pause, resume, abort, retry, approve.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ impl Fleet {
         Ok(changed(id, format!("run {id} resumed")))
     }
 
-    /// Unwinds what is reversible at a generation of its own. After a promotion there is nothing to go back to.
+    /// Undoes the reversible steps, at a new generation. After a promotion, the run cannot be undone.
     pub(super) fn abort(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
         let now = self.now;
         self.check_not_moving(id)?;
@@ -91,8 +91,8 @@ impl Fleet {
             match granted {
                 // Its agents may hold leases: the old region gets its authority back once they are proven to have ended.
                 Some(authority) if leased => authority.state = AuthorityState::Ending { wanted: generation },
-                // Never promoted, so still a replica: closed. The old region gets its authority back at the new
-                // generation. What an earlier run left of `to` is no matter of this one.
+                // The target was never promoted, so it is still a replica and counts as closed. The old region gets its
+                // authority back at the new generation. A state of `to` that an earlier run left is not changed.
                 granted => {
                     if let Some(authority) = granted {
                         authority.state = AuthorityState::Closed { run: id.clone() };
@@ -120,7 +120,8 @@ impl Fleet {
                 work.undo.get_or_insert_default();
             }
         }
-        // What it has begun to move is given back first. A run that can only go forward is waited for, and then reversed.
+        // First abort the move that this procedure started. If the move can only go forward, it is awaited and then
+        // reversed.
         let stopped = own_move.and_then(|other| self.abort(&other, by, reason).ok());
         let mut touched = self.settle(id);
         touched.extend(stopped.into_iter().flat_map(|change| change.touched));
@@ -154,8 +155,8 @@ impl Fleet {
         self.end_refused(id, to, reason)
     }
 
-    /// What cannot be undone (its thing is gone, say) must not hold the service for ever: a person may leave it so. The
-    /// old region has its authority back since the abort, and the new one never got a writer.
+    /// Lets a person give up an undo that cannot succeed (its resource is gone, say), so that it does not hold the
+    /// service forever. The old region got its authority back with the abort, and the new one never had a writer.
     fn give_up_unwinding(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Held { .. }) || run.open_intents().next().is_some() {
@@ -298,7 +299,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text: format!("run {id}: {what} by {owner} ({by})") })
     }
 
-    /// The owner of an approval that still holds.
+    /// Checks that an approval is still valid, and returns the owner of its key.
     pub(super) fn check_approval(&self, approval: &Approval) -> Result<String, crate::fleet::Refusal> {
         let key = self.keys.get(&approval.key).ok_or_else(|| {
             refuse(RefusalCode::NeedsApproval, format!("key {} is not enrolled: `meshctl keys list`", approval.key))
@@ -310,14 +311,14 @@ impl Fleet {
     }
 }
 
-/// The last attempt was lost, and no agent has reported since that the command may have run. A person who retries now does not know it,
-/// so the doubt stays: the next attempt settles it, or asks.
+/// Whether the last attempt was lost and no agent has since reported that the command may have run. A person who
+/// retries now is unaware of that, so the doubt is kept: the next attempt resolves it or asks.
 fn hides_a_doubt(work: &Work) -> bool {
     let last = work.intents.last().and_then(|intent| intent.outcome.as_ref());
     last.is_some_and(|outcome| outcome.result == OutcomeResult::Unknown && outcome.calls == 0)
 }
 
-/// Two people leave a failed step as it is, and the run that it held goes on.
+/// Skips a failed step once two people have approved that, so that the run that it held continues.
 fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
     let endless = run.is_endless(Direction::Forward) && run.state == RunState::Running;
     let waits = endless || stalled(run, id).is_some();
@@ -345,7 +346,7 @@ fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
     begin_windows(run, now);
 }
 
-/// A new time window, counted from now, for every step whose turn it is: the time that people took is not the step's.
+/// Restarts the timeout of every ready step, so that the time that people took does not count against it.
 pub(super) fn begin_windows(run: &mut Run, now: Timestamp) {
     let direction = if run.unwind.is_some() { Direction::Undo } else { Direction::Forward };
     let due: Vec<StepId> = run
@@ -354,7 +355,7 @@ pub(super) fn begin_windows(run: &mut Run, now: Timestamp) {
         .iter()
         .filter(|step| {
             run.work(&step.id, direction).is_some_and(|work| !work.state.is_settled())
-                // What lets time pass goes on while people decide.
+                // A wait step keeps counting while people decide.
                 && !matches!(step.action, Action::Wait { .. })
                 && predecessors_settled(run, step, direction)
         })
@@ -372,8 +373,8 @@ pub(super) fn begin_windows(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// Forgets attempts that decide nothing any more, so that a person's retry can always try: kept are the last ones, the
-/// first doubtful one, which says since when a call may have been sent, and all whose calls may still arrive.
+/// Drops attempts that no longer matter, so that a retry always has room. Keeps the latest attempts, the first doubtful
+/// one (it shows since when a call may have been sent), and all whose calls may still arrive.
 pub(super) fn make_room(work: &mut Work, now: Timestamp) {
     let doubtful =
         |intent: &Intent| intent.outcome.as_ref().is_none_or(|outcome| outcome.result == OutcomeResult::Unknown);
@@ -387,7 +388,7 @@ pub(super) fn make_room(work: &mut Work, now: Timestamp) {
     });
 }
 
-/// Nothing stops what closes a region that may still accept writes.
+/// Refuses to pause or abort a run that closes a region which may still accept writes.
 fn refuse_to_stop(run: &Run) -> Result<(), Refusal> {
     if run.is_endless(Direction::Forward) {
         return Err(precondition(format!(
@@ -403,8 +404,8 @@ fn changed(id: &RunId, text: String) -> Change {
     Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text }
 }
 
-/// Gives every reversible step that may have had an effect something to undo, and drops the rest. A look that is still
-/// out changes nothing, so nothing waits for it.
+/// Schedules an undo for every reversible step that may have had an effect, and drops the rest. A check that is still
+/// in progress changes nothing, so nothing waits for it.
 pub(super) fn prepare_undo(run: &mut Run, now: Timestamp) {
     let others = super::other_runs::begun(run);
     for step in &run.plan.steps {
@@ -422,7 +423,7 @@ pub(super) fn prepare_undo(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// The attempt that was out when the run was aborted has ended: a command that it never ran leaves nothing to undo.
+/// Called when the attempt that was open at the abort has ended. If it never ran its command, there is nothing to undo.
 pub(super) fn forget_needless_undo(run: &mut Run, step: &Step) {
     let Some(work) = run.steps.get_mut(&step.id) else { return };
     let is_ahead = work.undo.as_ref().is_some_and(|undo| undo.state == WorkState::Waiting);

@@ -1,7 +1,7 @@
 //! Steps that are runs of their own, such as the switchover of a migration.
 //!
-//! What became of them follows from the service's runs: the step takes the next run of its kind and target, whether the leader
-//! or a person has started it, and ends with that run. So a new leader starts nothing twice.
+//! The state of such a step is derived from the service's runs: the step adopts the next run of its kind and target,
+//! whether the leader or a person started it, and ends with that run. So a new leader starts nothing twice.
 
 use std::collections::BTreeSet;
 
@@ -15,22 +15,22 @@ use crate::run::{Direction, Run, RunState, WorkState};
 /// Runs that one step remembers: enough to see what happened last.
 const RUNS_KEPT: usize = 8;
 
-/// What a step learns of its run.
+/// A change in the run that a step follows.
 enum News {
     Begins(RunId),
-    /// The service is there already.
+    /// The service is already active in the target.
     Needless,
     Done,
     Failed(String),
 }
 
-/// Would the run have nothing to do? What serves needs no move, and follows no other region.
+/// Whether the run would have nothing to do: the active region needs neither a switchover nor to become a replica.
 fn is_there(service: &Service, kind: PlanKind, to: &RegionId) -> bool {
     matches!(kind, PlanKind::Switchover | PlanKind::Protect) && service.active == *to
 }
 
-/// Of a run that is aborted, the steps that were other runs and have begun. What makes the way back possible is repeated, too, if
-/// the move before it has begun.
+/// The steps of an aborted run that are runs of their own and have started. A step that prepares the way back is
+/// included if the move before it has started.
 pub(super) fn begun(run: &Run) -> BTreeSet<StepId> {
     let began = |id: &StepId| {
         let is_other = run.plan.step(id).is_some_and(|step| matches!(step.action, Action::OtherRun { .. }));

@@ -1,5 +1,5 @@
-//! Freezes, acknowledgements; and what an automatic start must find when it is
-//! committed, whatever its leader saw.
+//! Freezes and acknowledgements, and the conditions that an automatic start must meet when it is committed, regardless
+//! of what its leader saw.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use crate::{access, safety};
 
 /// Longest freeze: one that is forgotten must not outlive its reason by much.
 pub const FREEZE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
-/// A judgement that took longer to be committed is of another time.
+/// A judgement that takes longer than this to be committed is stale.
 pub const JUDGEMENT_AGE_MAX: Duration = Duration::from_secs(30);
 /// Longest reason of a freeze.
 const REASON_MAX: usize = 1024;
 
 impl Fleet {
-    /// What is frozen, and what ends it.
+    /// Describes the freeze, and the command that ends it.
     pub(crate) fn in_words(&self, service: &ServiceId, freeze: &Freeze) -> String {
         let own = self.services.get(service).and_then(|service| service.freeze.as_ref());
         let (what, end) = if own == Some(freeze) {
@@ -70,7 +70,7 @@ impl Fleet {
             let what = service.map_or_else(|| "the mesh".to_owned(), ToString::to_string);
             return Err(precondition(format!("{what} is not frozen")));
         };
-        // It stays as one that ended now, so that the time in which nothing could be done is no step's own.
+        // The freeze is kept as one that ended now, so that its duration does not count against the timeouts of steps.
         frozen.until = now;
         self.note_runs(service, &format!("unfrozen by {by}"));
         Ok(Change { reply: Reply::Ok, touched: self.touched_by_freeze(service), text: format!("unfrozen by {by}") })
@@ -119,8 +119,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
     }
 
-    /// What holds for every start, and for an automatic one besides. The leader's evidence is not asked again; what it
-    /// may have overlooked of the replicated state is.
+    /// Checks the conditions for every start, and the additional ones for an automatic start. The replicated state is
+    /// checked again, since the leader may have missed a change; the leader's evidence is not.
     pub(super) fn check_start(&self, service: &Service, plan: &Plan, cause: &Cause) -> Result<(), Refusal> {
         let id = &service.manifest.service;
         let frozen = self.frozen(id, self.now).map(|freeze| self.in_words(id, freeze));
@@ -207,7 +207,7 @@ impl Fleet {
         Ok(set_aside)
     }
 
-    /// How many different people have signed exactly this.
+    /// The number of different people who have signed `subject`.
     fn owners(&self, subject: &str, approvals: &[Approval]) -> Result<usize, Refusal> {
         let mut owners = std::collections::BTreeSet::new();
         for approval in approvals.iter().filter(|approval| approval.subject == subject) {

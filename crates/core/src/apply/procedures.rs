@@ -1,7 +1,7 @@
-//! Procedures, and the steps that only they have: time that passes, and questions to people.
+//! Procedures, and the steps that only they have: waits and approvals.
 //!
-//! A procedure may wait for days, so it never stands in the way of a failover: it goes on beside other runs, and a run that
-//! moves the service holds it. Its next commands were written for a service that was somewhere else.
+//! A procedure may wait for days, so it never blocks a failover and runs alongside other runs. A run that moves the
+//! service holds it, because its remaining commands were written for the service's previous region.
 
 use super::runs::note;
 use super::steps::{may_open, work_mut};
@@ -40,7 +40,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: the time has passed") })
     }
 
-    /// The service moves: a person decides whether what is left of its procedure still makes sense.
+    /// Holds the procedure of a service that moves, so that a person decides whether the remaining steps still make
+    /// sense.
     pub(super) fn hold_procedure(&mut self, service: &ServiceId, by: &RunId) -> Option<RunId> {
         let now = self.now;
         let id = self.services.get(service)?.procedure.clone()?;
@@ -72,17 +73,18 @@ impl Fleet {
     }
 }
 
-/// A command that is done again and again has ended well: its next turn comes.
+/// Schedules the next execution of a repeating command that has succeeded.
 pub(super) fn begin_again(work: &mut Work, step: &Step, now: Timestamp) {
     let Some(again) = step.again().filter(|_| work.state == WorkState::Done) else { return };
     let until = now.plus(again.every);
     work.state = WorkState::Backoff { until, reason: "done, and done again later".to_owned() };
-    // Each turn has the whole time of the step.
+    // Each execution gets the step's full timeout.
     work.started_at = Some(until);
     super::orders::make_room(work, now);
 }
 
-/// What is done again and again has its first turn some time after the steps before it, and is over with the step that ends it.
+/// Schedules the first execution of each repeating step, one interval after its predecessors, and ends the repetition
+/// when its `until` step has ended.
 pub(super) fn keep_repeats(run: &mut Run, now: Timestamp) {
     let changes = run.plan.steps.iter().filter_map(|step| {
         let again = step.again()?;
@@ -118,7 +120,7 @@ pub(super) fn keep_repeats(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// Holds a procedure that asks something, as soon as all that needs no answer has begun.
+/// Holds a procedure for an approval, once all steps that need no approval have started.
 pub(super) fn ask(run: &mut Run, now: Timestamp) {
     // A step that is repeated goes on while people think.
     let is_ahead = |(step, _): (&Step, &WorkState)| {
@@ -135,7 +137,7 @@ pub(super) fn ask(run: &mut Run, now: Timestamp) {
     run.state = RunState::Held { reason: text, need: Need::Approval { step, people } };
 }
 
-/// May this person answer it, and now?
+/// Checks that this person may answer the step's question now.
 pub(super) fn check_asked(run: &Run, id: &StepId, owner: &str) -> Result<(), Refusal> {
     let Some((_, question)) = questions(run).find(|(step, _)| *step == id) else {
         return Err(precondition(format!(
@@ -149,7 +151,7 @@ pub(super) fn check_asked(run: &Run, id: &StepId, owner: &str) -> Result<(), Ref
     Ok(())
 }
 
-/// A person has answered; the run goes on when all have who were asked.
+/// Records a person's answer. The run continues once enough people have answered.
 pub(super) fn approved(run: &mut Run, id: &StepId, owner: &str, now: Timestamp) {
     let Some((_, question)) = questions(run).find(|(step, _)| *step == id) else { return };
     let wanted = usize::try_from(question.people).unwrap_or(usize::MAX);

@@ -11,8 +11,8 @@ use crate::time::Timestamp;
 use crate::wording::words;
 
 impl Fleet {
-    /// People are notified when it begins, and once more when it has lasted for longer than the manifest allows. Another
-    /// reason changes what `status` says, and notifies nobody.
+    /// People are notified when the service becomes unprotected, and again when that has lasted longer than the
+    /// manifest allows. A changed reason updates `status` without a notification.
     pub(super) fn note_unprotected(
         &mut self,
         id: &ServiceId,
@@ -34,7 +34,7 @@ impl Fleet {
             return Err(conflict(format!("that {id} is not protected was noted already")));
         }
         if known.is_none() {
-            // Nobody has heard of it yet, and it is not true any more.
+            // The "protected again" notice has not been sent yet, and is no longer true.
             if service.episodes.get(&Kind::ProtectedAgain).is_some_and(Episode::is_unheard) {
                 service.episodes.remove(&Kind::ProtectedAgain);
             }
@@ -53,7 +53,7 @@ fn open(service: &Service, kind: Kind) -> Option<&Episode> {
     service.episodes.get(&kind).filter(|episode| episode.ended.is_none())
 }
 
-/// Begins the episode, or says of the open one what is true now.
+/// Starts the episode, or updates the open one.
 fn note(service: &mut Service, kind: Kind, at: Timestamp, (to, cause): (&RegionId, Cause), text: &str) {
     let mut episode = Episode::new(kind, at, cause.name(), to, text, &service.manifest);
     if let Some(known) = open(service, kind) {
@@ -63,7 +63,7 @@ fn note(service: &mut Service, kind: Kind, at: Timestamp, (to, cause): (&RegionI
     notice::begin(service, kind, episode);
 }
 
-/// "Not protected" has ended. Whoever was notified of it is notified of this, too.
+/// The service is protected again. If people were notified that it was not, they are notified of this, too.
 pub(super) fn protected_again(service: &mut Service, now: Timestamp) -> String {
     if let Some(overdue) = service.episodes.get_mut(&Kind::Overdue).filter(|episode| episode.ended.is_none()) {
         overdue.ended = Some(now);

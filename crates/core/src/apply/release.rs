@@ -1,5 +1,5 @@
-//! Approvals that say how far a run may go, and for what loss: consent to what the fence did not prove, the release of
-//! a run of mode `fence`, a step that is left out.
+//! Approvals that determine how far a run may go, and with what loss: consent to an unproven fence, the release of a
+//! run in mode `fence`, and the skipping of a step.
 
 use super::orders::begin_windows;
 use super::policy::people_to_proceed;
@@ -46,7 +46,7 @@ pub(super) fn stop(run: &mut Run, service: Option<&Service>, now: Timestamp) {
     note(run, now, Some(step), format!("held: {reason}"));
 }
 
-/// After an approval: a run that was held for it goes on.
+/// Resumes a run that was held for approval, if it now has enough approvals.
 pub(super) fn proceed(run: &mut Run, service: Option<&Service>, now: Timestamp) {
     let held = matches!(&run.state, RunState::Held { need: Need::Approval { .. }, .. });
     let Some(service) = service.filter(|_| held) else { return };

@@ -1,7 +1,7 @@
 //! Coordinators whose state differed from that of the others: people are notified once.
 //!
-//! It concerns the mesh and no service, but channels belong to services. So the services whose notices have channels that no
-//! service before them has each carry an episode: every channel gets one notification.
+//! The condition concerns the whole mesh, but channels belong to services. So an episode is attached to each service
+//! that has a channel which no earlier service has, and every channel gets one notification.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ impl Fleet {
     }
 }
 
-/// The services that carry the notification, each with those of its notices that it is sent by.
+/// The services that carry the notification, each with the notices that send it.
 pub(super) fn carriers(fleet: &Fleet, kind: Kind) -> BTreeMap<ServiceId, BTreeSet<StepId>> {
     let mut carriers: BTreeMap<ServiceId, BTreeSet<StepId>> = BTreeMap::new();
     for (manifest, notice) in episode::channels(fleet.services.values().map(|service| &service.manifest), kind) {
@@ -70,7 +70,7 @@ pub(super) fn open(fleet: &Fleet, kind: Kind) -> Vec<ServiceId> {
     services.filter(|(_, one)| one.episodes.get(&kind).is_some_and(is_open)).map(|(id, _)| id.clone()).collect()
 }
 
-/// People were notified of all of `differing`, and it is the same trouble.
+/// Whether a lasting episode already covers all of `differing`.
 fn is_known(fleet: &Fleet, differing: &BTreeSet<u64>, now: Timestamp) -> bool {
     fleet.services.values().filter_map(|service| service.episodes.get(&Kind::Replica)).any(|episode| {
         let known: BTreeSet<u64> = episode.subject.split(", ").filter_map(|id| id.parse().ok()).collect();

@@ -1,7 +1,7 @@
-//! What a group that is founded from a backup must assume: that everything went on after the backup was made.
+//! Restoring from a backup. The new group must assume that the old one kept working after the backup was made.
 //!
-//! Runs, grants and calls that followed it are unknown. So no run goes on, nothing is armed, and the numbers by which
-//! providers and agents tell newer from older jump beyond whatever can have been given out.
+//! Later runs, grants and calls are unknown. So no run continues, no service is armed, and the generation and intent
+//! numbers jump beyond any that can have been given out.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,11 @@ use crate::time::Timestamp;
 
 /// More generations than a service can go through between two backups: each is at least one run.
 pub const GENERATION_MARGIN: u64 = 1_000;
-/// As many intents as these can have: 64 steps, two directions, and rarely more than a few attempts of each.
+/// As many intents as that many generations can have: 64 steps, two directions, and rarely more than a few attempts
+/// each.
 pub const INTENT_MARGIN: u64 = 1_000_000;
-/// The same backup may be restored once more. The group of the first time has given out numbers of its own since, and agents
-/// remember them: an intent whose number they know as settled is not carried out.
+/// The margins grow with the backup's age, because the same backup may be restored twice. Agents remember the numbers
+/// that the first restored group gave out, and do not carry out an intent whose number they know as settled.
 const GENERATIONS_A_SECOND: u64 = 1;
 const INTENTS_A_SECOND: u64 = 1_000;
 
@@ -42,7 +43,7 @@ impl Fleet {
             ended.extend(service.begin_unconfirmed("the mesh was restored from a backup", now));
             service.newer = None;
             (service.generation, service.intent) = beyond(service.generation, service.intent);
-            // Whatever the old group had sent, known or not, is covered by the one that stands for anything.
+            // One wildcard entry covers all calls that the old group may have sent, known or not.
             service.open_calls.clear();
             if until > now {
                 let resource = OpenCall::ANYTHING.to_owned();
@@ -80,8 +81,8 @@ impl Fleet {
 }
 
 impl Fleet {
-    /// Somebody else has decided about the service. Until a person has said which region writes, none gets a lease, and
-    /// nothing is done for it: not by a run that goes on either, since it began from a state that is no longer so.
+    /// Records that an agent knows a generation that this mesh never gave out. Until a person names the writing region,
+    /// no region gets a lease and nothing is changed. Unfinished runs end, since they started from a stale state.
     pub(super) fn note_newer(&mut self, id: &ServiceId, agent: &AgentId, generation: Generation) -> Outcome {
         let now = self.now;
         let service = self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}")))?;
@@ -100,7 +101,8 @@ impl Fleet {
         );
         let mut touched = vec![Entity::Service(id.clone())];
         let ended = service.begin_unconfirmed(&text, now);
-        // Where every region writes, too: its next run has to begin where its clients are, and above what agents have heard of.
+        // Also for a `multi` service: its next run must start from where its clients are, at a generation above any
+        // that agents know.
         service.unconfirmed = true;
         for run in ended {
             self.end_unknown(&run, &text);
@@ -129,7 +131,7 @@ impl Fleet {
             let text = format!("{writer} is already named as the writer of {id}");
             return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
         }
-        // What is granted next is newer than anything that was heard of, and than what an earlier word may have ended.
+        // The next grant must be newer than any reported generation, and than any that an earlier naming revoked.
         let heard = service.newer.as_ref().map_or(service.generation, |newer| newer.generation);
         service.generation = service.generation.max(heard).next();
         if service.active != *writer {
@@ -149,8 +151,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    /// What other regions than the named one may have of a right to write ends. `wanted` is what that one writes at, or newer
-    /// than all that was given out.
+    /// Revokes any right to write of the regions other than the named one. `wanted` is the generation at which the
+    /// named region writes, or is newer than all that were given out.
     pub(super) fn end_others(&mut self, id: &ServiceId, wanted: Generation) -> Outcome {
         let service = self.leased(id)?;
         if !service.is_named() || wanted > service.generation || service.others_end_at() == Some(wanted) {
@@ -165,7 +167,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    /// The region that a person has named gets its right to write, and what only steps can close is closed in the others.
+    /// Gives the named region write authority, and starts the runs that close other regions where only steps can.
     pub(super) fn confirm_writer(
         &mut self,
         id: &ServiceId,
@@ -218,30 +220,30 @@ impl Fleet {
 }
 
 impl Service {
-    /// Nobody knows any more which region writes. Returns the runs that cannot go on.
+    /// Marks the writing region as unknown. Returns the runs that cannot continue.
     fn begin_unconfirmed(&mut self, reason: &str, now: Timestamp) -> Vec<RunId> {
         self.armed = false;
-        // Agents lead clients where this state says, and it may have moved since.
+        // Agents direct clients according to this state, and the service may have moved since.
         self.unconfirmed = self.manifest.writer == WriterMode::Single || steer::follows_health(&self.manifest);
         self.named = false;
-        // It may have been cancelled since, or have taken place.
+        // The scheduled switchover may have been cancelled or carried out since.
         self.scheduled = None;
-        // How far it went is not known.
+        // The progress of a rollout or drill is unknown.
         self.end_rollout(reason.to_owned(), now);
         self.end_drill(drill::Outcome::EndedEarly, reason.to_owned(), now);
         let mut ended: Vec<RunId> = self.current_run.take().into_iter().chain(self.procedure.take()).collect();
-        // That region may have become the writer again.
+        // A region that was being closed may have become the writer again.
         ended.extend(std::mem::take(&mut self.closing).into_values().map(|closing| closing.run));
         ended
     }
 }
 
-/// Does what closes the region show that nobody there can write, whatever the manifest accepts?
+/// Whether there is real proof that the region cannot write. `unfenced: accepted` does not count.
 fn is_proven(closed: &BTreeMap<RegionId, Proof>, region: &RegionId) -> bool {
     closed.get(region).is_some_and(|proof| *proof != Proof::Accepted)
 }
 
-/// No run that moves a service has such a name: this generation has none.
+/// The id of a closing run. It cannot collide with that of a move, since this generation has no move.
 fn closing_id(service: &ServiceId, generation: Generation, nth: usize) -> Result<RunId, NameError> {
     match nth {
         0 => RunId::new(format!("{service}-g{generation}-fence")),

@@ -1,9 +1,9 @@
 //! Closes a region that lost its write authority without proof (invariant FenceOnReturn).
 //!
-//! Two people's consent lets another region be promoted; the old region may still accept writes once it is back. So the
-//! grant begins a second run, which repeats the fence that was given up. It has no time limit, and neither a freeze nor
-//! a pause nor the end of the first run stops it: only what the providers show does, or two people who state that a
-//! database is gone.
+//! With the consent of two people, another region is promoted although the old one may accept writes when it returns.
+//! So the grant starts a second run, which repeats the skipped fence. That run has no time limit, and a freeze, a pause
+//! or the end of the first run does not stop it. It ends only when the providers show the region closed, or two people
+//! state that a database is gone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::time::Timestamp;
 const AGAIN_MAX: Duration = Duration::from_secs(60);
 /// Longest note on what was done with writes that were left behind.
 const NOTE_MAX: usize = 1024;
-/// Entries of what was left behind that one service keeps; the audit chain has the older ones.
+/// The most entries of writes left behind that one service keeps. The audit chain has the older ones.
 const LEFT_BEHIND_MAX: usize = 16;
 
 impl Fleet {
@@ -55,8 +55,8 @@ impl Fleet {
         vec![Entity::Run(id.clone()), Entity::Service(service)]
     }
 
-    /// `failover` was aborted, and its old region has the write authority again at `generation`: what was closed there
-    /// since the grant is opened.
+    /// `failover` was aborted, and its old region has write authority again at `generation`. Reopens everything that
+    /// was closed there since the grant.
     pub(super) fn reopen(&mut self, failover: &RunId, generation: Generation) -> Vec<Entity> {
         let now = self.now;
         let Some(id) = closing_id(failover) else { return Vec::new() };
@@ -79,7 +79,7 @@ impl Fleet {
         touched
     }
 
-    /// What the fence has shown so far: the region is closed, and what it accepted for itself is on record.
+    /// If the fence shows that the region is closed, records that, and the writes that only this region has.
     pub(super) fn note_closed(&mut self, id: &RunId) {
         let now = self.now;
         let Some(run) = self.runs.get_mut(id) else { return };
@@ -102,7 +102,7 @@ impl Fleet {
         }
     }
 
-    /// The leases of a region whose fence closes by itself are proven to have ended; its run had no step.
+    /// Records the proof that the leases of a region with a dead-man fence have ended. Its closing run has no step.
     pub(super) fn prove_returned(&mut self, id: &RunId, region: &RegionId, proof: &Proof) -> Outcome {
         let run = self.live_run(id)?;
         let (service_id, now_known) = (run.plan.service.clone(), needs_a_proof(&run.plan) && run.plan.from == *region);
@@ -120,8 +120,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text })
     }
 
-    /// Nothing goes on in a region that is being closed or opened again: not a rebuild, which would overwrite what only
-    /// that region has, and not a failover to it or away from it.
+    /// Refuses a run that involves a region which is being closed or reopened: a rebuild, which would overwrite data
+    /// that only this region has, or a failover to or from it.
     pub(super) fn check_closed(&self, service: &Service, plan: &Plan) -> Result<(), Refusal> {
         let closes = |region: &RegionId| service.closing.get(region).and_then(|closing| self.runs.get(&closing.run));
         let in_the_way = |region: &RegionId| match (plan.kind, closes(region)) {
@@ -176,7 +176,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(service)], text })
     }
 
-    /// A snapshot that is there, or the reason why there is none, completes the record.
+    /// Adds the snapshots, or the reason why none exists, to the record of the writes left behind.
     pub(super) fn note_copies(&mut self, id: &RunId) {
         let Some(run) = self.runs.get(id) else { return };
         let copies = copies(run);
@@ -188,7 +188,7 @@ impl Fleet {
     }
 }
 
-/// Is everything done that closes the region, with a proof among it? A throttle alone proves nothing.
+/// Whether all steps that close the region are done, and at least one is a proof. A throttle alone proves nothing.
 fn shows_closed(run: &Run) -> bool {
     let mut closing = run.plan.steps.iter().filter(|step| leaves_old_region(&run.plan, step));
     let done = |step: &Step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done);
@@ -204,7 +204,7 @@ pub fn begun_by(id: &RunId) -> Option<RunId> {
     RunId::new(id.as_str().strip_suffix("-fence")?).ok()
 }
 
-/// State of a step after an attempt. What closes the region is tried again without end; a copy is not worth that.
+/// The state of a step after an attempt. Steps that close the region are retried without limit; a snapshot is not.
 pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &Service, now: Timestamp) -> WorkState {
     let Some(outcome) = &intent.outcome else { return WorkState::Open };
     let again = |reason: &str| {
@@ -229,7 +229,7 @@ pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &S
     }
 }
 
-/// Attempts without end need room: those that decide nothing any more are forgotten.
+/// Drops attempts that no longer matter, since unlimited retries would fill the list.
 pub(super) fn forget_attempts(run: &mut Run, step: &StepId, now: Timestamp) {
     if let Some(work) = run.steps.get_mut(step) {
         make_room(&mut work.forward, now);
@@ -268,13 +268,13 @@ fn copies(run: &Run) -> Vec<String> {
                 Some(format!("snapshot {snapshot} in {}, not yet available", step.region))
             }
         },
-        // What the provider kept by itself, as the fence's read-back names it.
+        // A snapshot that the provider took automatically, as named in the fence's read-back.
         None => crate::progress::measured::kept(run, step).map(|kept| format!("snapshot {kept} in {}", step.region)),
     };
     run.plan.steps.iter().filter_map(of).collect()
 }
 
-/// The newest ones; a person has looked at an older one, or the audit chain has it.
+/// Adds an entry. If the list is full, drops the oldest reconciled entry, or else the oldest; the audit chain has it.
 fn keep(service: &mut Service, left: LeftBehind) {
     if service.left_behind.len() >= LEFT_BEHIND_MAX {
         let looked_at = service.left_behind.iter().position(|old| old.reconciled.is_some()).unwrap_or_default();

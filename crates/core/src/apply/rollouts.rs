@@ -1,4 +1,4 @@
-//! Rollouts: what people order, and what the leader finds due. Each is checked against the state that it is committed to.
+//! The orders that people and the leader give to a rollout. Each is checked against the state when it is committed.
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
 use crate::fleet::{Entity, Fleet, Reply, Service};
@@ -190,7 +190,7 @@ impl Service {
             (RunState::Done, Phase::RollingBack) if ours || shares == rollout.before => {
                 (rollout.phase, rollout.since) = (Phase::RolledBack, now);
             }
-            // Somebody aborted it. The leader would begin it again at once.
+            // The shift was aborted. Pause the rollout, or the leader would restart the shift at once.
             (RunState::Compensated | RunState::Refused { .. }, Phase::Shifting | Phase::RollingBack) if ours => {
                 rollout.paused = Some(Pause { by: run.id.to_string(), at: now });
                 rollout.note = format!("run {} was aborted", run.id);
@@ -206,7 +206,7 @@ impl Service {
         }
     }
 
-    /// Traffic stays as it is.
+    /// Ends the rollout and leaves traffic as it is.
     pub(super) fn end_rollout(&mut self, why: String, now: Timestamp) {
         let Some(rollout) = self.rollout.as_mut().filter(|rollout| !rollout.phase.has_ended()) else { return };
         (rollout.phase, rollout.since, rollout.paused, rollout.note) = (Phase::Ended, now, None, why);

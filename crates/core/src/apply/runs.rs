@@ -133,7 +133,7 @@ impl Fleet {
             }
             service.drill_sees_start(&run.id, &run.plan, self.now);
             service.sees_names_written(run.plan.kind);
-            // Whatever moves the service decides anew where it runs.
+            // Any move of the service cancels a scheduled switchover.
             service.scheduled.take_if(|_| run.plan.kind.moves());
             if !run.plan.kind.moves() {
                 service.write_on_at(run.plan.generation);
@@ -155,7 +155,7 @@ impl Fleet {
     /// Takes the oldest ended runs of the service of `started` out of the state.
     pub(super) fn retire_runs(&mut self, started: &RunId) -> Vec<Run> {
         let Some(service) = self.runs.get(started).map(|run| run.plan.service.clone()) else { return Vec::new() };
-        // What a region still has beyond its successor is measured against the run that left it.
+        // Keep the failovers of regions that are still closing: the writes left behind are measured against them.
         let closing: Vec<RunId> = self
             .services
             .get(&service)
@@ -174,7 +174,7 @@ impl Fleet {
         ended.into_iter().take(leaving).filter_map(|(_, _, id)| self.runs.remove(&id)).collect()
     }
 
-    /// Moves the run on to the state that its steps imply, and the service with it when it has ended.
+    /// Advances the run to the state that its steps imply, and updates the service if the run has ended.
     pub(super) fn settle(&mut self, id: &RunId) -> Vec<Entity> {
         let now = self.now;
         let mut touched = vec![Entity::Run(id.clone())];
@@ -229,7 +229,7 @@ impl Fleet {
         Entity::Service(service_id)
     }
 
-    /// Ends a run that has moved the service, though clients are still on their way.
+    /// Ends a run that has moved the service, although some clients still use the old region.
     pub(super) fn leave_clients(&mut self, id: &RunId, reason: &str) -> Vec<Entity> {
         let now = self.now;
         let Some(run) = self.runs.get_mut(id).filter(|run| run.has_moved()) else { return Vec::new() };
@@ -297,7 +297,7 @@ fn service_is_in(service: Option<&crate::fleet::Service>, region: &RegionId) -> 
     service.is_some_and(|service| service.active == *region)
 }
 
-/// The service has moved, and nobody decides anything about a notice that could not be sent, or about clients that stay.
+/// Skips failed notices and client steps. The service has moved, so they need no decision from a person.
 fn leave_out(run: &mut Run, now: Timestamp) {
     let beside = run.plan.steps.iter().filter(|step| step.action.role() == Role::Notify || run.plan.follows_move(step));
     for (id, role) in beside.map(|step| (step.id.clone(), step.action.role())).collect::<Vec<(StepId, Role)>>() {
@@ -330,7 +330,7 @@ fn settle_forward(run: &mut Run, unproven: bool, now: Timestamp) -> bool {
         hold(run, &step, &reason, unproven, now);
         return false;
     }
-    // A step that consent has skipped may still be out with an agent: the run's end would let its call come at any time.
+    // A step skipped by consent may still have an open intent. If the run ended now, its call could arrive at any time.
     let all_done = run.steps.values().all(|step| {
         matches!(step.forward.state, WorkState::Done | WorkState::Skipped { .. })
             && step.forward.open_intent().is_none()

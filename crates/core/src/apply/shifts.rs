@@ -5,8 +5,8 @@ use crate::manifest::WriterMode;
 use crate::shift::Shares;
 
 impl Service {
-    /// A shift is done. All clients in the active region are no shift; all in another region of a service that writes
-    /// everywhere make that one the active region.
+    /// Records a finished shift. If all clients go to the active region, the shares are cleared. If all go to another
+    /// region of a `multi` service, that region becomes the active one.
     pub(super) fn take_shares(&mut self, shares: Shares) {
         let region = shares.sole().and_then(|name| self.manifest.regions.keys().find(|region| region.as_str() == name));
         match region.cloned() {

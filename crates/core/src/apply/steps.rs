@@ -1,4 +1,4 @@
-//! Intents and what became of them.
+//! Intents and their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ impl Fleet {
             return Err(precondition(format!("{} has no write authority at generation {generation}", step.region)));
         }
         let resource = action.resource(&step.region);
-        // A region that may still accept writes is closed at once, and looked at again when the older call is past.
+        // A region that may still accept writes is closed at once, and checked again after the older call has expired.
         let bars = action.mutates() && !endless;
         if let Some(open) = blocking_call(&service.open_calls, &resource, generation, now).filter(|_| bars) {
             return Err(precondition(format!("a call to {resource} may still arrive until {}", open.until)));
@@ -117,7 +117,8 @@ impl Fleet {
             .iter_mut()
             .find(|intent| intent.seq == seq)
             .ok_or_else(|| not_found(format!("step {step_id} of {id} has no intent {seq}")))?;
-        // A leader that lost the agent closed it as unknown; the agent itself knows better, if nobody acted since.
+        // A leader that lost the agent closed the intent as unknown. The agent's report replaces that, unless a newer
+        // intent exists.
         let better = intent.outcome.as_ref().is_some_and(|old| {
             old.result == OutcomeResult::Unknown && outcome.result != OutcomeResult::Unknown && last == Some(seq)
         });
@@ -158,12 +159,12 @@ impl Fleet {
         let (service, resource) = (run.plan.service.clone(), step.action.resource(&step.region));
         let mut touched = Vec::new();
         if terminal && outcome.result != OutcomeResult::Unknown && outcome.calls <= 1 {
-            // The run was overridden while an agent was at it: what it sent has arrived.
+            // The run was overridden while an agent worked on this step. The agent's call is no longer in flight.
             self.end_open_call(&service, &resource, intent.generation, &late);
             touched.push(Entity::Service(service.clone()));
         }
         if unwinds {
-            // What was in doubt when the run was aborted is known now: the way back does not wait for it.
+            // The call that was in doubt at the abort now has a known result, so the undo need not wait for it.
             self.end_open_call(&service, &resource, intent.generation, &late);
             self.keep_open_calls(&service, late);
             touched.push(Entity::Service(service));
@@ -172,7 +173,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text })
     }
 
-    /// A fence that gets no answer needs two people sooner or later: those who have signed already let the run go on.
+    /// Records a stall. A fence that gets no answer will need the consent of two people; if they have already signed,
+    /// the run continues.
     pub(super) fn note_stall(
         &mut self,
         id: &RunId,
@@ -195,8 +197,8 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: {text}") })
     }
 
-    /// Remembers calls that may still arrive, after the run that sent them. One that is over stays while a step counts its time
-    /// from then on.
+    /// Records calls that may still arrive after their run has ended. An expired call is kept while a step counts its
+    /// timeout from that expiry.
     pub(super) fn keep_open_calls(&mut self, service: &ServiceId, calls: Vec<OpenCall>) {
         let (now, due) = (self.now, self.due_changes(service));
         let Some(service) = self.services.get_mut(service) else { return };
@@ -207,7 +209,8 @@ impl Fleet {
         service.open_calls.extend(calls);
     }
 
-    /// An agent has reported the outcome of its call, so nobody waits for it any longer. `late`: what its run may have sent besides.
+    /// Ends the wait for a call whose outcome an agent has reported. `late` has the run's other calls that may still
+    /// arrive.
     fn end_open_call(&mut self, service: &ServiceId, resource: &str, generation: Generation, late: &[OpenCall]) {
         let now = self.now;
         let Some(service) = self.services.get_mut(service) else { return };
@@ -220,7 +223,7 @@ impl Fleet {
         }
     }
 
-    /// What the steps change whose turn it is, with the generation of their calls.
+    /// The resources that the ready steps change, each with the generation of its calls.
     fn due_changes(&self, service: &ServiceId) -> Vec<(String, Generation)> {
         let Some(service) = self.services.get(service) else { return Vec::new() };
         let closing = service.closing.values().map(|closing| &closing.run);
@@ -251,7 +254,7 @@ impl Fleet {
         }
         let step = run.plan.step(step_id).cloned();
         let is_look = step.as_ref().is_some_and(|step| step.action.looks_at_name());
-        // Where all regions write, what a lost region still does is no reason to leave clients without service.
+        // For a `multi` service, a failure to stop requests in the lost region must not keep clients without service.
         let is_lost = everywhere && run.plan.kind == PlanKind::Failover && direction == Direction::Forward;
         let is_left =
             is_lost && step.as_ref().is_some_and(|step| crate::progress::fence::stops_requests(&run.plan, step));
@@ -325,8 +328,8 @@ impl Fleet {
     }
 }
 
-/// All fence steps done, or skipped by two people who still stand to it. Of a region with leases: proven closed by this
-/// run, or accepted by two people.
+/// Requires that all fence steps are done, or skipped by a consent of two people that is still valid. A region with
+/// leases must be proven closed by this run, or accepted by two people.
 fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<AuthorityState, Refusal> {
     let mut unproven = leased.is_some_and(|old| old.state.may_write());
     let mut by_consent = unproven;
@@ -335,7 +338,7 @@ fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Resul
             Some(WorkState::Done) => {}
             Some(WorkState::Skipped { .. }) => {
                 by_consent = true;
-                // Without the last writes in the new region the old one is closed all the same.
+                // The old region is closed even if the wait for its last writes in the new region was skipped.
                 unproven |= step.region == run.plan.from;
             }
             Some(WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } | WorkState::Failed { .. })

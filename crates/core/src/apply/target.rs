@@ -58,7 +58,7 @@ impl Fleet {
         let text = format!("{} cannot take over ({reason}): the run goes on to {}", run.plan.to, plan.to);
         run.former_targets.insert(run.plan.to.clone(), reason.to_owned());
         (run.plan, run.plan_hash, run.loss, run.steps) = (plan.clone(), plan_hash, plan.loss.clone(), steps);
-        // People accepted them for the plan that they saw.
+        // People approved the release and the overrides only for the previous plan.
         run.released = None;
         run.overrides.clear();
         run.state = RunState::Running;
@@ -105,7 +105,7 @@ impl Fleet {
         self.check_target(service, plan)
     }
 
-    /// What is still being changed in the run's present target, if the run could go on with this plan without it.
+    /// The open intents that change the run's current target, if only they keep the run from switching to this plan.
     pub(crate) fn holds_target(
         &self,
         id: &RunId,
@@ -127,7 +127,8 @@ fn still_changing<'r>(run: &'r Run, plan: &'r Plan) -> impl Iterator<Item = (&'r
     open.map(|(step, _, intent)| (step, intent))
 }
 
-/// What closes the old region may be done already, so the order of a new run's steps does not keep the grant back.
+/// Whether the grant waits for all checks of the target. The fence may be done already, so the usual order of steps
+/// would not delay the grant.
 fn looks_before_the_grant(plan: &Plan) -> bool {
     let is_awaited = |look: &Step| {
         let mut grants = plan.steps.iter().filter(|step| step.action.role() == Role::Grant);
@@ -136,8 +137,8 @@ fn looks_before_the_grant(plan: &Plan) -> bool {
     plan.steps.iter().filter(|step| step.action.role() == Role::LookAtTarget).all(is_awaited)
 }
 
-/// What was done of the steps that both plans have. A consent counts only for the plan that people saw, so what was skipped
-/// by one is tried again; a proof that the old region is closed holds for every target.
+/// The progress of the steps that both plans have. A consent applies only to the plan that people saw, so steps skipped
+/// by consent are retried. A proof that the old region is closed is valid for every target.
 fn carried_over(run: &Run, plan: &Plan, is_proven: bool, now: Timestamp) -> BTreeMap<StepId, StepRun> {
     let work = |step: &Step| {
         let mut work = run.steps.get(&step.id).filter(|_| is_in(&run.plan, step)).cloned().unwrap_or_default();
@@ -149,7 +150,7 @@ fn carried_over(run: &Run, plan: &Plan, is_proven: bool, now: Timestamp) -> BTre
     plan.steps.iter().map(|step| (step.id.clone(), work(step))).collect()
 }
 
-/// The attempts stay: one may still be out, and an abort has to undo what they did.
+/// Resets a step but keeps its attempts: one may still be open, and an abort has to undo their effects.
 fn try_again(work: &mut Work, now: Timestamp) {
     work.state = if work.open_intent().is_some() { WorkState::Open } else { WorkState::Waiting };
     (work.started_at, work.ended_at) = (None, None);

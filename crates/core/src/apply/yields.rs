@@ -1,5 +1,5 @@
-//! Which run ends for a new one. Who moves a service out of a lost region waits for nothing else that is done for it: not for
-//! traffic in steps, not for a new standby, not for a planned move that hangs in the lost region.
+//! Which runs end to make way for a new one. A failover out of a lost region waits for no other work on the service:
+//! not for a gradual traffic shift, a new standby, or a planned move that is stuck in the lost region.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,13 +12,14 @@ use crate::ids::{RunId, ServiceId, StepId};
 use crate::plan::{Action, Plan, PlanKind, Role, Step};
 use crate::run::{Run, RunState, WorkState};
 
-/// An agent that does not hear that its step is over may still start a call: for 5 s after its last ping that was answered.
+/// How long an agent that has not learned of its step's end may still start a call: 5 s after its last answered ping,
+/// plus a margin.
 const STOPS_WITHIN: Duration = Duration::from_secs(10);
 
 impl Fleet {
-    /// Ends the current run as it is, if it yields to the one that begins. Names are safe: their providers refuse what the old run may
-    /// still send, since its token is older. Of other calls, those that the new run makes as well count as its own, and those that
-    /// only keep or tune data hold nobody up. The rest are waited out.
+    /// Ends the current run without undoing it, if it yields to the new one. DNS names are safe: their providers refuse
+    /// the old run's calls because its token is older. Calls that the new run also makes count as its own, and calls
+    /// that only preserve or tune data block nothing. The new run waits for all other calls to expire.
     pub(super) fn give_way(&mut self, service: &ServiceId, by: &RunId, plan: &Plan) -> Vec<Entity> {
         let now = self.now;
         let Some(id) = self.services.get(service).and_then(|service| service.current_run.clone()) else {
@@ -49,7 +50,7 @@ impl Fleet {
         let calls = self.services.get_mut(service).into_iter().flat_map(|service| &mut service.open_calls);
         for call in calls.filter(|call| call.generation == forward || call.generation == newest) {
             call.until = call.until.plus(STOPS_WITHIN);
-            // What undoes a step may open the old region again: it is always waited out.
+            // An undo call may reopen the old region, so it is always waited out.
             if call.generation == forward && !holding_up.contains(&call.resource) {
                 call.generation = plan.generation;
             }
@@ -57,8 +58,8 @@ impl Fleet {
         touched
     }
 
-    /// Steps that this run has to undo for the moves that it has ended, whether or not it has begun them itself: what those had closed
-    /// or pointed elsewhere is of a region that keeps the writer after all.
+    /// The steps that this run must undo on behalf of the moves that it ended, even if it never started them itself.
+    /// Those moves closed or redirected a region that now keeps the writer after all.
     pub(super) fn taken_over(&self, id: &RunId) -> BTreeSet<StepId> {
         let Some(run) = self.runs.get(id) else { return BTreeSet::new() };
         let left = self.left_undone_before(run);
@@ -88,7 +89,7 @@ impl Fleet {
     }
 }
 
-/// What undoes a step that clients would feel, and the thing it acts on: another plan may do it from another region.
+/// The resource and undo action of a step that affects clients. Another plan may run the same undo from another region.
 fn undoing(step: &Step) -> Option<(String, &Action)> {
     let undo = step.undo.as_ref()?;
     let is_felt = matches!(step.action.role(), Role::Fence | Role::StopRequests | Role::Traffic);

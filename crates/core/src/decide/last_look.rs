@@ -1,8 +1,9 @@
 //! The leader measures the expected loss once more before it commits that an unfenced region is closed (invariant RpoGate).
 //!
-//! That commit gives up the region's last writes without people if the run's loss is within the objective. The run's number can be
-//! hours old by then: the run was paused or held, and its region went on writing. So the proof is proposed only while the loss
-//! is still within the objective. Otherwise the greater loss is committed first, and the proof then holds the run for two people.
+//! That commit gives up the region's last writes without approval if the run's loss is within the objective. The run's
+//! figure can be hours old by then, if the run was paused or held while its region kept writing. So the proof is
+//! proposed only while the loss is still within the objective. Otherwise the greater loss is committed first, and the
+//! proof then holds the run for the consent of two people.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The commands that judgements make due: starts, as many as the wave has room for and out of one region at a time;
-//! notes of what a person should do; and what has to be known of held runs before anybody approves them.
+//! The commands that follow from judgements: starts of runs (as many as fit in the wave, out of one region at a time),
+//! notes of what a person should do, and updates to held runs that people need before they approve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +22,8 @@ use crate::time::Timestamp;
 use crate::verdict::Verdict;
 use crate::{planner, safety};
 
-/// What blocks for less than so many times `sustained` is not worth waking anybody: a wave, a dependency, a new leader.
+/// People are notified of a blocked failover only after this multiple of `sustained`. Short blocks are normal: a full
+/// wave, a dependency, a new leader.
 const BLOCKED_FOR: u32 = 2;
 /// A growth of the expected loss below this is not worth an entry of the log.
 const GROWTH_MIN: Duration = Duration::from_secs(1);
@@ -41,16 +42,16 @@ pub fn next(fleet: &Fleet, evidence: &Evidence, hash: &dyn Fn(&Plan) -> Hash32) 
     commands(fleet, &judged.iter().collect::<Vec<_>>(), evidence, hash)
 }
 
-/// Can anything come of judging it?
+/// Whether judging the service can result in a command.
 pub fn needs_a_look(fleet: &Fleet, service: &Service) -> bool {
     match service.current_run.as_ref().and_then(|run| fleet.runs.get(run)) {
-        // While one is under way nothing begins, but its loss may decide something, and its target may fail.
+        // No run starts while another is in progress, but that run's loss may still matter, and its target may fail.
         Some(run) if !service.gives_up_unasked(run) => loss_decides(run, fleet.now) || has_next_standby(service, run),
         Some(_) | None => service.manifest.policy.automatic != AutomaticMode::Off,
     }
 }
 
-/// Can a command come of this judgement?
+/// Whether this judgement can result in a command.
 pub fn may_command(fleet: &Fleet, judgement: &Judgement) -> bool {
     let moving = || {
         let service = fleet.services.get(&judgement.service)?;
@@ -65,7 +66,7 @@ pub fn may_command(fleet: &Fleet, judgement: &Judgement) -> bool {
     }
 }
 
-/// As [`next`], of judgements that are at hand.
+/// Like [`next`], for judgements that were already made.
 pub fn commands(
     fleet: &Fleet,
     judgements: &[&Judgement],
@@ -86,7 +87,7 @@ pub fn commands(
     commands
 }
 
-/// The service is well again where it is: what people were notified of has ended.
+/// Ends the outage episodes of a service whose active region is healthy again.
 fn over(fleet: &Fleet, judgement: &Judgement) -> Vec<Command> {
     let Some(service) = fleet.services.get(&judgement.service) else { return Vec::new() };
     let well = judgement.regions.get(&service.active).is_some_and(|active| active.verdict == Verdict::Healthy);
@@ -95,8 +96,8 @@ fn over(fleet: &Fleet, judgement: &Judgement) -> Vec<Command> {
     ended.map(|kind| Command::EndEpisode { service: judgement.service.clone(), kind }).collect()
 }
 
-/// The service is down, and the mesh does not move it: a rule keeps it from that, or mode `off` leaves it to people. Nobody
-/// was notified of it yet.
+/// Reports a service that is down and is not moved, because a rule blocks that or the mode is `off`, unless people were
+/// already notified.
 fn blocked(fleet: &Fleet, judgement: &Judgement) -> Option<Command> {
     let Conclusion::Blocked { text } = &judgement.conclusion else { return None };
     let service = fleet.services.get(&judgement.service)?;
@@ -144,7 +145,7 @@ fn starts(
     let acting: BTreeSet<&ServiceId> = judgements.iter().filter(|one| acts(one)).map(|one| &one.service).collect();
     for judgement in judgements {
         let Some(service) = fleet.services.get(&judgement.service) else { continue };
-        // What it depends on begins first, and its run holds it back until it is done.
+        // The service's dependencies start first, and their runs block it until they are done.
         if order::dependencies_in(fleet, service, &service.active).iter().any(|other| acting.contains(other)) {
             continue;
         }
@@ -154,7 +155,7 @@ fn starts(
     }
     let event = match moving.first() {
         Some(run) => due.remove(&run.plan.from),
-        // One region at a time: first the one whose loss hits most.
+        // One region at a time, starting with the one that affects the most services.
         None => due.into_values().rev().max_by_key(Vec::len),
     };
     event.into_iter().flatten().take(places).collect()
@@ -190,7 +191,8 @@ fn start(
     })
 }
 
-/// More is expected to be lost than a person who approves now would be shown, or than may be lost without asking anybody.
+/// Updates the run's expected loss if it has grown beyond what an approver would be shown, or beyond what may be lost
+/// without approval.
 fn grown_loss(fleet: &Fleet, judgement: &Judgement, evidence: &Evidence) -> Option<Command> {
     let service = fleet.services.get(&judgement.service)?;
     let run = fleet.runs.get(service.current_run.as_ref()?)?;
@@ -200,7 +202,7 @@ fn grown_loss(fleet: &Fleet, judgement: &Judgement, evidence: &Evidence) -> Opti
     let from = judgement.regions.get(&run.plan.from)?;
     let onset = match from.verdict {
         Verdict::Down => onset(service, from, evidence.now),
-        // It may be accepting writes all the time that people take.
+        // The region may keep accepting writes while people decide.
         Verdict::Healthy | Verdict::Suspect => Onset::now(evidence.now),
         Verdict::Unknown => return None,
     };
@@ -214,13 +216,13 @@ fn grown_loss(fleet: &Fleet, judgement: &Judgement, evidence: &Evidence) -> Opti
     grown.then(|| Command::NoteLoss { run: run.id.clone(), loss })
 }
 
-/// Does the expected loss still decide how the run goes on? What people have accepted is not changed under their hands.
+/// Whether the expected loss still affects how the run continues. A loss that people have accepted is not changed.
 pub(crate) fn loss_decides(run: &Run, now: Timestamp) -> bool {
     awaits_approval(run) || may_lose_unasked(run, now)
 }
 
-/// The old region is not closed yet. If its lease ends before the fence is done, the expected loss decides whether people are
-/// asked. The lease of a held run's region ends, too.
+/// Whether the run may still give up writes without approval: the old region is not closed yet, and if its lease ends
+/// before the fence is done, the expected loss decides whether people are asked. Leases also end while a run is held.
 pub(super) fn may_lose_unasked(run: &Run, now: Timestamp) -> bool {
     let accepted = run.released.is_some() || was_given_up(run) || consents_missing(run, now) == 0;
     let moves = run.plan.kind == PlanKind::Failover && run.loss != PredictedLoss::Nothing;
@@ -228,7 +230,7 @@ pub(super) fn may_lose_unasked(run: &Run, now: Timestamp) -> bool {
     moves && goes_forward && !accepted && !fence_seen(run)
 }
 
-/// Only then does it matter what a person would be shown.
+/// Whether the run waits for an approval. Only then does the loss that is shown to people matter.
 fn awaits_approval(run: &Run) -> bool {
     let asked = |need: &Need| match need {
         Need::Consent { .. } | Need::Approval { .. } => true,

@@ -1,4 +1,4 @@
-//! The target of a failover fails before it has write authority: which standby the run goes on to.
+//! Chooses the next standby when the target of a failover fails before it has write authority.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ pub(super) fn due(
     let others = targets(service)
         .filter(|region| **region != run.plan.to && !run.former_targets.contains_key(*region) && !is_suspect(region));
     let to = target::choose(fleet, service, onset, verdicts, evidence, &lag, others)?;
-    // The run cannot come back to its present target, which may answer again soon. How far the other is behind counts below.
+    // The run cannot return to its current target, which may recover soon. The new target's lag is checked below.
     let is_hopeless = target::looked_unfit(service, &to, evidence).is_some_and(|obstacle| obstacle.cause != Cause::Lag);
     if is_hopeless || !target::unfit(fleet, service, &to, verdicts, evidence).is_empty() {
         return None;
@@ -64,7 +64,7 @@ pub(super) fn due(
     })
 }
 
-/// In a new run the fence waits for the looks. Here it may be done already, and the grant would come before them.
+/// Makes the grant wait for the checks. In a new run the fence waits for them, but here it may be done already.
 fn look_before_the_grant(plan: &mut Plan) {
     let looks: Vec<StepId> = looks(plan).map(|look| look.id.clone()).collect();
     for grant in plan.steps.iter_mut().filter(|step| step.action == Action::Grant) {
@@ -83,7 +83,7 @@ fn silence(region: &RegionId, evidence: &Evidence) -> Duration {
 fn failure(service: &Service, run: &Run, judgement: &Judgement, evidence: &Evidence) -> Option<String> {
     let to = &run.plan.to;
     let sustained = service.manifest.policy.sustained;
-    // A standby may answer nothing while it is idle, and a person chose it all the same.
+    // An idle standby may not answer, and a person may have chosen it knowing that.
     let was_known = |since: Timestamp| run.cause.mode().is_none() && since.plus(sustained) <= run.started_at;
     let down = judgement.regions.get(to).filter(|seen| seen.verdict == Verdict::Down);
     if down.is_some_and(|seen| !seen.since.is_some_and(was_known)) {
@@ -94,7 +94,7 @@ fn failure(service: &Service, run: &Run, judgement: &Judgement, evidence: &Evide
     }
     let RunState::Held { reason, need: Need::Decision { step } } = &run.state else { return None };
     let step = run.plan.step(step).filter(|step| step.region == *to)?;
-    // What else fails there, such as a command of the team's own, need not be better elsewhere.
+    // Other failures, such as that of a user-defined command, may happen in any other target as well.
     let is_about_target = match step.action.role() {
         Role::LookAtTarget | Role::Capacity => true,
         Role::Look => !step.action.looks_at_name(),

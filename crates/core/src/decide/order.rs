@@ -1,5 +1,5 @@
-//! How many services move at once, and which of them first (invariant BlastCap). The loss of a region is one event:
-//! its services move in waves, in the order of their dependencies, and nothing else moves by itself meanwhile.
+//! How many services move at once, and in which order (invariant BlastCap). The loss of a region is one event: its
+//! services move in waves, in the order of their dependencies, and nothing else moves automatically meanwhile.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +45,8 @@ pub fn dependency_moving<'f>(
     })
 }
 
-/// Services it depends on, directly or not, that are active in `from`; itself among them if they stand in a circle.
+/// The direct and indirect dependencies of the service that are active in `from`. Includes the service if they form a
+/// cycle.
 pub fn dependencies_in(fleet: &Fleet, service: &Service, from: &RegionId) -> BTreeSet<ServiceId> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&ServiceId> = service.manifest.depends_on.iter().collect();

@@ -19,7 +19,7 @@ fn result(rule: &'static str, state: RuleState, text: impl Into<String>) -> Rule
     RuleResult { rule, state, text: text.into() }
 }
 
-/// Everything that the replicated state alone can say, at `now`.
+/// Evaluates the rules that need only the replicated state, at `now`.
 pub(crate) fn replicated(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<RuleResult> {
     vec![
         armed(service),
@@ -285,7 +285,7 @@ pub(super) fn rpo(service: &Service, loss: &PredictedLoss, onset: Onset, now: Ti
     }
 }
 
-/// Services that it depends on leave a lost region first.
+/// The service's dependencies must leave a lost region first.
 pub(super) fn dependencies(fleet: &Fleet, service: &Service, evidence: &Evidence) -> RuleResult {
     let (id, from) = (&service.manifest.service, &service.active);
     if let Some((other, run)) = order::dependency_moving(fleet, service, from) {
@@ -324,7 +324,7 @@ pub(super) fn dependencies(fleet: &Fleet, service: &Service, evidence: &Evidence
     result("order", RuleState::Held, format!("no service on which it depends has to leave {from} first"))
 }
 
-/// Can it be planned, in an order that the safety rules allow?
+/// Checks that the failover can be planned, in an order that the safety rules allow.
 pub(super) fn plan(fleet: &Fleet, service: &Service, to: &RegionId) -> RuleResult {
     let plan = match planner::plan_failover(service, to, &planner::Evidence::default()) {
         Ok(plan) => plan,

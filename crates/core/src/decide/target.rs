@@ -1,4 +1,5 @@
-//! Where to: never to a region that is not healthy, has nobody to act, is itself being left, or may be lost with the active one.
+//! Chooses the target of a failover. It must be healthy, have an agent that can act, not be a region that is being
+//! left, and not share its fate with the active region.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::plan::PredictedLoss;
 use crate::progress::standby::targets;
 use crate::verdict::{RegionVerdict, Verdict};
 
-/// What speaks against a region as the target.
+/// The reasons why a region is unfit as the target.
 pub(super) fn unfit(
     fleet: &Fleet,
     service: &Service,
@@ -63,13 +64,14 @@ pub(super) fn agents(region: &RegionId, evidence: &Evidence) -> usize {
     heard.filter(can_act).count()
 }
 
-/// Why a region could not take over, by the last look at it. That may be minutes old, so it only decides which region a new run tries
-/// first; each run looks again before it changes anything. A run that is going does not change its target for such a region.
+/// Why a region could not take over, according to its last check. That may be minutes old, so it only decides which
+/// region a new run tries first; each run checks again before it changes anything. A run in progress does not switch to
+/// such a region.
 pub(super) fn looked_unfit<'e>(service: &Service, to: &RegionId, evidence: &'e Evidence) -> Option<&'e Obstacle> {
     evidence.looks.get(&service.manifest.service)?.against(service, to)
 }
 
-/// The best of these regions: one that nothing speaks against, then by the rank in the manifest, then by the expected loss.
+/// The best of these regions: by fitness, then by the rank in the manifest, then by the expected loss.
 pub(super) fn choose<'r>(
     fleet: &Fleet,
     service: &Service,
@@ -94,8 +96,8 @@ pub(super) fn choose<'r>(
         .cloned()
 }
 
-/// Where a person would move the service by verdicts alone: to a healthy region that is not lost with the active one, then by the
-/// rank in the manifest. None: every other region is down.
+/// The target to suggest from verdicts alone: preferably a healthy region that does not share its fate with the active
+/// one, then by the rank in the manifest. `None` if every other region is down.
 pub fn left_standing<'s>(service: &'s Service, verdicts: &BTreeMap<RegionId, RegionVerdict>) -> Option<&'s RegionId> {
     let verdict = |region: &RegionId| verdicts.get(region).map(|seen| seen.verdict);
     let standing = targets(service).filter(|region| verdict(region) != Some(Verdict::Down));
@@ -106,7 +108,7 @@ pub fn left_standing<'s>(service: &'s Service, verdicts: &BTreeMap<RegionId, Reg
     })
 }
 
-/// Where a person's failover goes that names no region. `Err`: why none can be recommended.
+/// The target of a manual failover that names no region. The error says why no region can be recommended.
 pub fn recommended(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Result<RegionId, String> {
     let verdicts = detect::assess(service, evidence);
     let is_down = |region: &RegionId| verdicts.get(region).is_some_and(|seen| seen.verdict == Verdict::Down);
@@ -128,7 +130,7 @@ pub fn recommended(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Res
         against.extend(looked_unfit(service, region, evidence).map(|obstacle| obstacle.text.clone()));
         against
     };
-    // The only one needs no choice, unless it is lost: the plan shows what stops it.
+    // A sole standby is chosen unless it is down. The plan then shows any obstacle.
     if (others.len() == 1 && !is_down(&chosen)) || against(&chosen).is_empty() {
         return Ok(chosen);
     }

@@ -1,4 +1,4 @@
-//! When an observer should rather doubt itself.
+//! When an observer should distrust its own observations.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 use super::hysteresis::Seen;
 use crate::lease::Stamp;
 
-/// Lateness of its own timers beyond which an observer's time-outs say nothing about others.
+/// If an observer's timers are late by this much, its timeouts are no evidence about other regions.
 pub const SLIP_MAX: Duration = Duration::from_secs(1);
-/// With fewer regions to compare, the one that looks dead may be dead.
+/// The fewest regions needed for a comparison. With fewer, a region that looks dead may really be dead.
 pub const PEERS_MIN: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "doubt")]
 pub enum Doubt {
     TimersSlip,
-    /// Of the regions that it asks about.
+    /// `dead` of the `of` regions that the observer probes look dead.
     PeersLookDead {
         dead: usize,
         of: usize,
@@ -33,14 +33,14 @@ impl fmt::Display for Doubt {
     }
 }
 
-/// What an observer says of itself with every ping.
+/// What an observer reports about itself with every ping.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SelfReport {
-    /// The worst lateness of a timer a moment ago.
+    /// The worst recent delay of a timer.
     pub timer_slip: Duration,
-    /// Regions that it asks about, its own included.
+    /// The number of regions that the observer probes, including its own.
     pub peers: usize,
-    /// Those of them of which nothing passes.
+    /// The number of those regions in which no check passes.
     pub peers_dead: usize,
 }
 
@@ -57,8 +57,9 @@ impl SelfReport {
     }
 }
 
-/// When most regions looked dead to an observer last. What failed then may have been its own isolation, so a failure
-/// counts from the end of it on: without that, the first region that answers again would give its word on all others back.
+/// When most regions last looked dead to an observer. The observer itself may have been isolated, so failures count
+/// only from the end of that period. Otherwise, as soon as one region answered again, its old failures would count
+/// against all others.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Isolation {
     lasts: bool,
@@ -66,7 +67,8 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// What the newest answer, of `at`, makes of it. A question that could not be asked has the time of the answer before.
+    /// Records whether the isolation lasts, as of the newest answer at `at`. A probe that could not be sent has the
+    /// time of the previous answer.
     pub fn note(&mut self, lasts: bool, at: Stamp) {
         if self.lasts || lasts {
             let later = self.seen.filter(|seen| seen.monotonic > at.monotonic);

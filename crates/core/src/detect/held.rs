@@ -11,7 +11,8 @@ use crate::lease::Mono;
 use crate::signal::{Reading, Signal};
 use crate::time::Timestamp;
 
-/// Measurements of a lag that are kept beside the newest, of another time each: about an hour of CloudWatch's.
+/// The most lag measurements that are kept besides the newest, each with a different time: about an hour of CloudWatch
+/// data.
 pub const LAGS_MAX: usize = 64;
 
 /// A pass that comes later than this may end a silence. A check is fresh for 3 s at least.
@@ -24,7 +25,7 @@ const AGE_MAX: Duration = Duration::from_millis(u64::MAX);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Age {
     pub seen: Duration,
-    /// Since the first failure of the present unbroken row; zero if the last answer was a pass.
+    /// The time since the first of the current consecutive failures; zero if the last answer was a pass.
     pub failing: Option<Duration>,
     pub alternations: u32,
 }
@@ -32,7 +33,7 @@ pub struct Age {
 #[derive(Clone, Debug)]
 pub struct Held {
     newest: Told,
-    /// When it was last seen not to be in a row of failures: no row began before.
+    /// When the check was last seen not failing. No series of failures began before that.
     unbroken: Option<Moment>,
     /// Lags, in the order of their measurement; without the newest.
     lags: VecDeque<Told>,
@@ -43,7 +44,7 @@ struct Told {
     signal: Arc<Signal>,
     observed: Moment,
     heard: Mono,
-    /// First failure of the present unbroken row.
+    /// The first of the current consecutive failures.
     failing_since: Option<Moment>,
     alternations: u32,
 }
@@ -67,12 +68,13 @@ impl Held {
         self.newest.heard
     }
 
-    /// Time from the first to the last failure of the present row.
+    /// The time from the first to the last of the current consecutive failures.
     pub fn failed_for(&self) -> Duration {
         self.newest.failing_since.map_or(Duration::ZERO, |since| self.newest.observed.since(since))
     }
 
-    /// True if it may change a verdict at once: it is not as well as it was a moment ago.
+    /// Stores a new signal. Returns true if it may change a verdict at once, that is, unless it just repeats a recent
+    /// pass.
     pub fn renew(&mut self, signal: Arc<Signal>, age: Age, now: Mono) -> bool {
         if is_lag(&signal) && is_lag(self.signal()) {
             self.measure(told(signal, age, now, None));
@@ -96,7 +98,7 @@ impl Held {
         !again
     }
 
-    /// Measurements may come late, and again.
+    /// Stores a lag measurement. Measurements may arrive late, and more than once.
     fn measure(&mut self, lag: Told) {
         if lag.signal.at == self.newest.signal.at {
             self.newest.heard = lag.heard;
@@ -144,7 +146,7 @@ fn is_lag(signal: &Signal) -> bool {
     matches!(signal.reading, Reading::ReplicaLag { .. })
 }
 
-/// It passed, or its last answer did.
+/// Whether the check passes, or at least its last answer did.
 fn is_unbroken(signal: &Signal, age: Age) -> bool {
     match signal.reading {
         Reading::Passing { .. } => true,
@@ -153,7 +155,7 @@ fn is_unbroken(signal: &Signal, age: Age) -> bool {
     }
 }
 
-/// `before`: of the same row, for an observer that does not say how long it has failed.
+/// `before` is the known start of the same series of failures, used if the observer does not report a duration.
 fn failing_since(signal: &Signal, age: Age, before: Option<Moment>, now: Mono) -> Option<Moment> {
     match (&signal.reading, age.failing) {
         (Reading::Failing { .. }, Some(Duration::ZERO)) => None,

@@ -1,8 +1,8 @@
 //! From single answers to a reading: a single failed probe is not an outage, and a single passed one no recovery.
 //!
-//! Beside the reading stands what the leader decides by: the present row of failures, which any pass breaks, by the
-//! agent's own steady clock. A reading that alternates needs more passes to be well again, and the leader is told
-//! so; both end when it has been steady for [`WINDOW`] answers.
+//! Besides the reading, the leader gets what it decides by: the current series of failures, which any pass ends, timed
+//! by the agent's monotonic clock. A flapping reading needs more passes to recover, and the flapping is reported to the
+//! leader. Both effects end once the reading has been steady for [`WINDOW`] answers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,34 +15,34 @@ use crate::time::Timestamp;
 const WINDOW: u64 = 240;
 /// Changes that are remembered; more make no difference.
 const ALTERNATIONS_MAX: usize = 8;
-/// An alternating reading needs at most so many times as many passes.
+/// A flapping reading needs at most this many times the usual number of passes.
 const WIDEN_MAX: u32 = 4;
 
-/// When, by clocks that nobody sets, what a signal says was seen.
+/// When a signal was observed, by clocks that cannot be set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     pub at: Stamp,
-    /// First failure of the present unbroken row.
+    /// The first of the current consecutive failures.
     pub failing_from: Option<Stamp>,
     /// How often it began to fail lately.
     pub alternations: u32,
-    /// Age that it had already when it was seen.
+    /// The age that the measurement already had when it was observed.
     pub measured_before: Duration,
 }
 
 impl Seen {
-    /// Of a measurement that somebody else made at `measured`, by the wall clock.
+    /// For a measurement that another system made at wall-clock time `measured`.
     pub fn measured(now: Stamp, measured: Timestamp) -> Self {
         Self { at: now, measured_before: now.unix().since(measured), ..Self::default() }
     }
 
-    /// At least the true age: a machine that slept has older signals.
+    /// An upper bound on the signal's age: it includes time in which the machine was suspended.
     pub fn age(&self, now: Stamp) -> Duration {
         let boottime = now.boottime.saturating_sub(self.at.boottime);
         boottime.max(now.monotonic.saturating_sub(self.at.monotonic)).saturating_add(self.measured_before)
     }
 
-    /// At most the true time: nothing was seen while the machine slept.
+    /// A lower bound on the duration of the failure: nothing was observed while the machine was suspended.
     pub fn failing_for(&self, now: Stamp) -> Duration {
         self.failing_from.map_or(Duration::ZERO, |from| now.monotonic.saturating_sub(from.monotonic))
     }
@@ -52,17 +52,17 @@ impl Seen {
 pub struct Hysteresis {
     fail_after: u32,
     pass_after: u32,
-    /// Nobody knows what was in a longer pause between two answers: it breaks a row.
+    /// A longer gap between two answers ends a series of failures, since the state during the gap is unknown.
     gap_max: Duration,
     passes: u32,
     failures: u32,
     unknowns: u32,
     answers: u64,
-    /// First failure of the present unbroken row.
+    /// The first of the current consecutive failures.
     row: Option<Stamp>,
-    /// When the last answer came that was one.
+    /// When the last answer that counts arrived.
     answered: Option<Stamp>,
-    /// Numbers of the answers that made it fail anew.
+    /// The sequence numbers of the answers at which the reading began to fail.
     alternations: VecDeque<u64>,
     reading: Reading,
 }
@@ -104,12 +104,12 @@ impl Hysteresis {
         self.reading.clone()
     }
 
-    /// It passes, and its last answer did: a further pass changes counters alone.
+    /// Whether the reading and its last answer both pass, so that a further pass changes only counters.
     pub fn is_steady(&self) -> bool {
         matches!(self.reading, Reading::Passing { .. }) && self.failures == 0 && self.unknowns == 0
     }
 
-    /// As so many passes while it is steady, none longer than a gap after the one before.
+    /// Records `passes` passes at once. The reading must be steady, and no gap between them may exceed `gap_max`.
     pub fn pass_again(&mut self, passes: u32, last: Stamp) {
         debug_assert!(self.is_steady(), "the answers in between would count");
         self.passes = self.passes.saturating_add(passes);
@@ -186,7 +186,7 @@ impl Hysteresis {
     }
 }
 
-/// For people: an hour that is wrong here is wrong nowhere else.
+/// The wall-clock time, for display only. No decision depends on it.
 fn wall(stamp: Stamp) -> Timestamp {
     stamp.unix()
 }

@@ -1,4 +1,4 @@
-//! What is wanted yet before a region counts as down, in words.
+//! Describes what is still missing before a region counts as down.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -70,7 +70,7 @@ fn suspect(tally: &Tally<'_, '_>, pattern: Pattern) -> Vec<String> {
     missing
 }
 
-/// `11 s of 30 s`, of the observer that is needed and has seen least.
+/// The progress, such as `11 s of 30 s`, of the needed observer that has seen the failure for the shortest time.
 fn time(tally: &Tally<'_, '_>) -> Option<String> {
     let sustained = tally.policy.sustained;
     let left = |vote: &&Vote<'_>| vote.wanted(sustained).saturating_sub(vote.seen_failing_for());
@@ -86,7 +86,7 @@ fn time(tally: &Tally<'_, '_>) -> Option<String> {
     Some(format!("{} of {}{why}", words(seen.min(whole.saturating_sub(Duration::from_millis(1)))), words(whole)))
 }
 
-/// Which way it fails, and which way it does not.
+/// Describes from which regions the check fails, and from which it passes.
 fn links(tally: &Tally<'_, '_>) -> String {
     let about = tally.about;
     let named = |votes: &[&Vote<'_>]| {

@@ -1,4 +1,4 @@
-//! From the checks of a region to its verdict, and from the regions to a doubt of the whole.
+//! Derives a region's verdict from its checks, and distrusts the verdicts if most regions look dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,8 +34,8 @@ pub fn assess_region<'a>(
     verdict
 }
 
-/// Most regions of a service do not die at once: rather our own sight is wrong, and nothing counts as down. A region that
-/// answers is seen, however ill it is: a standby may fail its checks because it is idle.
+/// If most regions of a service look dead at once, the observers are more likely wrong, and no region counts as down. A
+/// region that answers does not look dead, however unhealthy it is: a standby may fail its checks because it is idle.
 pub fn doubt_ourselves(verdicts: &mut BTreeMap<RegionId, RegionVerdict>, service: &Service, evidence: &Evidence) {
     let looks_dead =
         |region: &RegionId, verdict: &RegionVerdict| looks_dead(verdict) && !answers(service, region, evidence);
@@ -53,14 +53,14 @@ pub fn doubt_ourselves(verdicts: &mut BTreeMap<RegionId, RegionVerdict>, service
     }
 }
 
-/// A quorum sees it fail, for however long.
+/// Whether a quorum sees the region fail, regardless of for how long.
 pub fn looks_dead(verdict: &RegionVerdict) -> bool {
     let Quorum { needed, failing, regions_failing, fresh, .. } = verdict.quorum;
     let most = failing >= needed && regions_failing >= REGIONS_NEEDED && failing * 2 > fresh;
     most && matches!(verdict.verdict, Verdict::Down | Verdict::Suspect) && verdict.pattern != Pattern::OutsideOnly
 }
 
-/// Most observers outside to whom something of the region fails got an answer from it.
+/// Whether most outside observers that see a check of the region fail still got an answer from it.
 fn answers(service: &Service, about: &RegionId, evidence: &Evidence) -> bool {
     let votes = votes(service, about, evidence);
     let failing = || votes.values().flatten().filter(|vote| vote.outside && vote.fails());
@@ -70,7 +70,7 @@ fn answers(service: &Service, about: &RegionId, evidence: &Evidence) -> bool {
     observers(true).len() * 2 > observers(false).len()
 }
 
-/// The sights of the region, by check. Those of a check that is no more have no vote and are not shown.
+/// The votes on the region, by check. Sights of a removed check have no vote and are not shown.
 fn votes<'a>(service: &'a Service, about: &RegionId, evidence: &'a Evidence) -> BTreeMap<&'a str, Vec<Vote<'a>>> {
     let sights = evidence.of_service(&service.manifest.service);
     let start = sights.partition_point(|sight| sight.signal.region < *about);
@@ -97,7 +97,7 @@ fn newest(sights: &[Sight]) -> impl Iterator<Item = &Sight> {
     of_observer.filter_map(move |of| of.iter().reduce(|known, sight| if newer(known, sight) { sight } else { known }))
 }
 
-/// Observers outside to whom a requester-side check has failed for the whole of the time.
+/// The outside observers for which a requester-side check has failed for the whole `sustained` period.
 fn second_kind<'a>(requests: &[Finding<'a>], service: &Service) -> SecondKind<'a> {
     let mut second = SecondKind::new();
     for vote in requests.iter().flat_map(|finding| &finding.votes) {
@@ -150,7 +150,7 @@ fn requests_fail(failing: &Finding<'_>, about: &RegionId) -> RegionVerdict {
     RegionVerdict { missing: vec![missing], ..of(failing, Verdict::Suspect, Pattern::Grey) }
 }
 
-/// What is not critical fails: `alone` if nothing else passes.
+/// The verdict when a non-critical check fails. `alone`: no other check passes.
 fn partly_fails(failing: &Finding<'_>, alone: bool, about: &RegionId) -> RegionVerdict {
     let mut verdict = of(failing, Verdict::Suspect, if alone { failing.pattern } else { Pattern::Grey });
     if failing.verdict == Verdict::Down || !alone {
@@ -176,7 +176,7 @@ fn unasked(about: &RegionId) -> RegionVerdict {
     }
 }
 
-/// Those that fail and count come first, so that what is cut off says least.
+/// The views to display. Failing votes that count come first, so that truncation drops the least important ones.
 fn views(probes: &[Finding<'_>], requests: &[Finding<'_>]) -> Vec<View> {
     let mut votes: Vec<&Vote<'_>> = probes.iter().chain(requests).flat_map(|finding| &finding.votes).collect();
     let rank = |vote: &Vote<'_>| (!(vote.fails() && vote.outside), !vote.fails(), !vote.votes());
@@ -186,7 +186,7 @@ fn views(probes: &[Finding<'_>], requests: &[Finding<'_>]) -> Vec<View> {
             .then_with(|| a.sight.signal.subject.cmp(&b.sight.signal.subject))
             .then_with(|| a.observer().cmp(b.observer()))
     };
-    // Of ten thousand, only those that are kept are put in order.
+    // There may be ten thousand votes, so only those that are kept are sorted.
     if votes.len() > VIEWS_MAX {
         votes.select_nth_unstable_by(VIEWS_MAX, order);
         votes.truncate(VIEWS_MAX);

@@ -12,25 +12,25 @@ use crate::ids::{AgentId, RegionId};
 use crate::manifest::{Check, Policy, Vantage};
 use crate::time::Timestamp;
 
-/// From so many changes to failing on, a check alternates.
+/// A check is flapping once it has changed to failing this many times.
 const FLAPPING: u32 = 2;
 
-/// What is for people to read: a verdict does without.
+/// Whether to produce text for people. The verdict itself does not need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Words {
     All,
     None,
 }
 
-/// What is so new that observers may see the region well of whom nothing counts yet.
+/// What changed so recently that some observers, which may see the region as healthy, are not counted yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum New {
     Leader,
-    /// What was seen before they were changed is of other checks. Those that answer first are no majority.
+    /// The checks changed, so earlier observations do not count. The first observers to answer are not a majority.
     Checks,
 }
 
-/// What all votes on one check come to.
+/// The result of all votes on one check.
 pub struct Finding<'a> {
     pub check: &'a Check,
     pub votes: Vec<Vote<'a>>,
@@ -60,7 +60,7 @@ pub struct Tally<'v, 'a> {
     pub passing: Vec<&'v Vote<'a>>,
     pub own_failing: Vec<&'v Vote<'a>>,
     pub own_passing: Vec<&'v Vote<'a>>,
-    /// Second kind: outside, and without a failing vote of their own.
+    /// Outside observers with failing requester-side evidence and no failing probe vote.
     pub joining: SecondKind<'a>,
     /// Observers that are taken to have a vote.
     pub electorate: usize,
@@ -105,7 +105,7 @@ impl<'v, 'a> Tally<'v, 'a> {
         };
         let (failing, mut passing) = (pick(true, Vote::fails), pick(true, Vote::passes));
         let (own_failing, own_passing) = (pick(false, Vote::fails), pick(false, Vote::passes));
-        // Two kinds of observers: at least one probe fails as well, for as long.
+        // Requester-side evidence counts only if at least one probe has also failed for the `sustained` period.
         let probe_agrees = failing.iter().chain(&own_failing).any(|vote| vote.is_sustained(policy.sustained));
         let mut joining = if probe_agrees { second.clone() } else { SecondKind::new() };
         for vote in &failing {
@@ -167,7 +167,7 @@ impl<'v, 'a> Tally<'v, 'a> {
         }
     }
 
-    /// It passes now, as it has passed now and then.
+    /// Whether most observers that see the check pass now have seen it flap.
     fn alternates(&self) -> bool {
         let all = self.passing.iter().chain(&self.own_passing);
         let flapping = all.filter(|vote| vote.sight.alternations > FLAPPING).count();
@@ -180,8 +180,8 @@ impl<'v, 'a> Tally<'v, 'a> {
         ripe >= self.needed && regions.len() >= REGIONS_NEEDED && ripe > self.passing.len() && !self.own_contradicts()
     }
 
-    /// How many more must have seen it fail for the whole of the time. At least one: whatever else is wanted, such as
-    /// another region, comes with a view of somebody.
+    /// How many more observers must see the check fail for the whole period. At least one, since anything else that is
+    /// missing, such as another region, also needs another observer.
     fn short(&self) -> Option<usize> {
         let fails = !self.failing.is_empty() || !self.joining.is_empty();
         let ripe = self.sustained().count() + self.joining.len();
@@ -202,7 +202,8 @@ impl<'v, 'a> Tally<'v, 'a> {
         self.failing.len() + self.joining.len() > self.passing.len()
     }
 
-    /// The region itself sees it well: a pass of now, or one since the others began to see it fail.
+    /// Whether the region's own observers see it as healthy, by passes that are current or later than the start of the
+    /// failure.
     pub fn own_contradicts(&self) -> bool {
         let onset = self.since();
         let of_now = |vote: &&&Vote<'a>| vote.current || onset.is_some_and(|onset| vote.sight.observed_at > onset);
@@ -210,7 +211,7 @@ impl<'v, 'a> Tally<'v, 'a> {
         passing > self.own_failing.len()
     }
 
-    /// When as many as are needed, or as there are, had begun to see it fail.
+    /// When the needed number of observers (or all of them, if fewer) had begun to see the check fail.
     fn since(&self) -> Option<Timestamp> {
         let outside =
             self.failing.iter().map(|vote| vote.since()).chain(self.joining.values().map(|(_, since)| *since));
@@ -247,7 +248,7 @@ fn registered(check: &Check, about: &RegionId, evidence: &Evidence) -> usize {
     outside.map(|(_, agents)| agents).sum()
 }
 
-/// As [`registered`], of those that this leader hears and that trust themselves.
+/// Like [`registered`], but only agents that this leader hears and that do not doubt themselves.
 fn present(check: &Check, about: &RegionId, evidence: &Evidence) -> usize {
     let has_vote = |observer: &&Observer| {
         let is_heard = observer.heard_at.is_some_and(|heard| evidence.now.since(heard) <= SILENCE_MAX);

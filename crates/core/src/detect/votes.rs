@@ -1,4 +1,4 @@
-//! What one sight is worth.
+//! Whether and how one sight counts as a vote.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use crate::manifest::Check;
 use crate::signal::Reading;
 use crate::time::Timestamp;
 
-/// An alternating signal has to fail for at most so many times as long: a later outage is not hidden for ever.
+/// A flapping signal must fail for at most this many times the usual period, so that a real outage is still detected.
 const WIDEN_MAX: u32 = 4;
 
 pub struct Vote<'a> {
     pub sight: &'a Sight,
     pub region: &'a RegionId,
-    /// Of another region than the one that is judged.
+    /// The observer is outside the region that is judged.
     pub outside: bool,
     pub standing: Standing<'a>,
-    /// Heard of and not overdue, so that a pass is a pass of now.
+    /// The observer is heard and its answer is not overdue, so a pass reflects the current state.
     pub current: bool,
 }
 
@@ -33,14 +33,14 @@ pub enum Standing<'a> {
     Silent(Option<Duration>),
     Doubts(&'a Doubt),
     Stale(Duration),
-    /// Of a check that was another one then.
+    /// The sight predates a change of the check.
     Superseded,
-    /// It could not find out.
+    /// The observer could not determine a result.
     NoOpinion,
 }
 
 impl<'a> Vote<'a> {
-    /// None for what is no answer to a health question.
+    /// Returns `None` if the sight is not the result of a health check.
     pub fn of(
         sight: &'a Sight,
         observer: Option<&'a Observer>,
@@ -85,12 +85,12 @@ impl<'a> Vote<'a> {
         self.votes() && matches!(self.sight.signal.reading, Reading::Passing { .. })
     }
 
-    /// When it began to fail, as far as its present row of failures goes.
+    /// When the current series of failures began.
     pub fn since(&self) -> Timestamp {
         self.sight.failing_since.unwrap_or(self.sight.observed_at)
     }
 
-    /// Time between the first and the last failure of the unbroken row: what was seen, not what has passed since.
+    /// The time between the first and the last of the consecutive failures. Time since the last one does not count.
     pub fn seen_failing_for(&self) -> Duration {
         self.sight.failing_since.map_or(Duration::ZERO, |since| self.sight.observed_at.since(since))
     }
@@ -99,7 +99,7 @@ impl<'a> Vote<'a> {
         wanted_for(sustained, self.sight.alternations)
     }
 
-    /// Has it seen failures for the whole of the time?
+    /// Whether the observer has seen failures for the whole required period.
     pub fn is_sustained(&self, sustained: Duration) -> bool {
         let broken = self.sight.failing_since.is_none();
         self.fails() && !broken && self.seen_failing_for() >= self.wanted(sustained)
@@ -142,7 +142,7 @@ impl<'a> Vote<'a> {
     }
 }
 
-/// How long an observer that has alternated so often must see it fail.
+/// How long an observer must see a check fail, given how often it has flapped.
 pub fn wanted_for(sustained: Duration, alternations: u32) -> Duration {
     sustained.saturating_mul(alternations.clamp(1, WIDEN_MAX))
 }

@@ -10,7 +10,7 @@ use crate::plan::Action;
 use crate::run::{BY_ITSELF, Cause, Run, RunState, Work, WorkState};
 use crate::verdict::Verdict;
 
-/// For so long a run waits for a verdict that is neither down nor healthy: a new leader hears its observers within seconds.
+/// How long a run waits while the verdict is neither down nor healthy. A new leader hears its observers within seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Has an automatic run changed nothing yet, and has no person taken part in it?
@@ -31,7 +31,7 @@ fn has_begun(work: &Work) -> bool {
     !work.intents.is_empty() || work.state == WorkState::Done
 }
 
-/// Looks may be taken at any time.
+/// Whether the action changes anything. Read-only checks may run at any time.
 pub fn changes(action: &Action) -> bool {
     action.mutates() || *action == Action::Grant
 }
@@ -41,7 +41,8 @@ pub fn is_due(service: &Service, run: &Run, view: &View) -> bool {
     !is_ahead(service, run) || view.active.get(&run.plan.service) == Some(&Verdict::Down)
 }
 
-/// The region is no longer down, and nothing was changed. If it fails again, the mesh decides again.
+/// Aborts a run that has changed nothing if its region is no longer down. If the region fails again, the mesh decides
+/// again.
 pub fn withdrawn(service: &Service, run: &Run, view: &View) -> Option<Command> {
     if is_due(service, run, view) {
         return None;

@@ -1,5 +1,5 @@
-//! A switchover that does not take over in time gives the old region the writer back. Nobody has to be awake for it: until
-//! the promotion, everything that the run did can be undone.
+//! A switchover that does not complete in time returns the writer to the old region. This needs no person, because
+//! everything before the promotion can be undone.
 
 use crate::fleet::Command;
 use crate::ids::StepId;
@@ -24,13 +24,14 @@ pub fn at(run: &Run) -> Option<Timestamp> {
     Some(begun.plus(reopens_within(&run.plan)?)).filter(|_| may(run))
 }
 
-/// A run that is held would keep the writer closed until a person comes.
+/// The abort that is due, if any. A held run is aborted at once, since it would keep the writer closed until a person
+/// acts.
 pub fn due(run: &Run, now: Timestamp) -> Option<Command> {
     if !may(run) || run.paused.is_some() {
         return None;
     }
     let reason = match &run.state {
-        // The service has moved; only people were not told.
+        // The service has moved; only the notification failed.
         RunState::Held { need: Need::Decision { step }, .. } if is_notice(run, step) => return None,
         RunState::Held { reason, .. } => reason.clone(),
         RunState::Running | RunState::Unwinding | RunState::Done | RunState::Compensated | RunState::Refused { .. } => {

@@ -1,4 +1,4 @@
-//! What a procedure wants of the leader beside intents: other runs of its service, and the checks that must pass while it waits.
+//! The leader's work for a procedure besides intents: starting other runs, and evaluating the checks that gate a wait.
 
 use super::ready_at;
 use crate::detect::{Evidence, SETTLE};
@@ -20,7 +20,7 @@ pub struct Start {
     pub service: ServiceId,
     pub kind: PlanKind,
     pub to: RegionId,
-    /// The SPIFFE id of who decided it: the run begins in that name.
+    /// The SPIFFE id of the person who decided it. The run is started in that name.
     pub by: String,
 }
 
@@ -51,8 +51,8 @@ pub fn gated(fleet: &Fleet) -> Vec<ServiceId> {
     procedures.map(|(service, _)| service.manifest.service.clone()).collect()
 }
 
-/// A check that fails holds its procedure. One that nobody can ask lets the time pass and the end wait: what nobody saw was not
-/// watched.
+/// Evaluates the gates of wait steps. A failing check holds its procedure. If a check has no result, the time keeps
+/// running, but the step does not end until there is one.
 pub fn gates(fleet: &Fleet, evidence: &Evidence) -> Vec<Command> {
     // A new leader has to hear its agents first.
     if evidence.now.since(evidence.led_since) < SETTLE {
@@ -78,7 +78,7 @@ fn judge(service: &Service, run: &Run, step: &Step, evidence: &Evidence) -> Opti
     }
 }
 
-/// Waits with checks, whose turn it is.
+/// The wait steps that have gates and are ready.
 fn soaks(run: &Run) -> impl Iterator<Item = &Step> {
     let steps = run.plan.steps.iter().filter(move |_| run.state == RunState::Running);
     steps.filter(move |step| {

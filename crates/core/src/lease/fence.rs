@@ -1,4 +1,4 @@
-//! What a manifest declares of how a region that has lost its right is kept from writing.
+//! How a region that has lost its right is kept from writing, as declared in a manifest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::ids::RegionId;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
     pub fences: Vec<Fence>,
-    /// Of a lease, and of a promise.
+    /// The length of a lease and of a promise.
     pub length: Duration,
     pub margin: Duration,
 }
@@ -27,8 +27,8 @@ impl Default for Fencing {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "fence")]
 pub enum Fence {
-    /// Dead-man: what stands on the writer's path (a proxy, a load balancer) asks an agent of its own region whether the
-    /// region may write, and cuts open sessions within `reaction` of the first no or missing answer.
+    /// Dead-man: a proxy or load balancer in front of the writer asks an agent of its own region whether the region may
+    /// write, and cuts open sessions within `reaction` of the first negative or missing answer.
     LeaseEndpoint { reaction: Duration },
     /// Dead-man: a unit on the writer's own host that stops the writer within `reaction` of the lease's end.
     Watchdog { reaction: Duration },
@@ -36,10 +36,10 @@ pub enum Fence {
     PostgresqlReadOnly,
     /// Active: an operation that the operator allowed the agents to run.
     Hook { name: String },
-    /// Active, and no proof: API Gateway keeps its limits as well as it can, and says so. It stops the requests beside
-    /// whatever closes the region.
+    /// Active, but not a proof: API Gateway documents its limits as best effort. It stops requests in addition to the
+    /// fence that closes the region.
     ApiGatewayThrottle { name: String, stages: BTreeMap<RegionId, ApiStage> },
-    /// None, in so many words: a region that cannot be fenced counts as closed.
+    /// Explicitly no fence: a region that cannot be fenced counts as closed.
     Unfenced,
 }
 
@@ -48,11 +48,12 @@ pub enum Fence {
 pub struct ApiStage {
     pub api: String,
     pub stage: String,
-    /// What an open stage has where no fence noted a limit: it was closed from the first, or had none.
+    /// The limits to set on opening if no fence noted any, because the stage was closed from the start or had no
+    /// limits.
     pub open: Throttle,
 }
 
-/// Both of them zero: nothing is let through.
+/// Request limits of a stage. If both are zero, no request passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Throttle {
     /// Requests a second.
@@ -70,12 +71,13 @@ impl Fencing {
         Terms { length: self.length, margin: self.margin }
     }
 
-    /// The time that the slowest of the fences which close by themselves needs, from the end of the right to write.
+    /// The time that the slowest dead-man fence needs, counted from the end of the right to write.
     pub fn dead_man(&self) -> Option<Duration> {
         self.fences.iter().filter_map(Fence::dead_man).max()
     }
 
-    /// Is the region closed without an agent, once its leases have ended? Every fence of the list must then close by itself.
+    /// Whether the region closes without an agent once its leases have ended. This needs a dead-man fence, and no fence
+    /// that depends on an agent.
     pub fn closes_without_agents(&self) -> bool {
         self.dead_man().is_some() && !self.fences.iter().any(Fence::needs_agent)
     }
@@ -116,7 +118,7 @@ impl Fence {
         }
     }
 
-    /// Does it close the region by a step of a run alone?
+    /// Whether only a step of a run can close the region with this fence.
     const fn needs_agent(&self) -> bool {
         match self {
             Self::PostgresqlReadOnly | Self::Hook { .. } => true,
@@ -126,7 +128,7 @@ impl Fence {
         }
     }
 
-    /// Does it count for whether the region is closed?
+    /// Whether this fence counts in deciding that the region is closed.
     const fn closes(&self) -> bool {
         !matches!(self, Self::ApiGatewayThrottle { .. })
     }

@@ -1,7 +1,8 @@
 //! One agent's side of one service: its lease, its hold, the promises it gave, and its floor.
 //!
-//! Every method that changes the record says so: the caller has it on disk before it tells anyone or does anything that
-//! follows from it. All of it is under one lock, so that promising and starting a call compare and write at once.
+//! Every method that changes the record reports that. The caller must write the record to disk before it sends or does
+//! anything that depends on the change. One lock covers all of it, so that giving a promise and starting a call each
+//! compare and write atomically.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,11 +16,11 @@ pub struct Record {
     /// Highest generation that a leader reported, wanted or had acted on. Another agent cannot raise it.
     pub floor: Generation,
     pub promise: Option<Promise>,
-    /// A call that lets somebody write may be out.
+    /// The generation of a call that enables writes and may be in flight.
     pub open_call: Option<Generation>,
 }
 
-/// Given to holders of `generation`: nothing newer is taken for `length`, stretched, from its giving.
+/// A promise to holders of `generation`: the agent accepts nothing newer for `length`, plus an allowance for drift.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Promise {
     pub generation: Generation,
@@ -29,7 +30,7 @@ pub struct Promise {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Holder {
     record: Record,
-    /// Since when the promise of the record runs; from a restart on it runs in full again.
+    /// When the record's promise began. After a restart, it runs for its full length again.
     promised_at: Stamp,
     lease: Option<Right>,
     hold: Option<Right>,
@@ -64,7 +65,8 @@ pub struct Standing {
 pub enum StandingKind {
     Lease,
     Hold,
-    /// Two people have ordered it while no coordinator answered. It lasts until something newer is heard of.
+    /// Two people ordered the right while no coordinator answered. It lasts until the agent learns of a newer
+    /// generation.
     Order,
 }
 
@@ -73,7 +75,8 @@ pub enum StandingKind {
 pub enum Refused {
     #[error("generation {0} was heard of")]
     Newer(Generation),
-    /// Whoever asks may not say it first: a floor that is too high ends every right for good.
+    /// No leader has reported this generation yet. The asker must not raise the floor, because a floor that is too high
+    /// ends every right permanently.
     #[error("no leader has reported generation {0}")]
     Unreported(Generation),
     #[error("no leader has reported that this service has leases")]
@@ -86,7 +89,7 @@ pub enum Refused {
     CallOpen(Generation),
 }
 
-/// Why a call that lets somebody write may not start.
+/// Why a call that enables writes may not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoRight {
     #[error("generation {0} was heard of")]
@@ -98,7 +101,7 @@ pub enum NoRight {
 }
 
 impl Holder {
-    /// After a start: fenced, and whatever was promised is kept from the beginning.
+    /// The state after a restart: the agent has no right to write, and its recorded promise runs again in full.
     pub fn restarted(record: Record, now: Stamp) -> Self {
         Self { record, promised_at: now, ..Self::default() }
     }
@@ -111,7 +114,7 @@ impl Holder {
         &self.asks
     }
 
-    /// Takes what the leader said in answer to a nonce that left at `sent`. True if the record changed.
+    /// Records the leader's answer to a nonce that was sent at `sent`. Returns true if the record changed.
     pub fn hear(&mut self, news: &News, sent: Stamp, now: Stamp) -> bool {
         let raised = self.raise(news.floor);
         let Some(lease) = &news.lease else { return raised };
@@ -119,7 +122,7 @@ impl Holder {
             return raised;
         }
         let raised = self.raise(lease.generation) || raised;
-        // Two answers may overtake each other: the later sending is the longer right.
+        // Answers may arrive out of order. The answer to the later nonce gives the longer right.
         let older = self.lease.as_ref().is_none_or(|known| {
             known.generation < lease.generation || sent.certainly_since(known.from) > Duration::ZERO
         });
@@ -132,13 +135,13 @@ impl Holder {
         raised
     }
 
-    /// "g ends, h wanted": gives up whatever is older than `wanted`. True if the record changed.
+    /// Handles a revocation: gives up every right older than `wanted`. Returns true if the record changed.
     pub fn end(&mut self, wanted: Generation) -> bool {
         self.raise(wanted)
     }
 
-    /// A promise to an agent of another region, at the generation that a leader reported last. Answered once the record is on
-    /// disk.
+    /// Gives a promise to an agent of another region, only at the generation that a leader last reported. The caller
+    /// answers once the record is on disk.
     pub fn promise(&mut self, ask: &Ask, now: Stamp) -> Result<(), Refused> {
         if self.record.floor > ask.generation {
             return Err(Refused::Newer(self.record.floor));
@@ -179,14 +182,15 @@ impl Holder {
         Some((ask, self.asks.members.clone()))
     }
 
-    /// The round that was begun less than `within` ago, and who has not promised yet. They can be asked again: the hold counts from the
-    /// beginning of the round all the same.
+    /// The round that began less than `within` ago, and the agents that have not promised yet. They can be asked again;
+    /// the hold still counts from the start of the round.
     pub fn unanswered(&self, within: Duration, now: Stamp) -> Option<(Ask, BTreeSet<AgentId>)> {
         let asking = self.asking.as_ref().filter(|asking| now.since(asking.at) < within)?;
         Some((asking.ask.clone(), asking.missing.clone()))
     }
 
-    /// `giver` has promised. True once all have: the hold counts from the asking.
+    /// Records the promise of `giver`. Returns true once all have promised; the hold counts from the start of the
+    /// round.
     pub fn promised(&mut self, giver: &AgentId, round: u64, now: Stamp) -> bool {
         let Some(asking) = self.asking.as_mut().filter(|asking| asking.ask.round == round) else { return false };
         asking.missing.remove(giver);
@@ -201,7 +205,7 @@ impl Holder {
         true
     }
 
-    /// What it may write at now, and for how long: the longer of lease and hold.
+    /// The generation at which the agent may write now, and for how long: the longer of lease and hold.
     pub fn standing(&self, now: Stamp) -> Option<Standing> {
         let standing = |right: &Option<Right>, kind| {
             let right = right.as_ref().filter(|right| right.generation >= self.record.floor)?;
@@ -215,8 +219,8 @@ impl Holder {
         }
     }
 
-    /// May a call that lets somebody write at `generation`, and takes at most `deadline`, start now? If so it is open in
-    /// the record, which must be on disk before the call is sent.
+    /// Starts a call that enables writes at `generation` and takes at most `deadline`, if that is allowed now. The call
+    /// is then open in the record, which must be on disk before the call is sent.
     pub fn begin_call(&mut self, generation: Generation, deadline: Duration, now: Stamp) -> Result<(), NoRight> {
         self.permits_call(generation, deadline, now)?;
         self.raise(generation);
@@ -236,7 +240,7 @@ impl Holder {
         if lasts { Ok(()) } else { Err(NoRight::TooShort) }
     }
 
-    /// The call has ended, and nothing of it can still arrive.
+    /// Records that the call has ended and can no longer arrive at the provider.
     pub const fn end_call(&mut self) {
         self.record.open_call = None;
     }
@@ -254,13 +258,14 @@ impl Holder {
         }
     }
 
-    /// Whatever is older ends here.
+    /// Raises the floor to `generation` and ends all older rights.
     fn raise(&mut self, generation: Generation) -> bool {
         if generation <= self.record.floor {
             return false;
         }
         self.record.floor = generation;
-        // A list is asked for one generation. The next lease brings its own, whatever number that has: a restored mesh counts anew.
+        // An ask list is valid for one generation. The next lease brings its own, whose version may be lower: a
+        // restored mesh restarts the numbering.
         self.asks = AskList::default();
         let ended = |right: &Right| right.generation < generation;
         self.lease.take_if(|right| ended(right));
@@ -269,7 +274,7 @@ impl Holder {
         true
     }
 
-    /// Is something of `generation` not taken now?
+    /// Whether a right at `generation` must be refused now.
     fn bars(&self, generation: Generation, now: Stamp) -> bool {
         self.record.floor > generation || self.promised_below(generation, now).is_some()
     }
@@ -280,7 +285,7 @@ impl Holder {
         (!self.promise_left(now).is_zero()).then_some(promise.generation)
     }
 
-    /// Since the last promise, to whomever, has run out.
+    /// The time since the last promise to any agent expired.
     fn free_for(&self, now: Stamp) -> Duration {
         let Some(promise) = &self.record.promise else { return Duration::MAX };
         now.certainly_since(self.promised_at).saturating_sub(stretched(promise.length))
