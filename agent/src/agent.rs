@@ -38,12 +38,12 @@ use crate::steer::{self, Steering};
 use crate::timers::Timers;
 use crate::watched;
 
-/// The provider's own bound ends a call first; this ends one that has none.
+/// Added to the call timeout, so that the provider's own timeout fires first. It ends calls that have none.
 const CALL_MARGIN: Duration = Duration::from_secs(5);
 /// One observation may be several calls, and a verification several requests.
 const OBSERVE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// What is asked of the outside: the providers in production, scripts in tests.
+/// The agent's interfaces to external systems: the providers in production, scripts in tests.
 #[derive(Clone)]
 pub struct Outside {
     pub provider: Arc<dyn Provider>,
@@ -52,7 +52,7 @@ pub struct Outside {
 }
 
 impl Outside {
-    /// `supervisor`: this program's own file, which starts others that end with it.
+    /// `supervisor` is the path of this executable. It starts other programs so that they end with the agent.
     pub async fn new(config: &AgentConfig, supervisor: Option<PathBuf>) -> anyhow::Result<Self> {
         let providers = Providers::new(ProvidersConfig { supervisor, ..config.providers() })
             .await
@@ -68,17 +68,17 @@ impl Outside {
     }
 }
 
-/// Is shown the leases that the agent holds.
+/// A callback that receives the agent's leases.
 pub type Onlooker = Box<dyn FnOnce(&Arc<Leases>) + Send>;
 
-/// What an agent runs in; a simulation has its own in place of each.
+/// The agent's environment. A simulation replaces each part.
 pub struct Surroundings {
     pub clock: Arc<dyn Clock>,
-    /// Through what the journal is written.
+    /// Wraps the log through which the journal is written.
     pub log: Box<dyn FnOnce(JournalLog) -> Arc<dyn Log> + Send>,
-    /// Where promises are asked for, and the address that others are told, in place of the configured.
+    /// Replaces the configured listener for promise requests, and the address advertised to other agents.
     pub promises: Option<(Box<dyn Listener>, String)>,
-    /// Is shown the rights before anybody can have one.
+    /// Receives the leases before any right can be held.
     pub onlooker: Onlooker,
 }
 
@@ -105,8 +105,8 @@ pub fn identities(config: &AgentConfig) -> anyhow::Result<Arc<Identities>> {
     Ok(identities)
 }
 
-/// Runs until `shutdown`, then drains: no call starts any more, one that is out is finished and journalled, and what is
-/// not done stays in the journal for the next start.
+/// Runs until `shutdown`, then drains: no new call starts, calls in flight are finished and journalled, and unfinished
+/// work stays in the journal for the next start.
 pub async fn run(
     config: &AgentConfig,
     identities: Arc<Identities>,
@@ -116,7 +116,7 @@ pub async fn run(
     run_in(Surroundings::default(), config, identities, outside, shutdown).await
 }
 
-/// As [`run`], in other surroundings than the system's.
+/// Like [`run`], in the given environment instead of the system's.
 pub async fn run_in(
     surroundings: Surroundings,
     config: &AgentConfig,

@@ -1,7 +1,7 @@
 //! Events of AWS Health: from the region's queue to the mesh, and to the table that other consumers read.
 //!
-//! A message leaves the queue when the mesh has committed the event and the table has it; until then it comes again, so nothing
-//! here has to outlive a crash. [`mesh_core::aws_event::intake`] decides what is done with it.
+//! A message is deleted from the queue once the mesh has committed the event and the table has it. Until then it is
+//! redelivered, so nothing here has to survive a crash. [`mesh_core::aws_event::intake`] decides what is done with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,9 +27,9 @@ use crate::prober::watched::Watched;
 #[cfg(test)]
 mod tests;
 
-/// Events that are being worked on; the queue keeps the others.
+/// The most events that are processed at a time. The others stay in the queue.
 const OPEN_MAX: usize = 200;
-/// Agents of the next region wait for so much longer: a global table shows what was written elsewhere after about a second.
+/// The agents of each further region wait this much longer: a global table shows a remote write after about a second.
 const REGION_APART: Duration = Duration::from_secs(5);
 /// Pauses after a queue that did not answer.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ enum Answer {
     Committed {
         duplicate: bool,
     },
-    /// A session has begun, and the report is older.
+    /// The report predates the current session.
     Outdated,
 }
 
@@ -64,7 +64,7 @@ impl Reports {
     /// no room for it yet.
     async fn commit(&self, report: v1::AwsEventReport) -> Option<Answer> {
         let id = report.id.clone();
-        // Dropped after the receiver, by which it tells its own entry from a newer one.
+        // Dropped after the receiver, which it uses to distinguish its own entry from a newer one.
         let _forgotten = Forget { reports: self, id: id.clone() };
         let (answer, answered) = oneshot::channel();
         self.waiting().insert(id, Waiting { report, answer });
@@ -80,11 +80,12 @@ impl Reports {
         self.changed.subscribe()
     }
 
-    /// What waited for a session may have been sent by an agent without the mesh since it was written.
+    /// Marks the waiting reports as outdated: an agent may have notified people without the mesh since they were
+    /// written.
     pub fn begin_session(&self) {
         self.note_leader();
         for (_, waiting) in std::mem::take(&mut *self.waiting()) {
-            // Nobody waits any more: the message comes again.
+            // If the receiver is gone, the message is redelivered.
             let _ = waiting.answer.send(Answer::Outdated);
         }
     }
@@ -101,7 +102,7 @@ impl Reports {
     pub fn hear(&self, noted: &v1::AwsEventNoted) {
         let waiting = self.waiting().remove(&noted.id);
         if let Some(waiting) = waiting.filter(|_| !noted.later) {
-            // Nobody waits any more: the message comes again, and is a duplicate then.
+            // If the receiver is gone, the message is redelivered and then counts as a duplicate.
             let _ = waiting.answer.send(Answer::Committed { duplicate: noted.duplicate });
         }
     }
@@ -111,7 +112,7 @@ impl Reports {
     }
 }
 
-/// Nobody waits for the answer any more.
+/// Removes a report when its sender stops waiting for the answer.
 struct Forget<'r> {
     reports: &'r Reports,
     id: String,
@@ -129,13 +130,13 @@ impl Drop for Forget<'_> {
 /// What this process knows of events that the mesh or the table could not take.
 #[derive(Default)]
 pub struct Alone {
-    /// It is notifying people of them itself. With a channel that hangs this can last until the message comes again.
+    /// Events that this agent is notifying people of itself. If a channel hangs, this can last until the redelivery.
     notifying: BTreeSet<String>,
-    /// It notified people of them itself: see [`aws_event::sent_by`].
+    /// Events that this agent has notified people of itself: see [`aws_event::sent_by`].
     sent: BTreeMap<String, String>,
-    /// When it found that another agent had claimed them.
+    /// Events that another agent has claimed, and when this agent found that out.
     claimed: BTreeMap<String, Instant>,
-    /// The mesh has committed them, and the table did not answer then. True: the table has the event by now.
+    /// Events that the mesh committed while the table did not answer. The value is true once the table has the event.
     committed: BTreeMap<String, bool>,
 }
 
@@ -190,7 +191,7 @@ pub struct Events {
     pub reports: Arc<Reports>,
     pub watched: watch::Receiver<Arc<Vec<Watched>>>,
     pub alone: Mutex<Alone>,
-    /// [`ALONE_AFTER`], but in tests.
+    /// [`ALONE_AFTER`], except in tests.
     pub alone_after: Duration,
 }
 
@@ -247,7 +248,7 @@ impl Events {
             }
         };
         if self.alone().notifying.contains(&id) {
-            // The message comes again, when it is known whether people were notified.
+            // The message is redelivered later, when it is known whether people were notified.
             return;
         }
         let (taken, age) = (Instant::now(), message.age.unwrap_or(Duration::MAX));
@@ -285,14 +286,14 @@ impl Events {
         }
     }
 
-    /// False: the table did not answer.
+    /// Enters the event in the table. Returns false if the table did not answer.
     async fn enter(&self, id: &str) -> bool {
         let is_entered = of_table(id, self.inbox.enter(id).await).is_some();
         self.alone().note_entry(id, is_entered);
         is_entered
     }
 
-    /// Enters the events that the table missed, until it does not answer. Their messages come again all the same.
+    /// Enters the events that the table missed, and stops if it does not answer. Their messages are redelivered anyway.
     async fn fill_table(&self) {
         loop {
             let Some(id) = self.alone().next_to_enter() else { return };
@@ -347,7 +348,7 @@ impl Events {
         aws_event::alone(manifests, &self.region, (id, facts), repeated)
     }
 
-    /// A notice that may have been sent is repeated where the receiver knows repeats.
+    /// Sends a notice. One that may have been sent already is repeated only if the receiver detects duplicates.
     async fn send(&self, job: &Job) -> Sent {
         let (mut pause, mut sent) = (job.retry.backoff_min, Sent::No);
         for _ in 0..job.retry.attempts_max {
@@ -382,7 +383,7 @@ impl Events {
         }
     }
 
-    /// Regions act one after another.
+    /// This region's extra delay, so that regions act one after another.
     fn turn(&self) -> Duration {
         let watched = Arc::clone(&self.watched.borrow());
         let regions: BTreeSet<&RegionId> = watched.iter().flat_map(|one| one.manifest.regions.keys()).collect();
@@ -399,7 +400,7 @@ impl Events {
     }
 }
 
-/// What the table answered. None: nothing; what it lacks is entered when the message comes again.
+/// The table's answer, or `None` if it gave none. A missing entry is added when the message is redelivered.
 fn of_table<T>(event: &str, answer: Result<T, String>) -> Option<T> {
     answer.inspect_err(|reason| tracing::warn!(event, reason, "the table of AWS Health events does not answer")).ok()
 }

@@ -1,5 +1,5 @@
-//! Time as the agent may trust it. What bounds a permission is the greatest advance of three clocks, so that neither a
-//! suspended machine nor a clock set back makes it look younger than it is.
+//! The agent's clocks. The age of a permission is the greatest advance of three clocks, so that neither a suspended
+//! machine nor a clock that is set back makes it look more recent than it is.
 
 use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

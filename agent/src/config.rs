@@ -34,7 +34,7 @@ pub struct AgentConfig {
     pub aws: AwsConfig,
     #[serde(default)]
     pub dns: DnsConfig,
-    /// Where the files lie that manifests name: passwords, tokens, authorities.
+    /// The directory with the files that manifests name: passwords, tokens, certificate authorities.
     #[serde(default)]
     pub credentials_dir: Option<PathBuf>,
     #[serde(default)]
@@ -62,7 +62,7 @@ pub struct AgentConfig {
     pub programs: BTreeMap<String, ProgramConfig>,
 }
 
-/// What this agent serves of leases; nothing where an address is absent.
+/// The agent's listeners for leases. A listener without an address is not started.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LeaseConfig {
@@ -70,7 +70,7 @@ pub struct LeaseConfig {
     pub listen: Option<SocketAddr>,
     /// Promises to agents of other regions: gRPC with mutual TLS.
     pub promise_listen: Option<SocketAddr>,
-    /// `host:port` at which they reach it, if not as it listens.
+    /// The `host:port` at which other agents reach the promise listener, if it differs from the listen address.
     pub promise_advertise: Option<String>,
 }
 
@@ -78,7 +78,7 @@ pub struct LeaseConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TrafficConfig {
-    /// Where Route 53's health checkers ask it whether traffic goes to its region: HTTP.
+    /// The HTTP address at which Route 53's health checkers ask whether traffic goes to this agent's region.
     pub listen: Option<SocketAddr>,
 }
 
@@ -86,7 +86,7 @@ pub struct TrafficConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NameServerConfig {
-    /// UDP and TCP. None: it answers no names.
+    /// The address for UDP and TCP. If `None`, the agent answers no DNS queries.
     pub listen: Option<SocketAddr>,
     /// By the zone's name: its name servers, each with the address at which its agent answers. The same in every agent.
     pub zones: BTreeMap<String, BTreeMap<String, SocketAddr>>,

@@ -1,8 +1,8 @@
-//! What people order while no coordinator answers (`meshctl emergency`): an agent of the target region carries out one failover
-//! that two of them have signed. `mesh_core::emergency` says what makes that safe.
+//! Emergency failover while no coordinator answers (`meshctl emergency`): an agent of the target region carries out one
+//! failover that two people have signed. `mesh_core::emergency` explains why that is safe.
 //!
-//! The agent needs what a leader reported before: manifests, whose signatures count, other agents. It is on the disk, since the
-//! agent may have been restarted meanwhile.
+//! The agent needs what a leader reported earlier: the manifests, the enrolled keys and the other agents. This is kept
+//! on disk, since the agent may have restarted meanwhile.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ use known::Knowledge;
 pub use service::service;
 
 const DIRECTORY: &str = "emergency";
-/// Signatures that are looked at: as many as a mesh has keys.
+/// The most signatures that are checked: as many as a mesh can have keys.
 const APPROVALS_MAX: usize = 100;
 
 pub struct Emergency {
@@ -64,7 +64,7 @@ pub struct State {
     joined: BTreeMap<RunId, Stamp>,
 }
 
-/// An order whose signatures hold.
+/// An order whose signatures are valid.
 #[derive(Clone)]
 struct Signed {
     order: Order,
@@ -131,8 +131,8 @@ impl Emergency {
         ordered.is_some_and(|ordered| ordered.generation == order.plan.generation)
     }
 
-    /// Why this agent takes part in no order now. A process that has just begun has not looked for a leader yet.
-    /// What was begun goes on sooner after a restart.
+    /// Why this agent cannot take part in an order now: it heard a leader recently, or has just started and not looked
+    /// for one yet. An order that had begun before a restart resumes after a shorter wait.
     fn hears_leader(&self, begun: bool) -> Option<String> {
         let silent = self.gate.silent_for();
         let needed = if begun { PERMIT_FOR } else { SILENCE_MIN };
@@ -146,10 +146,11 @@ impl Emergency {
         ))
     }
 
-    /// Nothing older may write from here on, or start a call. On disk when this returns.
+    /// Joins the order: from now on, no older generation may write or start a call. This is on disk when the function
+    /// returns.
     ///
-    /// `granted`: the agent that carries it out says that the target may write. How long the old region's leases last this agent
-    /// counts for itself.
+    /// `granted`: the conducting agent reports that the target may write. This agent still times the end of the old
+    /// region's leases itself.
     async fn join(&self, order: &Order, granted: bool) -> Result<(), Status> {
         let (run, service) = (order.run().map_err(|refused| refusal(&refused))?, &order.plan.service);
         let leases_end_after = emergency::leases_end_after(&self.known_of(service)?.manifest);

@@ -57,9 +57,10 @@ struct Shared {
 /// What is shared with the task of an intent.
 #[derive(Clone, Default)]
 struct Task {
-    /// Ends it without an outcome: nobody waits for one.
+    /// Ends the task without an outcome, when none is expected any more.
     ended: CancellationToken,
-    /// Ends it with an outcome, before its next call: the run goes on without the intent. A program that runs is ended.
+    /// Ends the task with an outcome before its next call, since the run continues without the intent. Stops a running
+    /// program.
     withdrawn: CancellationToken,
     pulse: Arc<Mutex<Pulse>>,
 }
@@ -119,7 +120,7 @@ impl Executor {
         offered
     }
 
-    /// No mutating call of the run starts after this returns; one that was out has ended.
+    /// After this returns, no mutating call of the run is in flight or can start.
     pub async fn halt(&self, run: &RunId) {
         self.shared.gate.halt(run).await;
     }
@@ -138,8 +139,8 @@ impl Executor {
         self.shared.append(Event::Acknowledged { intent: intent.clone() }).await
     }
 
-    /// The run goes on without the intent: no further call is made for it, a program that runs is ended, and what came of it is
-    /// reported.
+    /// Withdraws an intent that the run no longer needs: makes no further call, stops a running program, and reports
+    /// the outcome.
     pub fn withdraw(&self, intent: &IntentId) {
         if let Some(task) = self.shared.running().get(intent) {
             task.withdrawn.cancel();
@@ -187,7 +188,7 @@ impl Executor {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             if let Err(error) = work::carry_out(&shared, job, &task).await {
-                // The journal has told who must know; without a record nothing is called or reported.
+                // The journal has already signalled its failure. Without a record, nothing is called or reported.
                 tracing::error!(error = &error as &dyn std::error::Error, %intent, "an intent stopped");
             }
             shared.running().remove(&intent);

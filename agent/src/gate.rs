@@ -1,4 +1,4 @@
-//! [`mesh_core::gate`] under one lock, so that a halt and the start of a call cannot pass each other. A call that lets the region
+//! [`mesh_core::gate`] under one lock, so that a halt cannot race with the start of a call. A call that lets the region
 //! write also needs this agent's lease.
 
 use std::collections::BTreeSet;
@@ -22,11 +22,11 @@ pub struct Gate {
     changed: watch::Sender<()>,
 }
 
-/// A call that may be out. Dropping it says that it has ended and its end is in the journal.
+/// A call that may be in flight. Drop it once the call has ended and its end is in the journal.
 pub struct OpenCall {
     gate: Arc<Gate>,
     id: CallId,
-    /// The service that it lets somebody write.
+    /// The service whose writes the call enables, if any.
     opens: Option<ServiceId>,
 }
 
@@ -45,7 +45,7 @@ impl Gate {
         Self::with(clock, None)
     }
 
-    /// One that lets a region write only while this agent's own right to it lasts.
+    /// A gate that permits calls which enable writes only while this agent holds the right to write.
     pub fn with_leases(clock: Arc<dyn Clock>, leases: Arc<Leases>) -> Arc<Self> {
         Self::with(clock, Some(leases))
     }
@@ -73,7 +73,7 @@ impl Gate {
         ordered
     }
 
-    /// The job was taken: what is older ends here, and for what lets somebody write a right is wanted at once.
+    /// Records that the job was accepted: ends older rights and, if the job enables writes, requests a lease at once.
     pub fn acting(&self, job: &Job) {
         let Some(leases) = &self.leases else { return };
         if job.action.mutates() && !notice::is_beside_runs(job) {

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// Of an HTTP status line: `HTTP/1.1 200`.
+/// The length of the start of an HTTP status line: `HTTP/1.1 200`.
 const STATUS_LINE: usize = 12;
 
 #[derive(Clone, Debug, clap::Args)]

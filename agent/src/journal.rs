@@ -3,10 +3,10 @@
 //! ```text
 //! accepted → (call started → call ended)* → outcome → acknowledged
 //! ```
-//! The first record is a random name. The mesh binds the agent's name to it, so that a journal that begins anew is not taken for
-//! the one before. After a crash, a call that started without an end may have happened: it is read back before anything else.
-//! A torn last record was never announced to anyone and is cut off. Damage before the last record is something else:
-//! promises are missing, so the agent does not start again under its name. Records that share a sync therefore share a frame.
+//! The first record is a random id. The mesh binds the agent's name to it, so that a new journal is not mistaken for
+//! the previous one. After a crash, a call with a start and no end may have happened, so it is read back first. A torn
+//! last record was never acted on and is cut off. Damage before the last record means that promises are missing, so the
+//! agent does not start again under its name. Records that share a sync therefore share a frame.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -103,7 +103,7 @@ impl Journal {
         })
     }
 
-    /// What tells it from any other journal, and from what stood in its place before.
+    /// The id that distinguishes this journal from any other, including an earlier one in the same directory.
     pub const fn id(&self) -> JournalId {
         self.id
     }
@@ -147,7 +147,7 @@ impl Journal {
     }
 }
 
-/// Two processes with one journal would each keep half of the promises.
+/// Locks the directory: two processes with one journal would each know only some of the promises.
 fn lock(directory: &Path) -> Result<File, JournalError> {
     let path = directory.join(LOCK_NAME);
     let mut options = OpenOptions::new();

@@ -1,8 +1,8 @@
-//! The agent's right to let its region write, for each service with leases. `mesh_core::lease::Holder` decides; here it is
-//! kept, on disk where it must be, and shared between the session, the gate, the promises and the endpoint.
+//! The agent's right to let its region write, for each service with leases. `mesh_core::lease::Holder` decides; this
+//! module stores the state and shares it between the session, the gate, the promises and the endpoint.
 //!
-//! What is told to anyone is on disk first: a floor in a standing, a promise in its reply. The rights themselves live in
-//! memory alone, so that an agent starts fenced.
+//! A floor or a promise is on disk before it is reported. The rights themselves are kept only in memory, so that an
+//! agent starts fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,9 +24,9 @@ pub mod serving;
 #[cfg(test)]
 mod tests;
 
-/// Services of which rights are kept: as many as a mesh has.
+/// The most services whose rights are kept: as many as a mesh can have.
 pub const SERVICES_MAX: usize = 1_000;
-/// An order has no end of its own. This much is promised to whoever asks how long the right lasts.
+/// The remaining time that is reported for the right from an emergency order, which has no end of its own.
 const ORDER_LASTS: Duration = mesh_core::lease::LEASE_MAX;
 /// A call that lets somebody write must end within this share of a lease, so that renewals once a second always leave
 /// room for it.
@@ -49,10 +49,10 @@ struct Kept {
     holder: Holder,
     /// What two people ordered while no coordinator answered.
     ordered: Option<Ordered>,
-    /// Does the service have leases? If not, nothing here holds anything back.
+    /// Whether the service has leases. If not, this module blocks nothing.
     leased: bool,
     length: Duration,
-    /// The regions that may write it. Without any nothing is promised.
+    /// The regions that may write the service. If empty, the agent gives no promises.
     writers: BTreeSet<RegionId>,
     addresses: BTreeMap<AgentId, Option<String>>,
 }
@@ -116,7 +116,7 @@ impl Leases {
         self.write_writers(leased);
     }
 
-    /// What the leader said in answer to a ping that left at `sent`.
+    /// Records the leader's answer to a ping that was sent at `sent`.
     pub fn hear(self: &Arc<Self>, news: Vec<v1::LeaseNews>, sent: Stamp) -> Result<(), String> {
         let now = self.clock.stamp();
         for news in news {
@@ -139,7 +139,7 @@ impl Leases {
         Ok(())
     }
 
-    /// "g ends, `wanted` is wanted". Returns when that is on disk, so that it may be acknowledged.
+    /// Revokes all rights older than `wanted`. Returns when that is on disk, so that it may be acknowledged.
     pub async fn end(&self, service: &ServiceId, wanted: Generation) -> Result<(), JournalError> {
         {
             let mut state = self.lock();
@@ -150,7 +150,7 @@ impl Leases {
         self.append(Event::Floor { service: service.clone(), generation: wanted }).await
     }
 
-    /// Two people have ordered this. What is older ends here; the order is on disk when this returns.
+    /// Records an order of two people, which ends all older rights. The order is on disk when this returns.
     pub async fn order(&self, service: &ServiceId, order: Ordered) -> Result<(), JournalError> {
         self.append(Event::Ordered { service: service.clone(), order }).await?;
         if let Some(kept) = kept(&mut self.lock(), service) {
@@ -170,7 +170,7 @@ impl Leases {
         (kept.holder.record().floor, kept.ordered)
     }
 
-    /// Something of this generation is about to be done.
+    /// Ends all rights older than `generation`, before the agent acts at that generation.
     pub fn raise(&self, service: &ServiceId, generation: Generation) {
         if let Some(kept) = self.lock().get_mut(service) {
             kept.holder.end(generation);
@@ -198,15 +198,15 @@ impl Leases {
             }
             kept.holder.record().promise.clone()
         };
-        // An earlier, longer one may be what it has to keep.
+        // The promise to record may be an earlier, longer one.
         if let Some(promise) = promise {
             self.append(Event::Promised { service: service.clone(), promise }).await?;
         }
         Ok(Ok(()))
     }
 
-    /// Whom to ask now: of services whose right is running out, because nobody renews it. Agents far away answer after the next look: until
-    /// then the round stays the same.
+    /// The rounds of promise requests to send now, for services whose right is expiring without renewal. Distant agents
+    /// may answer after the next poll, so a round stays the same until then.
     pub fn rounds(&self) -> Vec<Round> {
         let now = self.clock.stamp();
         let mut rounds = Vec::new();
@@ -234,7 +234,7 @@ impl Leases {
         held
     }
 
-    /// May this region write? `None` for a service of which this agent knows no lease.
+    /// Whether this region may write. `None` if this agent knows of no leases for the service.
     pub fn right(&self, service: &ServiceId) -> Option<Right> {
         let now = self.clock.stamp();
         let state = self.lock();
@@ -242,7 +242,7 @@ impl Leases {
         Some(Right { service: service.clone(), region: self.region.clone(), standing: kept.standing(now) })
     }
 
-    /// May clients be led to the writer's region? Only of its own region an agent knows that they may not.
+    /// Whether clients may be directed to the writer's region. An agent can rule that out only for its own region.
     pub fn may_lead_to(&self, writer: &Writer) -> bool {
         writer.region != self.region || self.right(&writer.service).is_some_and(|right| right.standing.is_some())
     }
@@ -269,7 +269,8 @@ impl Leases {
         }
     }
 
-    /// As [`Self::permits_call`]; with `true` it is open here until [`Self::end_call`], and in the journal as the call.
+    /// Like [`Self::permits_call`]. If it returns true, the call is open until [`Self::end_call`]; the journal records
+    /// it as the call's start.
     pub fn begin_call(&self, service: &ServiceId, generation: Generation) -> bool {
         let now = self.clock.stamp();
         let mut state = self.lock();
@@ -286,7 +287,7 @@ impl Leases {
         }
     }
 
-    /// After a restart a call from before is open until the journal has what came of it.
+    /// Ends a call from before a restart, once the journal has its outcome.
     pub fn end_earlier_call(&self, service: &ServiceId) {
         let mut open = None;
         self.log.read(&mut |book| open = book.lease_record(service).open_call);
@@ -301,7 +302,7 @@ impl Leases {
         self.lock().get(service).filter(|kept| kept.leased).map_or(longest, |kept| kept.deadline(longest))
     }
 
-    /// What the leader is told: no floor that is not on disk.
+    /// The standings to report to the leader. They include only floors that are on disk.
     pub fn standings(&self) -> Vec<v1::LeaseStanding> {
         let now = self.clock.stamp();
         let mut on_disk = BTreeMap::new();
@@ -309,12 +310,12 @@ impl Leases {
             on_disk = book.services().map(|service| (service.clone(), book.floor(service))).collect();
         });
         let state = self.lock();
-        // Of a service without leases, too, a leader has to learn what was ordered without it.
+        // A leader must also learn of emergency orders for services without leases.
         let reported = state.iter().filter(|(_, kept)| kept.leased || kept.ordered.is_some());
         reported
             .map(|(service, kept)| {
                 let mut ack = kept.holder.ack(now);
-                // Whoever names the region that writes already does not interrupt it.
+                // Reporting the order's right keeps writes going if a person names this region as the writer.
                 ack.writes = ack.writes.max(kept.by_order().map(|own| own.generation));
                 ack.floor = ack.floor.min(on_disk.get(service).copied().unwrap_or_default());
                 mesh_proto::lease_standing(service.to_string(), &ack)
@@ -340,16 +341,17 @@ impl Leases {
         self.wanted.subscribe()
     }
 
-    /// Not waited for: until it is on disk, no standing says it.
+    /// Writes the floor in the background. No standing reports it until it is on disk.
     fn write_floor(self: &Arc<Self>, service: ServiceId, generation: Generation) {
         let leases = Arc::clone(self);
         tokio::spawn(async move {
-            // The journal has told who must know.
+            // The journal has already signalled any failure.
             let _ = leases.append(Event::Floor { service, generation }).await;
         });
     }
 
-    /// Not waited for: an agent that restarts before it is written promises nothing until a leader reports it again.
+    /// Writes the writer regions in the background. An agent that restarts before that gives no promises until a leader
+    /// reports them again.
     fn write_writers(self: &Arc<Self>, leased: &BTreeMap<ServiceId, Leased>) {
         let mut news = Vec::new();
         self.log.read(&mut |book| {
@@ -362,7 +364,7 @@ impl Leases {
         let leases = Arc::clone(self);
         tokio::spawn(async move {
             for (service, regions) in news {
-                // The journal has told who must know.
+                // The journal has already signalled any failure.
                 if leases.append(Event::Writers { service, regions }).await.is_err() {
                     return;
                 }

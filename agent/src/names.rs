@@ -1,7 +1,8 @@
 //! The name server inside the agent: it answers names with `steer: mesh-dns` as the coordinators have committed it.
 //!
-//! Answers come with the pongs, so only a leader with its quorum changes them. While there is none, the last ones stand, also
-//! over a restart. Only the agents of a region that has lost its lease do not lead clients there: others may know a newer answer.
+//! Answers arrive with the pongs, so only a leader with a quorum changes them. Without a leader, the last answers stay
+//! in effect, even across a restart. The exception: agents of a region that has lost its lease do not direct clients
+//! there, since other agents may know a newer answer.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,8 +38,8 @@ mod udp;
 use answer::{Served, Table};
 
 const FILE_NAME: &str = "names";
-/// After a start a leader is waited for. An agent that returns with a lost region would otherwise lead clients back there for a
-/// moment; without a quorum the stored answers are the right ones.
+/// How long a starting agent waits for a leader before it uses its stored answers. An agent that returns with a lost
+/// region would otherwise briefly direct clients back there. Without a quorum, the stored answers are correct.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
 const BIND_ATTEMPTS: usize = 50;
 
@@ -87,7 +88,7 @@ impl Names {
         Ok(())
     }
 
-    /// None: another name server is to be asked.
+    /// The current answers, or `None` if the resolver should ask another name server.
     fn table(&self) -> Option<Arc<Table>> {
         let is_ready = self.heard.load(Ordering::Relaxed) || self.clock.stamp().since(self.began) >= HEARD_WITHIN;
         is_ready.then(|| Arc::clone(&self.table.borrow()))

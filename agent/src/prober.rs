@@ -1,5 +1,5 @@
-//! Asks every check about every region and measures the lag of this region's replicas, and of those that it feeds. What it finds stands on the
-//! [`board`]; it decides nothing.
+//! Runs every check on every region, and measures the lag of this region's replicas and of those that it feeds. Results
+//! are published on the [`board`]; the prober decides nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use slip::Slip;
 use slots::Slots;
 use watched::{Ask, Question, Watched};
 
-/// Questions of all services together; the rest is left unasked, loudly.
+/// The most questions over all services. Further ones are not asked, and that is logged.
 pub const QUESTIONS_MAX: usize = 4096;
 
 /// Between two looks of one agent at published records.
@@ -57,7 +57,7 @@ pub trait Probes: Send + Sync {
     async fn declared_lag(&self, resource: &Declared, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
         Err(format!("nobody measures the lag of {}", resource.key()))
     }
-    /// What the name answers instead of what the manifest says for the active region, if so.
+    /// The name's actual answer, if it differs from what the manifest specifies for the active region.
     async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
         Err(format!("nobody looks at {} for {active}", traffic.record))
     }
@@ -143,7 +143,7 @@ impl Prober {
     }
 }
 
-/// Route 53 answers an account five times a second, and runs need most of that.
+/// Spreads out the record checks: Route 53 allows an account five requests a second, and runs need most of them.
 fn spread_looks_at_records(wanted: &mut BTreeMap<Subject, Question>) {
     let looks = || |question: &&mut Question| matches!(question.ask, Ask::Records { .. });
     let count = u32::try_from(wanted.values_mut().filter(looks()).count()).unwrap_or(u32::MAX);

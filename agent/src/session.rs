@@ -1,6 +1,6 @@
-//! The one session with the leader. Coordinators are tried in turn until one welcomes the agent; whatever ends a
-//! session, the next begins after a jittered pause. A leader that is out of reach is spoken to by way of another
-//! coordinator, until it has been within reach again for a while.
+//! The agent's single session with the leader. Coordinators are tried in turn until one welcomes the agent. When a
+//! session ends, the next begins after a jittered pause. An unreachable leader is contacted via another coordinator,
+//! until it has been directly reachable again for a while.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,7 +39,7 @@ mod survey;
 use stream::Opened;
 pub(crate) use stream::{denied, leased};
 
-/// Attempts without a pause, however coordinators contradict each other.
+/// The most attempts without a pause, even if coordinators contradict each other.
 const AT_ONCE_MAX: u32 = 16;
 const RECONNECT_MIN: Duration = Duration::from_millis(50);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ const RECONNECT_MAX: Duration = Duration::from_secs(2);
 pub struct Link {
     pub agent: AgentId,
     pub region: RegionId,
-    /// What the agent's name stands for.
+    /// The journal that the agent's name is bound to.
     pub journal: JournalId,
     /// Random, for this start.
     pub process: u64,
@@ -77,7 +77,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// What the leader has to know to judge this agent's word.
+    /// The report by which the leader decides whether to trust this agent's observations.
     fn self_report(&self) -> v1::SelfReport {
         let (peers, peers_dead) = self.board.peers();
         let now = self.clock.stamp();
@@ -91,7 +91,7 @@ impl Link {
 enum Ending {
     NotLeader(Option<String>),
     Lost(Loss),
-    /// A session that stands, and no Pong comes.
+    /// The session is open, but no Pong arrives.
     Silent,
     Stopped,
 }
@@ -99,9 +99,9 @@ enum Ending {
 #[derive(Debug)]
 struct Loss {
     reason: String,
-    /// It was within reach.
+    /// The coordinator was reachable.
     reached: bool,
-    /// What someone has to do first, where trying again alone does not help.
+    /// What a person has to do first, if retrying alone does not help.
     cure: Option<&'static str>,
 }
 
@@ -110,7 +110,7 @@ pub async fn run(link: &Link, stop: &CancellationToken) {
     let seeker = Mutex::new(Seeker::new(link.coordinators.clone(), link.region.clone()));
     let mut ways = Ways { link, stop, seeker: &seeker, terms: AtomicU64::new(0), patience: Patience::default() };
     let mut backoff = Backoff::seeded_by_os(RECONNECT_MIN, RECONNECT_MAX);
-    // Once between two sessions: the attempts go on, and each would say the same.
+    // Warn only once between two sessions, since every attempt would log the same.
     let mut warned = false;
     let seldom = Seldom::new();
     // Since the last welcome, and since the last pause.
@@ -183,11 +183,11 @@ struct Ways<'a> {
 }
 
 impl Ways<'_> {
-    /// Until no session is left, with whom the last one was.
+    /// Runs until no session is left. Returns the last session's target and how it ended.
     async fn keep(&mut self, mut target: Target<String>, mut opened: Opened) -> (Target<String>, Ending) {
         let mut returned = None;
         loop {
-            // One that was to pass it on may lead by now.
+            // The coordinator that was asked to pass the session on may be the leader by now.
             if !opened.passed_on {
                 target.pass_on_to = None;
             }
@@ -212,8 +212,8 @@ impl Ways<'_> {
         }
     }
 
-    /// The direct session is there before the other one is let go. The leader ends that one itself, which may be seen
-    /// first: then what has been begun is waited for.
+    /// Opens the direct session before it drops the relayed one. The leader ends the relayed session itself; if the
+    /// agent notices that first, it waits for the direct attempt in progress.
     async fn passed_on_until_direct(&self, opened: Opened, leader: &Target<String>) -> Result<Opened, Ending> {
         let beginning = AtomicBool::new(false);
         let direct = async {
@@ -235,7 +235,7 @@ impl Ways<'_> {
             ending = stream::converse(self.link, opened, self.stop) => ending,
         };
         if beginning.load(Ordering::Relaxed) && !matches!(ending, Ending::Stopped) {
-            // It begins anew only after a while, which is longer than this.
+            // A new attempt would start only after a pause that is longer than this timeout.
             if let Ok(direct) = timeout(stream::ANSWER_WITHIN, &mut direct).await {
                 return Ok(direct);
             }

@@ -1,4 +1,4 @@
-//! What Route 53's health checkers are answered: does traffic go to this agent's region?
+//! Answers Route 53's health checkers, which ask whether traffic goes to this agent's region.
 //!
 //! `GET /v1/traffic/SERVICE/REGION` answers 200 or 503, by `mesh_core::steer`. Anybody may reach it, so it says nothing that
 //! DNS does not say, and has the same bounds as the lease endpoint.
@@ -27,7 +27,7 @@ pub struct Steering {
     region: RegionId,
     clock: Arc<dyn Clock>,
     leases: Arc<Leases>,
-    /// Of each service: the last report, and when the ping left that it answered.
+    /// For each service: the last report, and when the ping that it answered was sent.
     heard: Mutex<BTreeMap<ServiceId, (News, Stamp)>>,
 }
 
@@ -44,7 +44,7 @@ impl Steering {
         for one in told.into_iter().take(SERVICES_MAX) {
             let service = ServiceId::new(one.service).map_err(wrong)?;
             if one.to.is_empty() {
-                // Nobody knows where it writes: clients stay where they are.
+                // The writing region is unknown, so keep the previous answer.
                 news.extend(heard.remove(&service).map(|known| (service, known)));
                 continue;
             }

@@ -7,9 +7,9 @@ use std::process::{Command, ExitCode, Stdio};
 
 use rustix::process::{Signal, getpgrp, kill_process_group};
 
-/// As a shell says that a program could not be started.
+/// The shell's exit code for a program that could not be started.
 const EXIT_NOT_STARTED: u8 = 127;
-/// As a shell says that a signal ended it.
+/// The shell's base exit code for a program that a signal ended.
 const EXIT_SIGNAL: i32 = 128;
 
 /// Ends with the program's exit code. The agent leads no process of this group, so that all of it can be killed at once.

@@ -1,4 +1,4 @@
-//! Is this process woken when it asked to be? If not, its time-outs say nothing about others.
+//! Measures whether this process wakes up on time. If it does not, its timeouts are no evidence about others.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,12 +9,12 @@ use mesh_runtime::systemd;
 use crate::clock::{Clock, Stamp};
 
 const SLEEP: Duration = Duration::from_millis(250);
-/// A slip is told of for so long: the answers that it spoilt have been replaced by then.
+/// How long a slip is reported. The answers that it spoiled have been replaced by then.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// Slips of this much and less are the machine's everyday, and are not kept.
+/// Slips up to this length are normal and are not recorded.
 const EVERYDAY: Duration = Duration::from_millis(50);
 
-/// The latenesses of a moment ago; at most one for each sleep of that time.
+/// The recent delays, at most one for each sleep.
 #[derive(Default)]
 pub struct Timers(Mutex<VecDeque<(Stamp, Duration)>>);
 
@@ -28,7 +28,7 @@ impl Timers {
         }
     }
 
-    /// The greatest lateness of a moment ago.
+    /// The greatest recent delay.
     pub fn worst(&self, now: Stamp) -> Duration {
         let slips = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         slips.iter().filter(|(at, _)| steady(*at, now) < REMEMBERED).map(|(_, late)| *late).max().unwrap_or_default()

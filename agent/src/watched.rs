@@ -1,4 +1,4 @@
-//! What those see who watch this agent: its health checks, and its state as metrics, read when somebody asks.
+//! Monitoring of this agent: its health checks, and its state as metrics, computed on request.
 
 use std::sync::Arc;
 

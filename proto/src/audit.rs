@@ -111,7 +111,7 @@ pub fn command_bytes(record: &AuditRecord) -> u64 {
     record.erased_bytes.max(record.command.len() as u64)
 }
 
-/// Its command was taken out: what it said is not known any more, but for the hash.
+/// Whether the record's command was erased, so that only its hash remains.
 pub fn is_without_content(record: &AuditRecord) -> bool {
     record.command.is_empty()
 }

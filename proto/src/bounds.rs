@@ -1,5 +1,5 @@
-//! How much a message may hold. Texts that the core composes out of others have a larger bound than those, so that
-//! what was accepted once can always be stored and read again.
+//! Size limits of messages. Texts that the core composes have a larger limit than their parts, so that anything that
+//! was once accepted can always be stored and read again.
 
 use std::time::Duration;
 

@@ -39,7 +39,7 @@ pub(crate) trait Codec<C, W> {
     fn decode(self, wire: W, at: At<'_>) -> Decoded<C>;
 }
 
-/// A core type that stands on the wire as `W`. If it takes several fields there, `W` is a tuple and `at` is the first.
+/// A core type that is encoded as `W`. If it takes several fields on the wire, `W` is a tuple and `at` is the first.
 pub(crate) trait Field<W>: Sized {
     /// An error in a list of messages names the index.
     const IS_MESSAGE: bool = false;
@@ -101,7 +101,7 @@ impl<C, W> Codec<C, W> for Custom<C, W> {
     }
 }
 
-/// A text that the sender cuts to so many bytes, so that the receiver does not refuse it.
+/// A text that the sender truncates to this many bytes, so that the receiver does not refuse it.
 pub(crate) struct Clipped(pub usize);
 
 impl Codec<String, String> for Clipped {

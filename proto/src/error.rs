@@ -9,7 +9,7 @@ pub(crate) type Decoded<T> = Result<T, DecodeError>;
 pub struct DecodeError {
     /// The message that was decoded, as in the .proto files.
     pub message: &'static str,
-    /// Way from the message to the wrong field; empty when the message as a whole is wrong.
+    /// The path from the message to the invalid field; empty if the message as a whole is invalid.
     pub path: String,
     pub reason: String,
 }

@@ -15,7 +15,7 @@ pub fn sha256(bytes: &[u8]) -> Hash32 {
     Hash32(Sha256::digest(bytes).into())
 }
 
-/// Of all that a reader gives.
+/// The SHA-256 of everything that `reader` yields.
 pub fn sha256_of(mut reader: impl Read) -> io::Result<Hash32> {
     let mut hash = Sha256::new();
     let mut block = vec![0; BLOCK_BYTES];

@@ -1,5 +1,5 @@
-//! Carries one order out: the part of a leader and of a quorum, for one run. Each round starts from the full state; a decision is
-//! on disk before anything follows from it.
+//! Carries out one emergency order, in the role of leader and quorum for that one run. Each round starts from the full
+//! state, and a decision is on disk before anything acts on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,15 +27,15 @@ use crate::journal::IntentId;
 use crate::journal::Ordered;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Other agents are told of the order so often, and count as silent after [`AGENT_SILENCE`].
+/// How often the order is sent to other agents. They count as silent after [`AGENT_SILENCE`].
 const JOIN_EVERY: Duration = Duration::from_secs(1);
 const AGENT_SILENCE: Duration = Duration::from_secs(6);
-/// Whoever hears a leader says so within this time, before anything is decided.
+/// How long other agents get to report that they hear a leader, before anything is decided.
 const FIRST_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
-/// Decisions of one round: what is due after them is seen in the next.
+/// The most decisions in one round. The next round handles the rest.
 const DECISIONS_MAX: usize = 256;
 
-/// An order in hand, as those see it who ask about it.
+/// A handle to an order in progress, for status requests.
 pub struct Conductor {
     pub run: RunId,
     shown: watch::Receiver<v1::EmergencyRunResponse>,
@@ -52,10 +52,10 @@ struct Conduct {
     fleet: Fleet,
     decisions: Decisions,
     peers: Peers,
-    /// When nobody renewed a lease any more.
+    /// The time from which no lease was renewed any more.
     began: Stamp,
     leases_end_after: Duration,
-    /// As the engine counts silence.
+    /// The time from which the engine counts an agent's silence.
     led_since: Timestamp,
     again: Arc<AtomicBool>,
     shown: watch::Sender<v1::EmergencyRunResponse>,
@@ -114,13 +114,13 @@ impl Conductor {
         self.again.store(true, Ordering::Relaxed);
     }
 
-    /// It goes on no more: a leader was heard, or the disk failed.
+    /// Whether the order has stopped, because a leader was heard or the disk failed.
     pub fn has_ended(&self) -> bool {
         self.task.is_finished()
     }
 }
 
-/// What the run is decided from, whatever is heard later.
+/// Captures the initial state of the run. Later reports do not change it.
 fn begin_with(emergency: &Emergency, order: &Order, wire: v1::EmergencyOrder) -> Result<v1::EmergencyBegun, Status> {
     let list = emergency.known.list();
     let service = order.plan.service.as_str();
@@ -165,9 +165,10 @@ impl Conduct {
         self.show(Some(ended));
     }
 
-    /// Until a leader is heard, with the reason. What was done is kept from then on by the coordinators and people.
+    /// Runs until a leader is heard, and returns the reason for stopping. The coordinators and people take over from
+    /// there.
     async fn run(&mut self) -> Result<String, String> {
-        // An agent that has joined ends older rights for good, also where the order goes no further.
+        // Ask first: an agent that joins ends older rights permanently, even if the order goes no further.
         self.first_answers().await;
         if let Some((agent, why)) = self.peers.refused() {
             return Ok(format!("agent {agent} takes no part: {why}"));
@@ -276,7 +277,7 @@ impl Conduct {
         Ok(())
     }
 
-    /// What the state refuses changes nothing, and is not written.
+    /// Applies and records a command. A refused command changes nothing and is not written.
     async fn commit(&mut self, command: Command) -> Result<(), String> {
         let now = self.emergency.now();
         let mut next = self.fleet.clone();
@@ -294,7 +295,7 @@ impl Conduct {
         for (agent, step, direction, _) in self.open_intents() {
             let Some(job) = engine::job(&self.fleet, &self.run, &step, direction, now) else { continue };
             if agent == self.emergency.agent {
-                // An outcome that is there already is taken with the others.
+                // If the outcome exists already, it is collected with the others.
                 self.emergency.executor.offer(job);
             } else {
                 self.peers.carry(&agent, &job);

@@ -1,4 +1,4 @@
-//! The log of one order: first what it began with, then each decision, synced before anything follows from it.
+//! The log of one order: its initial state, then each decision, synced before anything acts on it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -24,7 +24,7 @@ pub struct Stored {
 }
 
 impl Decisions {
-    /// With what was decided before, if this agent was at this run already. Blocks.
+    /// Opens the log, and returns the earlier decisions if this agent has worked on the run before. Blocking.
     pub fn open(data_dir: &Path, run: &str) -> Result<(Self, Option<Stored>), String> {
         let directory = data_dir.join(DIRECTORY);
         let path = directory.join(run);
@@ -37,7 +37,7 @@ impl Decisions {
         };
         let (records, whole) = whole_frames(&bytes);
         if whole < bytes.len() {
-            // The last record was torn by a crash: nothing followed from it.
+            // A crash tore the last record, so nothing has acted on it.
             let file = OpenOptions::new().write(true).open(&path).map_err(say)?;
             file.set_len(u64::try_from(whole).unwrap_or(u64::MAX)).and_then(|()| file.sync_all()).map_err(say)?;
         }
@@ -78,7 +78,7 @@ impl Decisions {
     }
 }
 
-/// The records up to the first that is not whole, and where that begins.
+/// The records before the first incomplete one, and the offset of that one.
 fn whole_frames(bytes: &[u8]) -> (Vec<&[u8]>, usize) {
     let (mut records, mut rest) = (Vec::new(), bytes);
     while let Frame::Whole { body, rest: behind } = frame::decode(rest) {

@@ -19,7 +19,7 @@ pub struct Knowledge {
 }
 
 impl Knowledge {
-    /// With what was reported to the process before.
+    /// Loads what leaders reported before this process started.
     pub fn open(directory: &Path) -> Arc<Self> {
         let file = directory.join(FILE_NAME);
         let stored = std::fs::read(&file).ok().map(|bytes| v1::Watchlist::decode(bytes.as_slice()));

@@ -1,4 +1,5 @@
-//! Other agents that take part: they let nothing older write, and those of the old region close it.
+//! The other agents that take part in an order. They stop older generations from writing, and those of the old region
+//! close it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +21,7 @@ use tonic::transport::Channel;
 use crate::clock::Clock;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Requests that are out at once: one to each agent, and one for each of its steps.
+/// The most requests in flight: one to each agent, and one for each of its steps.
 const ASKED_MAX: usize = 128;
 
 pub struct Peers {
@@ -73,7 +74,7 @@ impl Peers {
         (text(joined), text(silent))
     }
 
-    /// As the engine sees the agents of other regions than `own`, whose agent does its own work.
+    /// The engine's view of the agents outside `own`. In that region, this agent does the work itself.
     pub fn presence(&self, own: &RegionId) -> BTreeMap<AgentId, AgentPresence> {
         let heard = lock(&self.heard);
         let others = self.peers.iter().filter(|(_, peer)| peer.region != *own);
@@ -102,7 +103,7 @@ impl Peers {
         self.tell(&v1::EmergencyJoinRequest { only_asked: true, ..Default::default() });
     }
 
-    /// Tells every agent of the order, those again that did not answer.
+    /// Sends the order to every agent, including those that did not answer before.
     pub fn join(&mut self, granted: bool) {
         self.tell(&v1::EmergencyJoinRequest { granted, ..Default::default() });
     }
@@ -136,7 +137,7 @@ impl Peers {
         }
     }
 
-    /// Has the agent carry a step out, and asks how it stands.
+    /// Asks the agent to carry out a step, and to report its status.
     pub fn carry(&mut self, agent: &AgentId, job: &Job) {
         let seq = job.token.intent;
         let Some(peer) = self.peers.get(agent).filter(|_| self.asked.len() < ASKED_MAX) else { return };

@@ -1,4 +1,4 @@
-//! What people and other agents ask of this one.
+//! The emergency RPCs that people and other agents call on this agent.
 
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ impl Rpc for Served {
                 self.0.agent, self.0.region, plan.to
             )));
         }
-        // Two people may give it at once: the second comes back to what the first has begun.
+        // Two people may submit the order at once. The second request attaches to the run that the first has started.
         let _beginning = self.0.beginning.lock().await;
         if let Some(shown) = self.0.in_hand(&plan.service, &run, asked.again)? {
             return Ok(Response::new(shown));
@@ -87,7 +87,7 @@ impl Rpc for Served {
         let refused = |why: String| Ok(Response::new(v1::EmergencyJoinResponse { refused: Some(why) }));
         let begun = self.0.has_begun(&signed.order);
         match self.0.hears_leader(begun) {
-            // It has not looked for a leader yet, and is asked again.
+            // This agent has not looked for a leader yet. The caller retries.
             Some(why) if !self.0.gate.was_led() => return Err(Status::unavailable(why)),
             Some(why) => return refused(why),
             None => {}
@@ -127,7 +127,7 @@ impl Rpc for Served {
 }
 
 impl Emergency {
-    /// How the order stands, if this agent has it in hand. `again`: a person has just given it.
+    /// The status of the order, if this agent is conducting it. `again`: a person has just submitted it.
     fn in_hand(
         &self,
         service: &ServiceId,
@@ -152,7 +152,7 @@ impl Emergency {
         }
     }
 
-    /// Only what two people have signed, and only in this region.
+    /// Accepts only a step that two people have signed and that belongs to this region.
     fn check_step(&self, order: &Order, job: &Job) -> Result<(), Status> {
         let run = order.run().map_err(|refused| refusal(&refused))?;
         let step = order.plan.step(&job.step);

@@ -20,7 +20,7 @@ impl Executor {
             },
         };
         match (observation, &job.action) {
-            // Nothing is under way: it would follow the agents' answers.
+            // No change is in progress: the name would follow the agents' answers.
             (Observation::Pending { note }, Action::SteerMove { .. }) => (CheckVerdict::Ready, note),
             (observation, _) => verdict(observation),
         }
@@ -31,7 +31,7 @@ fn verdict(observation: Observation) -> (CheckVerdict, String) {
     match observation {
         Observation::Satisfied { read_back } => (CheckVerdict::Satisfied, read_back),
         Observation::Ready { before } => (CheckVerdict::Ready, before),
-        // The step waits for such a change to end by itself.
+        // The step would wait for that change to finish.
         Observation::Pending { note } => (CheckVerdict::Ready, format!("a change is under way: {note}")),
         Observation::Blocked { reason } | Observation::WritesAlone { reason } => (CheckVerdict::Blocked, reason),
         Observation::Denied { reason } => (CheckVerdict::Denied, reason),

@@ -1,5 +1,5 @@
-//! Does an intent make progress at its provider? What the leader is told of it while the intent is open, so that nobody has
-//! to wait for the end of the step's time to learn that a region does not answer.
+//! Tracks whether an open intent makes progress at its provider. Stalls are reported to the leader, so that people
+//! learn that a region does not answer without waiting for the step's timeout.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ const STALLS_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
 pub struct Pulse {
-    /// When the look began that is not answered yet.
+    /// When the observation in progress began.
     looking: Option<Since>,
-    /// Since when no look was answered.
+    /// Since when no observation has been answered.
     silent: Option<(Since, String)>,
     /// Since when the provider has been carrying the change out.
     pending: Option<(Since, String)>,

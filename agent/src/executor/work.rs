@@ -108,7 +108,7 @@ impl Worker<'_> {
             self.shared.clock.sleep(POLL_MIN).await;
             return Ok(());
         };
-        // Asked after `begin`: a newer generation that is taken from here on waits for this call.
+        // Checked after `begin`: a newer generation that is accepted from now on waits for this call.
         if self.is_stale(entry) || task.withdrawn.is_cancelled() {
             return Ok(());
         }
@@ -125,7 +125,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// A process that was stopped just before it signs must not sign with permission that ended meanwhile.
+    /// Rechecks the permission just before a request is signed, since the process may have been suspended until after
+    /// it expired.
     fn permit(&self) -> Arc<dyn Fn() -> bool + Send + Sync> {
         let (gate, job) = (Arc::clone(&self.shared.gate), self.job().clone());
         Arc::new(move || gate.permits(&job))
@@ -135,10 +136,10 @@ impl Worker<'_> {
         let job = self.as_the_provider_sees_it(entry);
         tracing::info!(run = %job.run, step = %job.step, intent = %job.token, "calling");
         if let Action::RunProgram { program } = &job.action {
-            // It has what is left of the step's time.
+            // The program gets the rest of the step's time.
             let spent = self.work.elapsed(self.shared.clock.stamp());
             let job = Job { time_left: job.time_left.saturating_sub(spent), ..job.clone() };
-            // It may take hours: two people can go on without it meanwhile.
+            // The program may take hours. Reporting it as pending lets two people continue without it.
             let running = Observation::Pending { note: "the command is running".to_owned() };
             task.pulse().record_observation(&running, self.shared.clock.stamp());
             let calling = while_permitted(self.permit(), self.shared.provider.call(&job, before));

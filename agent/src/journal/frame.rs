@@ -6,7 +6,7 @@
 pub const BODY_MAX: usize = 5 * 1024 * 1024;
 pub const HEADER_LEN: usize = 12;
 
-/// What stands at the front of some bytes.
+/// The result of decoding the start of a byte slice.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
     End,
@@ -36,7 +36,7 @@ pub fn decode(bytes: &[u8]) -> Frame<'_> {
     whole(bytes).map_or(Frame::Broken, |(body, rest)| Frame::Whole { body, rest })
 }
 
-/// Is there a whole frame anywhere in `bytes`? Then what stands before it was not the last thing written.
+/// Whether `bytes` contains a whole frame anywhere. If so, damage before it is not a torn last write.
 pub fn holds_a_frame(bytes: &[u8]) -> bool {
     (0..bytes.len()).any(|at| bytes.get(at..).and_then(whole).is_some())
 }

@@ -11,14 +11,15 @@ use tokio::sync::watch;
 use super::frame::BODY_MAX;
 use super::{Book, Event, Journal, JournalError, Record, record};
 
-/// With so many records waiting, a notice waits for the disk as everything else does.
+/// With this many records unsynced, a notice waits for the disk like any other record.
 const UNSYNCED_MAX: usize = 64;
 
 /// Where the executor writes what it is about to do. A test's log can stop between any two records.
 #[async_trait]
 pub trait Log: Send + Sync {
-    /// Returns when the record is on disk. There is one exception: that a notice beside the runs was accepted is written with the
-    /// next record, at the latest with the start of its call. It promises nothing, and the leader offers it again after a crash.
+    /// Returns when the record is on disk. One exception: the acceptance of a notice outside of runs is written with
+    /// the next record, at the latest with the start of its call. It promises nothing, and the leader offers the notice
+    /// again after a crash.
     async fn append(&self, record: Record) -> Result<(), JournalError>;
 
     /// Shows what the records on disk add up to. `look` must be quick.
@@ -82,7 +83,7 @@ impl Inner {
         blocking::run(move || self.write(&mut disk)).await.unwrap_or(Err(JournalError::Failed))
     }
 
-    /// The number of the record. None: nobody has to wait for it.
+    /// Queues the record and returns its number, or `None` if the caller need not wait for the write.
     fn add(&self, record: Record) -> Option<u64> {
         let mut waiting = lock(&self.waiting);
         let is_notice = matches!(&record.event, Event::Accepted(job) if notice::is_beside_runs(job));
@@ -96,7 +97,8 @@ impl Inner {
         (!may_wait).then_some(waiting.added)
     }
 
-    /// Writes all that waits. Once a write has failed every later one does, so no task takes a lost record for written.
+    /// Writes all queued records. After a failed write all later ones fail, so no task mistakes a lost record for
+    /// written.
     fn write(&self, disk: &mut Disk) -> Result<(), JournalError> {
         let (records, last) = {
             let mut waiting = lock(&self.waiting);

@@ -1,4 +1,4 @@
-//! Prolongs a right that nobody renews: asks every agent of the ask list for a promise, again and again.
+//! Extends a right that no leader renews, by repeatedly asking every agent of the ask list for a promise.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use super::{Leases, Round};
 
 /// How often a right that runs out is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Of one agent. A round is worth a lease; what takes longer than this is not waited for.
+/// How long to wait for one agent's answer. A round gains only one lease length, so slower answers are not awaited.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Requests that are out at once, over all services.
+/// The most requests in flight, over all services.
 const ASKED_MAX: usize = 256;
 
 /// Runs until `stop`.
@@ -48,7 +48,7 @@ pub async fn run(leases: Arc<Leases>, identities: Arc<Identities>, stop: Cancell
     }
 }
 
-/// A connection that is kept: it connects again by itself.
+/// A cached connection to the agent. It reconnects automatically.
 fn channel(
     channels: &mut BTreeMap<AgentId, (String, Channel)>,
     identities: &Arc<Identities>,

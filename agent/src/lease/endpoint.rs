@@ -3,8 +3,9 @@
 //! It is what a proxy or a load balancer on the writer's path checks (HAProxy: `option httpchk`, `on-marked-down
 //! shutdown-sessions`). No answer counts as no: a stopped agent closes the fence.
 //!
-//! For the same reason nobody who merely reaches the port may keep it from answering. A connection serves one request and
-//! lasts [`REQUEST_WITHIN`] at most. Where too many are open, the oldest one of the address that has the most makes room.
+//! For the same reason, a client that merely reaches the port must not be able to block the endpoint. A connection
+//! serves one request and lasts at most [`REQUEST_WITHIN`]. If too many are open, the oldest one of the address that
+//! has the most is closed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -36,7 +37,7 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(2);
 pub const CONNECTIONS_MAX: usize = 256;
 /// Open connections of one address.
 pub const PER_ADDRESS_MAX: usize = 64;
-/// After a connection could not be accepted, for want of descriptors.
+/// The pause after a connection could not be accepted, for lack of file descriptors.
 const REST: Duration = Duration::from_millis(10);
 
 struct Open {
@@ -107,7 +108,7 @@ fn surplus(open: &[IpAddr], address: IpAddr) -> Option<usize> {
 async fn converse(stream: TcpStream, routes: Router) {
     let service = TowerToHyperService::new(routes);
     let served = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-    // An error or too long a time is the client's: it has no answer, which is a no.
+    // On an error or a timeout the client gets no answer, which counts as a no.
     match timeout(REQUEST_WITHIN, served).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(error = &error as &dyn std::error::Error, "a request to an endpoint"),

@@ -18,15 +18,15 @@ use super::{Leases, asking, endpoint, peers};
 use crate::config::LeaseConfig;
 use crate::emergency::{self, Emergency};
 
-/// Promises that are being written when the agent stops.
+/// How long a stopping agent waits for promises that are being written.
 const DRAIN: Duration = Duration::from_secs(1);
 
-/// Bound before anything starts, so that a wrong address is told at once.
+/// The listeners, bound before anything starts so that a wrong address is reported at once.
 pub struct Serving {
     endpoint: Option<TcpListener>,
     promises: Option<Box<dyn Listener>>,
     pub promise_address: Option<String>,
-    /// What people order while no coordinator answers is served with the promises.
+    /// Emergency orders are served on the same listener as promises.
     emergency: Option<Arc<Emergency>>,
 }
 
@@ -58,8 +58,8 @@ impl Serving {
         self
     }
 
-    /// An agent that listens on every address is reached at the one from which it reaches the coordinators. In a container it is
-    /// another one after each restart.
+    /// If the agent listens on all addresses, advertises the one from which it reaches the coordinators. In a
+    /// container, that address changes with each restart.
     pub fn towards(mut self, coordinators: &[String]) -> Self {
         let bound = self.promise_address.as_ref().and_then(|address| address.parse::<SocketAddr>().ok());
         if let Some(bound) = bound.filter(|address| address.ip().is_unspecified()) {
@@ -69,7 +69,7 @@ impl Serving {
         self
     }
 
-    /// Promises are asked for there, and others are told `address`.
+    /// Serves promises on `listener`, and advertises `address` to other agents.
     pub fn promises_at(mut self, listener: Box<dyn Listener>, address: String) -> Self {
         (self.promises, self.promise_address) = (Some(listener), Some(address));
         self

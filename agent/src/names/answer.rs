@@ -1,4 +1,4 @@
-//! What a question is answered, without any I/O: the records of a name, or why there are none (RFC 1034, RFC 2308).
+//! Computes the answer to a DNS query, without I/O: the records of a name, or why there are none (RFC 1034, RFC 2308).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -88,8 +88,8 @@ impl Table {
         Self { existing: existing(zones.keys()), zones, names: BTreeMap::new(), is_whole: false }
     }
 
-    /// Replaces all names by those that a leader reports. One without records keeps those that it had: nobody knows where its
-    /// service writes.
+    /// Replaces all names with those that a leader reports. A name reported without records keeps its old ones, since
+    /// the writing region of its service is unknown.
     pub fn take(&mut self, told: Vec<Served>) -> Result<(), String> {
         let mut names = BTreeMap::new();
         for served in told {
@@ -106,7 +106,7 @@ impl Table {
         Ok(())
     }
 
-    /// What an earlier process had: a leader may have reported other names since.
+    /// Loads the names that an earlier process stored. A leader may have reported other names since.
     pub fn restore(&mut self, stored: Vec<Served>) -> Result<(), String> {
         self.take(stored)?;
         self.is_whole = false;
@@ -121,14 +121,14 @@ impl Table {
         self.names.values().map(|answers| &answers.served).collect()
     }
 
-    /// `draw`: a random number, by which one of several weighted record sets is chosen. `may_lead_to`: clients, as far as this
-    /// agent knows.
+    /// `draw` is a random number that chooses among weighted record sets. `may_lead_to` returns whether clients may be
+    /// directed to a writer, as far as this agent knows.
     pub fn reply(&self, name: &Name, kind: RecordType, draw: u32, may_lead_to: &dyn Fn(&Writer) -> bool) -> Reply {
         let mut asked = name.to_ascii();
         asked.truncate(asked.trim_end_matches('.').len());
         asked.make_ascii_lowercase();
         let Some((origin, zone)) = self.zone_of(&asked) else { return Reply::refused() };
-        // Nobody gets a copy of the zone.
+        // Zone transfers are refused.
         if matches!(kind, RecordType::AXFR | RecordType::IXFR) {
             return Reply::refused();
         }
@@ -255,7 +255,7 @@ impl Reply {
         Self { code: ResponseCode::NoError, is_authoritative: true, answers, authority: Vec::new() }
     }
 
-    /// The SOA says for how long.
+    /// A negative answer. The SOA says how long it may be cached.
     fn nothing(zone: &Zone, code: ResponseCode) -> Self {
         Self { code, is_authoritative: true, answers: Vec::new(), authority: vec![zone.soa.clone()] }
     }

@@ -12,7 +12,7 @@ use hickory_server::zone_handler::MessageResponseBuilder;
 use super::Names;
 use super::answer::Reply;
 
-/// What passes every network in one piece (DNS flag day 2020).
+/// The largest datagram that passes every network unfragmented (DNS flag day 2020).
 const UDP_BYTES_MAX: u16 = 1_232;
 const UDP_BYTES_MIN: u16 = 512;
 
@@ -20,7 +20,7 @@ const UDP_BYTES_MIN: u16 = 512;
 pub(super) enum Via {
     Tcp,
     Udp,
-    /// From a network that has asked too often: it is told to ask again over TCP.
+    /// From a network that has exceeded its rate limit. The answer asks the client to retry over TCP.
     UdpBeyondLimit,
 }
 

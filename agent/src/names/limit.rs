@@ -10,7 +10,7 @@ use crate::clock::Stamp;
 /// Full answers a second. A busy resolver asks once a TTL for each name and type.
 const PER_SECOND: u32 = 200;
 const BURST: u32 = 2 * PER_SECOND;
-/// Networks that are counted; when there are more, all begin anew.
+/// The most networks that are tracked. Beyond that, all counters are reset.
 const NETWORKS_MAX: usize = 65_536;
 
 #[derive(Default)]

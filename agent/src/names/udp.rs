@@ -11,7 +11,7 @@ use super::limit::Limit;
 
 /// Longer than any question that resolvers send.
 const QUESTION_BYTES_MAX: usize = 4_096;
-/// An error that lasts must not take a core.
+/// Keeps a persistent error from using up a CPU core.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
 
 /// Serves until it is dropped.

@@ -20,11 +20,11 @@ use super::slots::{Slot, Slots};
 use super::watched::{Ask, Question};
 use crate::clock::{Clock, Stamp};
 
-/// A failure that took so much longer than its time-out was seen by a process that was held up itself.
+/// If a failure took this much longer than its timeout, the agent's own process was stalled.
 const HELD_UP: Duration = Duration::from_secs(1);
-/// The pause after a count, in times that it took.
+/// The pause after a count, as a multiple of the time that the count took.
 const COUNT_REST: u32 = 10;
-/// No room at all for a turn is a slip that costs this agent its vote (`core/detect`).
+/// The slip that is recorded when a turn finds no slot. It costs this agent its vote (`core/detect`).
 const LOST_TURN: Duration = Duration::from_secs(1);
 
 pub(super) struct Asker {
@@ -41,7 +41,7 @@ pub(super) struct Asker {
     pub count: Counting,
 }
 
-/// Of a table that is counted, by the clock that nobody sets.
+/// The times of a table's counts, by the monotonic clock.
 #[derive(Default)]
 pub(super) struct Counting {
     rest_until: Duration,
@@ -72,8 +72,8 @@ impl Asker {
         self.clock.stamp().monotonic
     }
 
-    /// A turn without a slot is lost: its signal grows old, and that check loses this agent's vote. How late a turn begins, and
-    /// that there is no room though the region's share has some, says how far the agent may be trusted at all.
+    /// Waits for a slot. A turn without one is lost: its signal ages, and that check loses this agent's vote. A late
+    /// start, or a lack of slots although the region's share has room, counts against the agent as a whole.
     async fn slot(&self, turn: Turn) -> Option<Slot> {
         let begins = self.clock.stamp();
         self.slip.note(begins.monotonic.saturating_sub(turn.at), begins);
@@ -135,8 +135,8 @@ impl Asker {
         }
     }
 
-    /// Reading a whole table costs its owner: it is done for one part in [`COUNT_REST`] of the time at most. What was counted
-    /// stands while the other region cannot be asked, growing old.
+    /// Counts the items of a table. A full read costs the table's owner money, so it takes at most one part in
+    /// [`COUNT_REST`] of the time. While the other region is unreachable, the last count stays in effect and ages.
     async fn count(&mut self, count: &Count, from: RegionId) -> Option<(Reading, Timestamp, Seen)> {
         let began = self.clock.stamp();
         if began.monotonic < self.count.rest_until {
@@ -149,7 +149,7 @@ impl Asker {
         let reason = match answer {
             Some(Ok((there, here))) => {
                 self.count.last = Some(began.monotonic);
-                // As of when it began: what was written since may be missing here.
+                // Dated at the start of the count: later writes may be missing here.
                 return Some((Reading::Items { from, there, here }, began.unix(), Seen::measured(now, began.unix())));
             }
             Some(Err(reason)) => reason,
@@ -159,7 +159,7 @@ impl Asker {
         (!stands).then(|| (Reading::Unknown { reason }, now.unix(), Seen::measured(now, now.unix())))
     }
 
-    /// The probe bounds itself; this bounds one that does not.
+    /// A second timeout, for a probe that fails to enforce its own.
     async fn bounded<T>(&self, asked: impl Future<Output = T>) -> Option<T> {
         let most = self.question.timeout.saturating_mul(2);
         tokio::select! {
@@ -169,7 +169,8 @@ impl Asker {
         }
     }
 
-    /// A stopped process finds every time-out past when it goes on.
+    /// Turns a very late failure into unknown: a process that was suspended finds all its timeouts expired when it
+    /// resumes.
     fn trusted(&self, answer: Answer, began: Stamp) -> Answer {
         let took = self.clock.stamp().since(began);
         match answer {
@@ -192,8 +193,8 @@ impl Asker {
         (reading, now.unix(), hysteresis.seen(now))
     }
 
-    /// Of the time when it was measured. When it cannot be read the last measurement stands, growing old: it is what
-    /// the loss to expect is told from.
+    /// The lag, dated at its measurement. If it cannot be read, the last measurement stays in effect and ages, since
+    /// the expected loss is computed from it.
     fn lag(
         &mut self,
         replica: &str,

@@ -50,8 +50,8 @@ struct Posted {
 }
 
 impl Board {
-    /// A signal of another kind than the last wakes the session, and so does each failure, of which one makes an outage long
-    /// enough. Another value of the same kind goes out with the next round.
+    /// Publishes a signal. A change of kind wakes the session, and so does every failure, since any one may make an
+    /// outage long enough to count. A new value of the same kind is sent with the next round.
     pub fn publish(&self, signal: Signal, seen: Seen) {
         let subject =
             Subject { service: signal.service.clone(), region: signal.region.clone(), name: signal.subject.clone() };
@@ -72,7 +72,7 @@ impl Board {
         }
     }
 
-    /// Nobody asks this any more.
+    /// Removes a subject that is no longer probed.
     pub fn retract(&self, subject: &Subject) {
         self.lock().posted.remove(subject);
     }
@@ -81,8 +81,8 @@ impl Board {
         self.lock().posted.values().map(|posted| posted.signal.clone()).collect()
     }
 
-    /// What was published after number `after`, as it is told at `now`, and the newest number. After 0 it is everything,
-    /// earlier lags too.
+    /// The signals published after number `after`, with their ages at `now`, and the newest number. If `after` is 0,
+    /// returns everything, including earlier lags.
     pub fn news(&self, after: u64, now: Stamp) -> (Vec<v1::Signal>, u64) {
         let state = self.lock();
         let newer = state.posted.values().filter(|posted| posted.number > after);
@@ -113,7 +113,7 @@ impl State {
         for Posted { signal, .. } in self.posted.values() {
             match signal.reading {
                 Reading::Passing { .. } => alive.insert(&signal.region),
-                // Whoever gets an answer is not cut off: a standby may fail its checks because it is idle.
+                // An agent that gets an answer is not cut off. A standby may fail its checks because it is idle.
                 Reading::Failing { .. } if signal.answered => alive.insert(&signal.region),
                 Reading::Failing { .. } => failing.insert(&signal.region),
                 Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => false,
@@ -124,7 +124,7 @@ impl State {
 }
 
 impl Posted {
-    /// The lags to keep behind `next`, of another time of measurement each.
+    /// The earlier lags to keep when `next` arrives, each with a different time of measurement.
     fn earlier(self, next: &Signal) -> VecDeque<(Signal, Seen)> {
         let is_lag = |signal: &Signal| matches!(signal.reading, Reading::ReplicaLag { .. });
         let mut lags = self.lags;

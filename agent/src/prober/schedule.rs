@@ -1,29 +1,29 @@
-//! When a question's turns are. Each is reckoned from the first, not from the end of the one before it: a slow probe
-//! loses turns, and makes no other late. When in its turn it is asked is drawn anew each time: a region that fails at a
-//! steady beat of an interval's fraction would otherwise fail whenever it is looked at, and so for all observers.
+//! Schedules the turns of a question. Each turn is computed from the first, not from the end of the previous one, so a
+//! slow probe loses turns but delays no others. The moment within a turn is random each time. Otherwise a region that
+//! fails periodically, in step with the interval, could fail at every probe of every observer.
 
 use std::time::Duration;
 
 use rand::Rng;
 
-/// Of the interval: the part of a turn in which its question is asked; the rest is for a slot that is waited for.
+/// The fraction of the interval in which a turn's question is asked. The rest allows for waiting for a slot.
 const SPREAD: f64 = 0.9;
-/// Of the interval: so much later in its turn than the one before at most. Two questions lie at most one and a half
-/// intervals apart, which `mesh_core::detect` counts on.
+/// How much later in its turn a question may be than the previous one, as a fraction of the interval. So two questions
+/// are at most one and a half intervals apart, which `mesh_core::detect` relies on.
 const LATER_MAX: f64 = 0.5;
-/// Of the interval: the first answers come soon, and not all at once.
+/// The fraction of the interval in which the first question is asked: soon, but not all at once.
 const FIRST: f64 = 0.5;
 
 /// Times are of the steady clock.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    /// Of the first turn on the grid; one comes before it, so that the first answer is early.
+    /// The start of the first turn on the grid. One extra turn precedes it, so that the first answer comes early.
     anchor: Duration,
     interval: Duration,
     first: Option<Duration>,
     /// Turns on the grid that were given out or lost.
     turns: u64,
-    /// Of the interval: when in its turn the last one was.
+    /// The last question's offset within its turn, as a fraction of the interval.
     offset: f64,
 }
 
@@ -51,7 +51,7 @@ impl Schedule {
             let turns = passed.as_nanos() / self.interval.as_nanos().max(1);
             u64::try_from(turns).unwrap_or(u64::MAX).saturating_add(1)
         });
-        // One that has begun already may still be asked while it lasts, if nothing was asked in it.
+        // A turn that has already begun can still be used, if nothing was asked in it.
         let turn = self.turns.max(begun.saturating_sub(1));
         let lost = turn.saturating_sub(self.turns);
         self.turns = turn.saturating_add(1);

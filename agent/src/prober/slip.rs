@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::clock::Stamp;
 
-/// A slip is told of for so long: the answers that it spoilt have been replaced by then.
+/// How long a slip is reported. The answers that it spoiled have been replaced by then.
 const REMEMBERED_S: u64 = 10;
 const SLOTS: usize = 10;
 
@@ -25,7 +25,7 @@ impl Slip {
         }
     }
 
-    /// The greatest lateness of a moment ago.
+    /// The greatest recent delay.
     pub fn worst(&self, now: Stamp) -> Duration {
         let second = now.monotonic.as_secs();
         let slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);

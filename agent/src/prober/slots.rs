@@ -9,7 +9,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each is a connection to something that may be dead, and a file descriptor (1,024 where nobody raised the limit).
 pub const AT_ONCE: usize = 512;
-/// About one region. A probe lasts a second by default and is asked every ten: room for 2,560 of a dead region.
+/// The most concurrent probes of one region. By default a probe lasts a second and runs every ten, so this allows 2,560
+/// probes of a dead region.
 pub const AT_ONCE_A_REGION: usize = 256;
 /// Regions of all services together; beyond them all share one.
 const REGIONS_MAX: usize = 256;
@@ -23,7 +24,7 @@ pub struct Slots {
 
 pub struct Share(#[allow(dead_code, reason = "it is held")] OwnedSemaphorePermit);
 
-/// While it is held the probe counts.
+/// A probe counts as running while it holds its slot.
 pub struct Slot {
     _share: Share,
     _of_all: OwnedSemaphorePermit,
@@ -37,14 +38,14 @@ impl Default for Slots {
 }
 
 impl Slots {
-    /// A place in the region's share. That there is none is no wonder when the region is dead.
+    /// Waits for a place in the region's share. A full share is normal when the region is dead.
     ///
     /// `None` only if the slots were closed, which nobody does.
     pub async fn share(&self, about: &RegionId) -> Option<Share> {
         self.of(about).acquire_owned().await.ok().map(Share)
     }
 
-    /// That there is none, with a share in hand, means that this agent is overloaded.
+    /// Waits for a slot. If none is free although the caller has a share, this agent is overloaded.
     pub async fn slot(&self, share: Share) -> Option<Slot> {
         let of_all = Arc::clone(&self.all).acquire_owned().await.ok()?;
         Some(Slot { _share: share, _of_all: of_all })

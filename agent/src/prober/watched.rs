@@ -1,4 +1,4 @@
-//! What a watched service makes an agent ask.
+//! The questions that an agent asks for a watched service.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use super::board::Subject;
 
 /// How often replication lag is looked at.
 const LAG_EVERY: Duration = Duration::from_secs(5);
-/// A replica of PostgreSQL is asked itself, and tells the present: the age of the last answer counts as loss.
+/// A PostgreSQL replica is queried directly and reports its current lag. The age of the last answer counts as loss.
 const REPLAY_LAG_EVERY: Duration = Duration::from_secs(1);
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
-/// A count is repeated so often at most; a long one makes longer pauses.
+/// The shortest interval between counts. A slow count is followed by a longer pause.
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 /// The largest table that is counted takes two sides of 16 s, at two pages a second.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(50);
-/// How often a name is looked at that somebody else may have changed back.
+/// How often a DNS name is checked, in case somebody else has changed it back.
 const RECORDS_EVERY: Duration = Duration::from_secs(30);
-/// Looks wait for each other: Route 53 answers few a second.
+/// Record checks queue behind each other, since Route 53 allows few requests a second.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Whatever a manifest says, nothing is asked more often than this.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -52,14 +52,14 @@ pub enum Ask {
     },
     PostgresqlLag {
         instance: Box<PostgresInstance>,
-        /// Asked too: a replica may not know that it hears nothing any more.
+        /// The primary is queried too: a replica may not know that it no longer receives anything.
         primary: Option<Box<PostgresInstance>>,
     },
-    /// Of the copy in the subject's region.
+    /// The lag of the copy in the subject's region.
     DeclaredLag {
         resource: Box<Declared>,
     },
-    /// Of the region that the agent is in, which serves.
+    /// The DNS records of the agent's own region, which is the active one.
     Records {
         traffic: Box<TrafficRecord>,
     },
@@ -100,7 +100,7 @@ impl Watched {
         checks.chain(lags).chain(self.counts(here)).chain(self.records(here)).collect()
     }
 
-    /// What clients are led by, where the service is active.
+    /// The checks of the DNS records, which only agents of the active region make.
     fn records(&self, here: &RegionId) -> impl Iterator<Item = (Subject, Question)> {
         let traffic = self.manifest.traffic.iter().filter(|_| self.active == *here);
         traffic.map(|traffic| {
@@ -111,7 +111,7 @@ impl Watched {
         })
     }
 
-    /// What safety rules want counted, if a service may come here.
+    /// The item counts that safety rules need, if this region is a standby of the service.
     fn counts(&self, here: &RegionId) -> Vec<(Subject, Question)> {
         let rules =
             self.manifest.safety.iter().filter(|_| self.active != *here && self.manifest.regions.contains_key(here));

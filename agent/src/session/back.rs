@@ -1,4 +1,4 @@
-//! Back from a session that another coordinator passes on to one with the leader itself, once that has answered for a while.
+//! Detects when a relayed session can return to a direct one: once the leader has answered directly for a while.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,13 +28,13 @@ pub async fn until_mended(address: &str, identities: &Arc<Identities>, patience:
     }
 }
 
-/// Over a connection of its own: one that was made before the cut might be stuck.
+/// Probes the leader over a new connection, since one from before the outage might be stuck.
 async fn answers(address: &str, identities: &Arc<Identities>) -> bool {
     let Ok(channel) = grpc::connect(address, identities) else { return false };
     let mut health = HealthClient::new(channel);
     match timeout(ANSWER_WITHIN, health.check(HealthCheckRequest::default())).await {
         Ok(Ok(_)) => true,
-        // A refusal has come all the way, too.
+        // A refusal also proves that the leader is reachable.
         Ok(Err(status)) => !matches!(status.code(), Code::Unavailable | Code::Unknown),
         Err(_) => false,
     }

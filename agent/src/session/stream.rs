@@ -32,30 +32,32 @@ use crate::journal::record::intent_id;
 use crate::lease::Leased;
 use crate::prober::watched::Watched;
 
-/// Ours that the leader has not taken yet.
+/// The most outgoing messages that the leader has not received yet.
 const OUTBOUND_MAX: usize = 256;
 /// For a connection and for a Welcome.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const PING_EVERY: Duration = Duration::from_secs(1);
-/// Of the shortest lease, so that no lost answer ends a right. Leases of 4 s and more are renewed each second.
+/// Pings per length of the shortest lease, so that one lost answer does not end a right. Leases of 4 s and more are
+/// renewed every second.
 const PING_SHARE: u32 = 4;
 const PING_MIN: Duration = Duration::from_millis(250);
-/// Without a Pong for so long another coordinator is tried: permission lasts 5 s, so there is time to find one.
+/// After this long without a Pong, another coordinator is tried. Permission lasts 5 s, so there is time to find one.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// As much of the shortest lease; the rest is for another way to the leader. Longer than from one Pong to the next.
+/// The silence limit is the shortest lease divided by this, which leaves time to reach the leader another way. The
+/// limit stays longer than the time between two Pongs.
 const SILENCE_SHARE: u32 = 3;
 const SILENCE_MIN: Duration = Duration::from_millis(1_500);
 /// An outcome that is not acknowledged is sent again in the same session: its commit may have failed.
 const REPORT_AGAIN: Duration = Duration::from_secs(5);
-/// What was seen since the last time is told at least so often: the leader counts on it (`core/detect`).
+/// New observations are reported at least this often. The leader relies on that (`core/detect`).
 const SIGNALS_EVERY: Duration = Duration::from_secs(1);
-/// News that wake the session are told together when they come so close to each other: a lost region fails hundreds of probes.
+/// Urgent signals within this interval are sent together, since a lost region fails hundreds of probes.
 const SIGNALS_APART: Duration = Duration::from_millis(100);
 const SIGNALS_PER_MESSAGE: usize = 256;
 /// Halts, checks and acknowledgements that are being worked on.
 const TASKS_MAX: usize = 256;
 
-/// Of an agent that is not who it says it is; every coordinator repeats them.
+/// The codes that refuse an agent's identity. Every coordinator would answer the same.
 const REFUSALS: [Code; 4] =
     [Code::PermissionDenied, Code::Unauthenticated, Code::InvalidArgument, Code::FailedPrecondition];
 
@@ -66,7 +68,7 @@ struct Conversation<'a> {
     tasks: JoinSet<()>,
     last_pong: Instant,
     signals_sent: u64,
-    /// What this leader was last told; none at first.
+    /// The stalls that were last reported to this leader; `None` before the first report.
     stalls: Option<Vec<(IntentId, StallKind, String)>>,
     /// Events of AWS Health that were reported in this session, and when.
     events: BTreeMap<String, Instant>,
@@ -89,13 +91,13 @@ fn ping_every(link: &Link) -> Duration {
     link.leases.shortest().map_or(PING_EVERY, |lease| lease / PING_SHARE).clamp(PING_MIN, PING_EVERY)
 }
 
-/// For how long an answer is waited for: as long as a lease allows, until every coordinator has been tried so. After that as
+/// How long to wait for an answer: as long as the leases allow until every coordinator has been tried once, then as
 /// long as the slowest link may take.
 pub fn answer_within(link: &Link, attempts: usize) -> Duration {
     if attempts < link.coordinators.len() { silence_max(link).min(ANSWER_WITHIN) } else { ANSWER_WITHIN }
 }
 
-/// As far as a Welcome, within `limit`.
+/// Opens a session and waits up to `limit` for the Welcome.
 pub async fn begin(
     link: &Link,
     target: &Target<String>,
@@ -138,7 +140,7 @@ pub async fn begin(
     }
 }
 
-/// From before they told it, coordinators say nothing.
+/// Records the coordinator's region. Older coordinators do not report it.
 fn learn(seeker: &Mutex<Seeker<String>>, target: &Target<String>, region: String) {
     if let Ok(region) = RegionId::new(region) {
         super::lock(seeker).learn(&target.address, region);
@@ -149,7 +151,7 @@ fn not_leader(not: v1::NotLeader) -> Ending {
     Ending::NotLeader(not.leader.filter(|leader| !leader.is_empty()))
 }
 
-/// Until its end.
+/// Runs the session until it ends.
 pub async fn converse(link: &Link, opened: Opened, stop: &CancellationToken) -> Ending {
     let Opened { outbound, mut inbound, .. } = opened;
     link.gate.session_started();
@@ -295,7 +297,7 @@ impl Conversation<'_> {
 
     fn hear_pong(&mut self, pong: v1::Pong) -> Result<(), String> {
         self.link.names.hear(pong.served)?;
-        // Before the gate tells of it: whoever waits for both finds both.
+        // Update the leases before the gate wakes its waiters, so that a task that needs both finds both.
         if let Some(sent) = self.link.gate.sent(pong.nonce) {
             self.link.leases.hear(pong.leases, sent)?;
             self.link.steering.hear(pong.steered, sent)?;
@@ -405,7 +407,7 @@ impl Conversation<'_> {
         }
     }
 
-    /// Each again after a while, until it is answered.
+    /// Reports each AWS Health event, and repeats the report until it is answered.
     fn report_events(&mut self) {
         let (now, events) = (Instant::now(), self.link.aws_events.all());
         self.events.retain(|id, _| events.iter().any(|event| event.id == *id));
@@ -418,7 +420,7 @@ impl Conversation<'_> {
         }
     }
 
-    /// Only when it says something else: its age is the leader's from the first report on.
+    /// Reports the stalls only when they change. The leader tracks their age from the first report.
     fn report_stalls(&mut self) {
         let stalls = self.link.executor.stalls();
         let said: Vec<_> =
@@ -465,8 +467,8 @@ impl Conversation<'_> {
     }
 }
 
-/// Who speaks neither to this agent nor as the leader any more. By whom they were denied and when is for people, who ask the
-/// coordinators.
+/// The identities that may neither call this agent nor act as the leader. Who denied them and when is left empty;
+/// people get that from the coordinators.
 pub(crate) fn denied(list: &v1::Watchlist) -> Denied {
     let denial = |reason: &String| Denial { reason: reason.clone(), by: String::new(), at: Timestamp::default() };
     list.denied.iter().filter_map(|one| Some((one.holder.parse().ok()?, denial(&one.reason)))).collect()

@@ -4,7 +4,7 @@ use mesh_core::clients::{Clients, Moved};
 
 use super::prelude::*;
 
-/// A manifest that says nothing of them has the same bytes as before it could.
+/// Omits the default, so that a manifest without `clients` has the same encoding as before that key existed.
 pub(super) const IF_ANY: Custom<Clients, Option<v1::Clients>> = Custom {
     encode: |clients| (*clients != Clients::default()).then(|| clients.into()),
     decode: |wire, at| wire.map_or_else(|| Ok(Clients::default()), |wire| PLAIN.decode(wire, at)),

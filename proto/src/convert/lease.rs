@@ -40,7 +40,7 @@ oneofs! {
     };
 }
 
-/// An agent's standing as it goes to the leader. What is left of a promise is rounded up, the time without one down.
+/// Encodes an agent's standing for the leader. `promise_left` is rounded up, and `free_for` down.
 pub fn standing(service: String, ack: &Ack) -> v1::LeaseStanding {
     let Ack { floor, promise_left, free_for, writes, asks } = ack;
     let round_up = u64::from(promise_left.subsec_nanos() % 1_000_000 != 0);
@@ -54,7 +54,7 @@ pub fn standing(service: String, ack: &Ack) -> v1::LeaseStanding {
     }
 }
 
-/// The other way.
+/// Decodes an agent's standing.
 pub fn ack(wire: &v1::LeaseStanding) -> Ack {
     Ack {
         floor: Generation(wire.floor),

@@ -104,7 +104,7 @@ impl TryFrom<v1::RdsInstance> for RdsInstance {
     }
 }
 
-/// Absent where nothing is said, as older versions wrote it.
+/// Returns `None` for an empty placement, which matches the encoding of older versions.
 pub(super) fn encode_placement(placement: &Placement) -> Option<v1::RdsPlacement> {
     let Placement { subnet_group, kms_key, parameter_group } = placement.clone();
     let wire = v1::RdsPlacement { subnet_group, kms_key, parameter_group };

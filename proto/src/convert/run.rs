@@ -44,7 +44,7 @@ oneofs! {
     };
 }
 
-/// Older runs expect what their plans say.
+/// Runs stored by older versions have no expected loss of their own, so the plan's is used.
 fn loss_from_plan(mut wire: v1::Run) -> v1::Run {
     wire.loss = wire.loss.or_else(|| wire.plan.as_ref()?.loss.clone());
     wire
