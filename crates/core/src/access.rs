@@ -98,10 +98,10 @@ impl FromStr for Identity {
 
 const AGENT_SESSION: &str = "/mesh.v1.AgentSession/Open";
 
-/// Every RPC of the mesh, as `/mesh.v1.SERVICE/METHOD`, and the roles that may call it. A coordinator passes on what
-/// people ask, and agents' sessions, with the rights of the one who asked: its own certificate asks for none of it, and it
-/// speaks for nobody in anything else ([`may_pass_on`]).
-/// Health and reflection are open to every certificate of the mesh.
+/// Every RPC of the mesh, as `/mesh.v1.SERVICE/METHOD`, and the roles that may call it. A coordinator passes on
+/// people's requests and agents' sessions with the rights of the original caller. Its own certificate grants none of
+/// these calls, and it may act for others in nothing else ([`may_pass_on`]). Health and reflection are open to every
+/// certificate of the mesh.
 pub const TABLE: &[(&str, &[Role])] = {
     use Role::{Admin, Agent, Approver, Coordinator, Operator, Viewer};
     const READ: &[Role] = &[Viewer, Operator, Approver, Admin];
@@ -175,8 +175,8 @@ pub fn is_allowed(role: Role, path: &str) -> bool {
     TABLE.iter().any(|(listed, roles)| *listed == path && roles.contains(&role))
 }
 
-/// May a coordinator call `path` in the name of `role`? What people ask, and an agent's session, and nothing else: neither
-/// an agent's promises nor a certificate's renewal, and nothing of what coordinators say to each other.
+/// Whether a coordinator may call `path` on behalf of `role`. Only people's requests and an agent's session qualify;
+/// promises, certificate renewals and calls between coordinators do not.
 pub fn may_pass_on(role: Role, path: &str) -> bool {
     let passed_on = match role {
         Role::Viewer | Role::Operator | Role::Approver | Role::Admin => path.starts_with("/mesh.v1.Operator/"),
@@ -186,7 +186,7 @@ pub fn may_pass_on(role: Role, path: &str) -> bool {
     passed_on && is_allowed(role, path)
 }
 
-/// Fewest owners of enrolled keys from which on a further enrolment or a change of membership needs two of them.
+/// Once this many owners have enrolled keys, a further enrolment or a change of membership needs two of them.
 pub const OWNERS_BEFORE_TWO_PERSON: usize = 2;
 /// Signatures that a two-person decision needs, of different owners.
 pub const APPROVALS_NEEDED: usize = 2;

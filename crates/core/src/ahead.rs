@@ -9,10 +9,9 @@ use crate::plan::STEPS_MAX;
 use crate::run::Cause;
 use crate::verdict::Verdict;
 
-/// The intents and grants that become due by `command`, each by those before it, in the order in which they must be
-/// applied. Foresight, not permission: each is checked again when it is applied, against what was committed by then.
-/// `flying`: commands about the same service that were proposed before this one and may not be applied yet. `bars`: does
-/// the leader keep this command back, in this state?
+/// The intents and grants that become due through `command`, directly or indirectly, in the order in which they must be
+/// applied. This is only a prediction: each is checked again when it is applied. `flying`: earlier proposals about the
+/// same service that may not be applied yet. `bars`: whether the leader holds a command back in a given state.
 pub fn after(
     fleet: &Fleet,
     view: &View,
@@ -113,7 +112,7 @@ fn only(fleet: &Fleet, id: &ServiceId, view: &View) -> Fleet {
     }
 }
 
-/// Calls in the present target that hold a change of target up: their agents are asked to give them up first.
+/// The calls in the current target that block a change of target. Their agents are asked to give them up first.
 pub fn in_the_way(fleet: &Fleet, command: &Command) -> Vec<(ServiceId, AgentId, IntentSeq)> {
     if let Command::ChangeTarget { run, plan, plan_hash, safety, .. } = command {
         fleet.holds_target(run, plan, *plan_hash, safety)

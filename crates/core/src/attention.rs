@@ -69,14 +69,14 @@ pub(crate) fn in_full(text: &str, remedies: &[Remedy]) -> String {
     std::iter::once(text.to_owned()).chain(remedies).collect()
 }
 
-/// Of all services, most urgent first; of equals the oldest.
+/// The items of all services, by urgency and then by age.
 pub fn items(fleet: &Fleet, now: Timestamp) -> Vec<Item> {
     let mut items: Vec<Item> = fleet.services.keys().flat_map(|service| of_service(fleet, service, now)).collect();
     items.sort_by(|a, b| (a.kind, a.since, &a.service).cmp(&(b.kind, b.since, &b.service)));
     items
 }
 
-/// Of one service, most urgent first.
+/// The items of one service, most urgent first.
 pub fn of_service(fleet: &Fleet, id: &ServiceId, now: Timestamp) -> Vec<Item> {
     let Some(service) = fleet.services.get(id) else { return Vec::new() };
     let mut items = derived(fleet, service, now);
@@ -93,7 +93,7 @@ pub fn of_service(fleet: &Fleet, id: &ServiceId, now: Timestamp) -> Vec<Item> {
             });
         }
     }
-    // It says what the other says, and for how long it has lasted.
+    // `Overdue` includes what `Unprotected` says, plus its duration.
     if items.iter().any(|item| item.kind == Kind::Overdue) {
         items.retain(|item| item.kind != Kind::Unprotected);
     }
@@ -119,7 +119,7 @@ pub(crate) fn derived(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<I
     items
 }
 
-/// For the kinds that are committed with their sentence.
+/// The remedies for the kinds of episode that are committed with their text.
 pub(crate) fn noted_remedies(kind: Kind, service: &ServiceId, episode: &Episode) -> Vec<Remedy> {
     let to = &episode.to;
     let why = || Remedy::new("See which rule blocks it", format!("meshctl why-not {service}"));

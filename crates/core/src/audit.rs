@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{RunId, ServiceId};
 
-/// One line of the audit: made by `apply`, chained by whoever stores it.
+/// One line of the audit. `apply` creates it, and the store adds it to the chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditNote {
     /// Who asked: a SPIFFE id, or `mesh` for the leader's own decisions.

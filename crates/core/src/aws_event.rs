@@ -33,13 +33,14 @@ pub const REPEATED: &str = "You may get this twice: the mesh could not check whe
 /// Longest list of channels in [`sent_by`], in bytes. A longer one is replaced by [`ALL_MISSED`].
 const MISSED_LEN_MAX: usize = 2_000;
 const ALL_MISSED: &str = "all channels";
-/// SQS keeps what nobody took for four days, by default, and no event comes again after that.
+/// How long an event is remembered. SQS keeps a message for four days by default, so none is redelivered after this.
 pub const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Others wait in the queues. Those of which people know leave before their time.
+/// The most events that are remembered; others wait in the queues. Events that people were notified of are dropped
+/// early to make room.
 pub const EVENTS_MAX: usize = 2_000;
 /// By then the second region has reported it, too, or does not hear of events.
 const HEARD_TWICE_WITHIN: Duration = Duration::from_secs(3600);
-/// Services that one event is sent by, each with the channels that no other has: more do not fit its record.
+/// The most services whose channels carry one event. More do not fit in its record.
 pub const CARRIERS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +100,7 @@ impl AwsFacts {
         format!("{}\n{}\nSee how your services are:\n  meshctl status", self.code, self.text)
     }
 
-    /// As people are notified of it who may know it already.
+    /// These facts, marked as a possible repeat.
     pub fn repeated(&self) -> Self {
         if self.is_repeated() {
             return self.clone();
@@ -140,15 +141,15 @@ impl AwsEvent {
         self.notes.values().flat_map(|episode| episode.told.values()).all(episode::is_settled)
     }
 
-    /// People have heard of it, and it does not come again as a new one.
+    /// Whether the event may be dropped: people were notified, and it will not arrive again as a new one.
     fn may_leave(&self, now: Timestamp) -> bool {
         let age = now.since(self.at);
         age >= KEPT || ((self.heard_in.len() > 1 || age >= HEARD_TWICE_WITHIN) && self.is_settled())
     }
 }
 
-/// What an agent sends itself when there is no quorum that could have it sent: to each channel once, SNS in its own region.
-/// `repeated`: nobody can tell whether another agent sends it, too.
+/// The notices that an agent sends itself when there is no quorum: one to each channel, with SNS in its own region.
+/// `repeated`: another agent may be sending them, too.
 pub fn alone<'m>(
     manifests: impl Iterator<Item = &'m Manifest>,
     region: &RegionId,

@@ -227,7 +227,7 @@ const REPEAT_MIN: Duration = Duration::from_secs(60);
 const REPEAT_MAX: Duration = Duration::from_secs(24 * 3600);
 const ADDRESS_HINT: &str = "like oncall@example.com, without a name";
 
-/// Mail servers know best; this keeps out what could not be one, and what could add a header.
+/// A loose check that leaves the rest to mail servers. It rejects text that cannot be an address or could add a header.
 fn is_address(text: &str) -> bool {
     let allowed = |c: char| c.is_ascii_graphic() && !"<>()[],;:\\\"".contains(c);
     let parts = text.split_once('@').filter(|(user, host)| !user.is_empty() && !host.is_empty() && !host.contains('@'));

@@ -19,7 +19,7 @@ pub use crate::manifest::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT
 pub const SOON: Duration = Duration::from_secs(60);
 /// Route 53 answers an alias of a load balancer with this TTL.
 const ALIAS_TTL: Duration = Duration::from_secs(60);
-/// Of the names in the measurements.
+/// The TTL of the names in the measurements.
 const MEASURED_TTL: Duration = Duration::from_secs(5);
 
 /// One kind of client, as it was measured.
@@ -34,14 +34,14 @@ pub struct Client {
 /// Seconds until a client works with the new region. None: it never did, or not within three minutes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measured {
-    /// Of HTTP, gRPC and proxies.
+    /// An HTTP or gRPC client, or a proxy.
     Web {
         /// The old region goes on serving, as after a planned move.
         planned: Option<u64>,
         /// The old address falls silent, as when a region is lost.
         silent: Option<u64>,
     },
-    /// Of PostgreSQL.
+    /// A PostgreSQL client.
     Database {
         /// The fence ends its sessions, and refuses new ones.
         refused: Option<u64>,
@@ -120,7 +120,7 @@ pub const CLIENTS: &[Client] = &[
     ),
 ];
 
-/// Of [`CLIENTS`], in their order.
+/// The names of [`CLIENTS`], in the same order.
 #[allow(clippy::indexing_slicing, reason = "the compiler evaluates it")]
 pub const NAMES: [&str; CLIENTS.len()] = {
     let mut names = [""; CLIENTS.len()];
@@ -229,8 +229,8 @@ pub fn longest_ttl<'a>(names: impl Iterator<Item = &'a TrafficRecord>) -> Durati
     ttl.max().unwrap_or_default()
 }
 
-/// Whom a changed name does not move away from the load balancers of `region`, and what does. The times are AWS's defaults: what
-/// is set there is not read.
+/// Describes the clients that stay on the load balancers of `region` after a DNS change, and what moves them. The times
+/// are AWS's defaults; the actual settings are not read.
 pub fn stay_connected(manifest: &Manifest, region: &RegionId) -> Vec<String> {
     let sets = manifest.traffic.iter().filter_map(|record| record.active.get(region)).flatten();
     let hosts = sets.flat_map(|set| match &set.data {

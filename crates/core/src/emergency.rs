@@ -19,9 +19,9 @@ use crate::planner::{self, Evidence};
 use crate::run::{Approval, Cause, Need, Run, RunState, run_id};
 use crate::time::Timestamp;
 
-/// For people to look at a plan, wake a second one and sign. What was true then may not be later.
+/// Long enough for a person to review a plan, wake a second person and sign. An older plan may be out of date.
 pub const PLAN_AGE_MAX: Duration = Duration::from_secs(3600);
-/// The clocks of a laptop and of an agent.
+/// The greatest accepted difference between the clocks of a laptop and of an agent.
 const CLOCKS_APART_MAX: Duration = Duration::from_secs(300);
 /// Nobody may have heard a leader for this long. An election takes 1.5 s, a restart of all coordinators less than this.
 pub const SILENCE_MIN: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ pub struct Known {
     pub manifest: Manifest,
     pub version: u64,
     pub active: RegionId,
-    /// The highest that it has heard of.
+    /// The highest generation that the agent knows.
     pub generation: Generation,
 }
 
@@ -111,7 +111,8 @@ pub fn plan(known: &Known, to: &RegionId, now: Timestamp) -> Result<Plan, Refuse
     Ok(plan)
 }
 
-/// May an agent that knows this carry the order out? `begun`: it has done so already, and heard of the generation by that.
+/// Checks that an agent with this knowledge may carry out the order. `begun`: it has already started the order, and
+/// knows its generation from that.
 pub fn check(known: &Known, order: &Order, begun: bool, now: Timestamp) -> Result<(), Refused> {
     let plan = &order.plan;
     if plan.kind != PlanKind::Failover {
@@ -120,7 +121,7 @@ pub fn check(known: &Known, order: &Order, begun: bool, now: Timestamp) -> Resul
     if order.made_at > now.plus(CLOCKS_APART_MAX) {
         return Err(Refused::OfTheFuture);
     }
-    // What was begun is brought to its end.
+    // An order that has begun is finished, regardless of its age.
     if now.since(order.made_at) > PLAN_AGE_MAX && !begun {
         return Err(Refused::TooOld(now.since(order.made_at)));
     }
@@ -190,7 +191,7 @@ pub fn consent(run: &Run, order: &Order, approvals: &[Approval], now: Timestamp)
     }
 }
 
-/// Whoever gives the command again wants what failed to be tried again.
+/// Retries the failed steps when a person submits the order again.
 pub fn again(run: &Run) -> Option<Command> {
     let failed = matches!(&run.state, RunState::Held { need: Need::Decision { .. }, .. });
     failed.then(|| Command::Retry { run: run.id.clone(), by: BY.to_owned() })
@@ -243,7 +244,7 @@ fn give(fleet: &mut Fleet, now: Timestamp, command: &Command) -> Result<(), Refu
     }
 }
 
-/// Without what only coordinators can do or know.
+/// The manifest without the parts that need coordinators.
 fn carried_out(manifest: &Manifest) -> Manifest {
     let mut manifest = manifest.clone();
     manifest.safety.retain(|rule| !rule.rule.is_about_data());

@@ -21,7 +21,7 @@ const HANDED_ON_WITHIN: Duration = Duration::from_secs(100);
 pub(crate) const ROUND: Duration = Duration::from_secs(300);
 /// What comes back within this time after its end is the same episode: a link that flaps pages once.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
-/// Reminders of one notice. Who has not answered so many does not read the channel.
+/// The most reminders of one notice. If this many go unanswered, nobody reads the channel.
 const REMINDERS_MAX: u64 = 100;
 /// In a mail server's answer, and in the `topic` of [`Telling::Published`]: the receivers that the server refused follow.
 pub const NOT_TO: &str = "; not to ";
@@ -68,7 +68,7 @@ pub enum Kind {
     Recovered,
     /// A coordinator held another state than the others. It concerns no service: `status` shows it with the coordinators.
     Replica,
-    /// The authority that issues the mesh's certificates ends soon, or a program's certificate was not renewed. It concerns no
+    /// The mesh's certificate authority expires soon, or a program's certificate was not renewed. It concerns no
     /// service: `doctor` shows it.
     Certificate,
     /// AWS Health has an event. People are notified; nobody has to act.
@@ -186,7 +186,7 @@ impl Kind {
         self.needs_a_person() && !matches!(self, Self::Drill)
     }
 
-    /// Is a notice sent for it that is only for what is urgent?
+    /// Whether this kind is also sent to notices that take only urgent matters.
     pub const fn pages(self) -> bool {
         self.needs_a_person_now() || matches!(self, Self::Replica | Self::Certificate | Self::Test)
     }
@@ -224,7 +224,7 @@ pub enum Telling {
         seq: IntentSeq,
         topic: String,
         at: Timestamp,
-        /// When another agent had it first, which is lost and may have published it.
+        /// When the notice was first assigned to another agent, which is lost and may have published it.
         first_at: Option<Timestamp>,
     },
     Published {
@@ -258,7 +258,7 @@ impl Episode {
         Self { at, subject, to: to.clone(), text, told, refused: BTreeSet::new(), ended: None, acknowledged: None }
     }
 
-    /// For what a step of a run publishes to the topics of SNS, or nobody else needs to hear.
+    /// Removes the SNS notices. Used if a step of the run publishes the news, or nobody else needs it.
     pub(crate) fn without_topics(&mut self, manifest: &Manifest) {
         self.told.retain(|step, _| sent_as(manifest, step).is_none_or(|notice| notice.topics().is_none()));
     }
@@ -415,8 +415,8 @@ impl Episode {
     }
 }
 
-/// Every channel once that wants to hear of this kind, however many services share it. One that reaches anybody else as well is
-/// another channel: some people may be notified twice, and nobody is left out.
+/// The channels that subscribe to this kind, each once, however many services share it. A channel that also reaches
+/// other people counts as a different one: some people may be notified twice, but nobody is left out.
 pub(crate) fn channels<'m>(
     manifests: impl Iterator<Item = &'m Manifest>,
     kind: Kind,
@@ -434,7 +434,7 @@ pub(crate) fn channels<'m>(
         .collect()
 }
 
-/// Does the notice want to hear of this kind?
+/// Whether the notice subscribes to this kind.
 pub(crate) fn is_for(notice: &Notice, kind: Kind) -> bool {
     notice.severity == Severity::Info || kind.pages()
 }
@@ -517,7 +517,7 @@ fn is_fifo(topic: &str) -> bool {
     topic.ends_with(".fifo")
 }
 
-/// The name under which agents know it: no run has it, since theirs end in a generation.
+/// The run id under which agents know a service's notices. No real run has it, since their ids end in a generation.
 pub fn run_name(service: &ServiceId) -> Option<RunId> {
     RunId::new(format!("{service}-note")).ok()
 }

@@ -72,8 +72,8 @@ impl Work {
         self.started.age(now)
     }
 
-    /// A newer generation of the service, or a newer intent at the same effect, was taken. Where only a program's check is left to
-    /// pass, nothing of the older generation can be changed: another run of the service does not end that wait.
+    /// Whether a newer generation of the service, or a newer intent for the same effect, was accepted. An intent that
+    /// only waits for a program's check changes nothing, so another run of the service does not end that wait.
     pub fn is_stale(&self, entry: &Entry, book: &Book) -> bool {
         let only_waits = matches!(
             &self.job.action,

@@ -1,5 +1,5 @@
-//! What AWS publishes and no call tells: names of its partitions, hosted zones of its load balancers, the meaning of its
-//! states. `tests/facts.py` compares these tables with AWS's newest public service models.
+//! Facts that AWS documents but no API returns: names of its partitions, hosted zones of its load balancers, the
+//! meaning of its states. `tests/facts.py` compares these tables with AWS's newest public service models.
 
 pub mod ecr;
 pub mod elb;

@@ -15,39 +15,40 @@ pub(crate) const ONLY_STANDALONE: &str = r#"{"standalone":true}"#;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Findings {
-    /// Of a look or a wait: the target's database has no primary. Somebody has promoted it, and clients may write there.
+    /// From a check or a wait: the target's database has no primary. Somebody has promoted it, and clients may write
+    /// there.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub standalone: bool,
-    /// Of a look: the replica has a source and does not replicate, for this reason.
+    /// From a check: why the replica does not replicate although it has a source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication_broken: Option<String>,
-    /// Of a fence: the copy that the provider kept of what the closed region had.
+    /// From a fence: the snapshot of the closed region's data that the provider kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
-    /// Of a PostgreSQL fence: the timeline of the closed server.
+    /// From a PostgreSQL fence: the timeline of the closed server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeline: Option<u32>,
-    /// Of a PostgreSQL fence: the end of the closed server's log.
+    /// From a PostgreSQL fence: the end of the closed server's log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_lsn: Option<u64>,
-    /// Of a PostgreSQL promotion: the timeline that the server left.
+    /// From a PostgreSQL promotion: the timeline that the server left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_timeline: Option<u32>,
-    /// Of a PostgreSQL promotion: where the server left that timeline.
+    /// From a PostgreSQL promotion: where the server left that timeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_at: Option<Lsn>,
-    /// Of a promotion that could count its loss, as time or as bytes.
+    /// From a promotion that could measure its loss: the loss as time or as bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub measured_loss_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub measured_loss_bytes: Option<u64>,
-    /// Of a promotion without a fence: what the old primary was seen to have beyond the target.
+    /// From a promotion without a fence: the bytes that the old primary was seen to have beyond the target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_bytes_at_least: Option<u64>,
-    /// Of a promotion without a fence: the target has every write up to this time.
+    /// From a promotion without a fence: the target has every write up to this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicated_through_ms: Option<Timestamp>,
-    /// Of a promotion without a fence: the last lags that were published, each with its time.
+    /// From a promotion without a fence: the last published lags, each with its time.
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "write_lags")]
     pub replica_lag: Vec<(Timestamp, Duration)>,
 }

@@ -8,7 +8,7 @@ use crate::ids::RegionId;
 use crate::plan::Action;
 use crate::verdict::Verdict;
 
-/// What kind of thing stands in the way: it decides which command is recommended. In the order in which it is told.
+/// The kind of obstacle, which decides the recommended command. The variants are in reporting order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
@@ -59,7 +59,7 @@ impl Cause {
         Self::ALL.into_iter().find(|cause| cause.name() == name)
     }
 
-    /// What is missing where this look is stopped.
+    /// The cause to report when this check fails.
     pub(crate) const fn of_look(action: &Action) -> Self {
         if action.looks_at_replica() {
             Self::Replica

@@ -83,6 +83,6 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ordered {
     pub generation: Generation,
-    /// This agent's region may write by it, until something newer is heard of.
+    /// The order lets this agent's region write, until the agent learns of a newer generation.
     pub writes: bool,
 }

@@ -50,11 +50,11 @@ pub enum Conclusion {
     Nothing {
         text: String,
     },
-    /// It would act, were it not for this.
+    /// The mesh would act, but `text` describes what blocks it.
     Blocked {
         text: String,
     },
-    /// Mode `notify`: a person is told.
+    /// Mode `notify`: a person is notified.
     Notify {
         to: RegionId,
         text: String,

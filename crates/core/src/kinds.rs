@@ -57,9 +57,9 @@ pub struct Deed<R, D> {
     pub does: D,
     pub from: RegionId,
     pub to: RegionId,
-    /// Of a step that changes capacity, and of its undo: the look that recorded the capacity before.
+    /// For a step that changes capacity, and for its undo: the check that recorded the previous capacity.
     pub as_of: Option<StepId>,
-    /// Of a step of a move that waits for replication: the lag that is small enough.
+    /// For a step of a move that waits for replication: the greatest acceptable lag.
     pub lag_max: Duration,
 }
 
@@ -89,7 +89,7 @@ pub struct Permissions {
 
 #[derive(Debug)]
 pub struct Change {
-    /// Of the statement.
+    /// The name of the IAM statement.
     pub name: &'static str,
     pub actions: &'static [&'static str],
     pub resources: Vec<Arn>,
@@ -111,7 +111,7 @@ pub trait Declares {
     /// Its key in a resource of the manifest.
     const KEY: &'static str;
     const DOC: &'static str;
-    /// What tells how far a copy is behind its source. None: nothing does.
+    /// The signal that shows how far a copy is behind its source, if there is one.
     const LAG: Option<&'static str> = None;
     /// What messages call its part in one region.
     const NOUN: &'static str = Self::KEY;
@@ -377,7 +377,7 @@ kinds! {
 }
 
 impl Declared {
-    /// Has it one writer, whose place a failover changes by a promotion?
+    /// Whether the resource has one writer, which a failover moves by a promotion.
     pub fn is_promoted(&self) -> bool {
         let Some(region) = self.names().into_keys().next().cloned() else { return false };
         self.acts(&region, &region).iter().any(|act| act.facts().role == Role::Promote)

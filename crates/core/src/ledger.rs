@@ -1,7 +1,7 @@
 //! The leader's memory of leases: when it last answered one for each region, and what the agents acknowledged.
 //!
-//! It begins empty with each election. Then the election itself counts as the answering of every lease: the leader before
-//! answered none that was asked for later.
+//! The ledger starts empty with each election. Every lease is assumed to have been renewed at the election, since the
+//! previous leader answered no request that was sent later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,8 @@ pub mod closing;
 pub mod due;
 pub mod naming;
 
-/// Beyond what any mesh gives out, restores included. An agent that tells of more is broken, and ends nobody's right.
+/// Higher than any generation that a mesh gives out, including after restores. An agent that reports a higher one is
+/// broken, and its report ends no rights.
 const GENERATION_MAX: Generation = Generation(1 << 48);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -22,16 +23,16 @@ pub struct Ledger {
     elected: Mono,
     answered: BTreeMap<ServiceId, BTreeMap<RegionId, Mono>>,
     acks: BTreeMap<ServiceId, BTreeMap<AgentId, Acked>>,
-    /// The newest generation of each service that an agent has told of, and who: asked with every answer.
+    /// The newest generation of each service that an agent has reported, and that agent. Consulted for every answer.
     newest: BTreeMap<ServiceId, (Generation, AgentId)>,
-    /// Of each service that was seen: the regions whose agents may have leases from before that.
+    /// For each service that this leader has seen: the regions whose agents may have leases from before that.
     inherited: BTreeMap<ServiceId, BTreeSet<RegionId>>,
 }
 
 /// What an agent last acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Acked {
-    /// What it said of promises is in `free_at`.
+    /// The agent's report. Its times about promises are converted into `free_at`.
     pub ack: Ack,
     /// When its promises have certainly run out.
     pub free_at: Mono,
@@ -67,9 +68,10 @@ impl Ledger {
             || self.answered.get(service).is_some_and(|regions| regions.contains_key(region))
     }
 
-    /// May the agent begin to write, if its region may? Two people may have moved the service while no coordinator answered, and the
-    /// agents that know of it may not have reported to this leader yet. Until all have, or `within` has passed since the election,
-    /// only those write that can do so now. What this leader has granted itself is newer than that.
+    /// Whether the agent may begin to write, if its region may. Two people may have moved the service while no
+    /// coordinator answered, and the agents that know this may not have reported yet. So until all have, or `within`
+    /// has passed since the election, only agents that already write may continue. This does not apply to grants that
+    /// this leader made itself.
     pub fn may_begin(
         &self,
         service: &ServiceId,
@@ -111,7 +113,7 @@ impl Ledger {
         let listed = service.asks.last().filter(|list| list.members.contains(agent));
         // It may have moved since the backup that it was restored from.
         let granted = granted.filter(|_| !service.unconfirmed);
-        // Somebody else has decided about it.
+        // An agent knows a generation that this mesh never gave out.
         let granted = granted.filter(|_| self.newer(id, service, agents).is_none());
         let (Some(authority), Some(list)) = (granted, listed) else { return Some(News { floor, lease: None }) };
         of(&mut self.answered, id).insert(region.clone(), now);
@@ -164,7 +166,7 @@ impl Ledger {
         writing.all(|there| there == region).then_some(newest)
     }
 
-    /// What a retired agent told does not count any more.
+    /// Forgets the generation that a retired agent reported.
     fn forget_retired(&mut self, id: &ServiceId, agents: &BTreeMap<AgentId, AgentRecord>) {
         if self.newest.get(id).is_none_or(|(_, agent)| agents.contains_key(agent)) {
             return;
@@ -219,7 +221,7 @@ fn of<'a, K, V>(map: &'a mut BTreeMap<ServiceId, BTreeMap<K, V>>, id: &ServiceId
     map.get_mut(id).expect("it is there now")
 }
 
-/// Regions that may write, or were not proven closed. Where nobody knows who writes, all of them.
+/// The regions that may write or were not proven closed. If the writing region is unknown, all of them.
 fn may_have_leases(service: &Service) -> BTreeSet<RegionId> {
     let open = service
         .authority

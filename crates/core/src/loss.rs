@@ -41,7 +41,8 @@ impl Onset {
     }
 }
 
-/// Since when the region fails. Between two probes nobody knows, so it is known to have lived only up to the probe before.
+/// When the outage began. The region's state between two probes is unknown, so it is known to have been up only until
+/// the previous probe.
 pub fn onset(service: &Service, verdict: &RegionVerdict, now: Timestamp) -> Onset {
     let failing = match verdict.verdict {
         Verdict::Healthy | Verdict::Unknown => None,
@@ -51,14 +52,14 @@ pub fn onset(service: &Service, verdict: &RegionVerdict, now: Timestamp) -> Onse
     Onset { at, lived: at.minus(unseen(&service.manifest)) }
 }
 
-/// For so long before the first failure nobody knows whether the primary lived.
+/// The period before the first failure in which it is unknown whether the primary was up.
 pub(crate) fn unseen(manifest: &Manifest) -> Duration {
     let critical = manifest.checks.iter().filter(|check| check.critical);
     critical.map(|check| check.interval.saturating_add(check.timeout)).min().unwrap_or_default()
 }
 
-/// Of each database in each region the newest lag that was measured while the old primary lived: of the hundreds that may
-/// be known, no other counts.
+/// The newest lag of each database in each region that was measured while the old primary was up. No other measurement
+/// counts.
 pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagSample> {
     let mut samples: Vec<LagSample> = Vec::new();
     for sight in evidence.of_service(&service.manifest.service) {
@@ -87,7 +88,7 @@ pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagS
     samples
 }
 
-/// What tells how far a resource's copy is behind.
+/// The name of the signal that shows how far a resource's copy is behind.
 fn signal_of(manifest: &Manifest, resource: &str) -> String {
     let kind = manifest.resources.iter().find(|known| known.name == resource).map(|known| &known.kind);
     let signal = match kind {

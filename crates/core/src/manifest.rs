@@ -60,7 +60,7 @@ pub struct Manifest {
     /// How a region that may not write is kept from it; empty: by the steps of a run only.
     pub fence: Fencing,
     pub safety: Vec<SafetyRule>,
-    /// Of a `single` service: what a region without the writer may serve to clients.
+    /// For a `single` service: what a region without the writer may serve to clients.
     pub standby_serves: StandbyServes,
     /// How traffic goes to a region or a variant in steps.
     pub rollouts: Vec<RolloutSpec>,
@@ -143,7 +143,7 @@ pub enum ResourceKind {
     },
     /// A primary that nobody else manages, and its streaming replicas.
     Postgresql { instances: BTreeMap<RegionId, PostgresInstance> },
-    /// Of a kind that has a module of its own.
+    /// A resource of a kind that has its own module.
     Declared(Declared),
 }
 
@@ -270,11 +270,11 @@ pub struct Policy {
     pub automatic: AutomaticMode,
     /// For how long a quorum must have seen the active region fail before it counts as down.
     pub sustained: Duration,
-    /// One automatic transition in so long a time, unless a person acknowledges the last one.
+    /// At most one automatic move in this period, unless a person acknowledges the last one.
     pub cool_down: Duration,
-    /// When the mesh may act by itself; empty: always.
+    /// When the mesh may act automatically. If empty, always.
     pub windows: Vec<Window>,
-    /// An expected loss above the objective, or one that was never measured.
+    /// What to do if the expected loss exceeds the objective or was never measured.
     pub loss: LossPolicy,
     /// Observers that must agree; absent: the majority of the fresh ones.
     pub quorum: Option<u32>,
@@ -291,7 +291,7 @@ pub struct Policy {
     pub verify_timeout: Duration,
     pub notice_timeout: Duration,
     pub protect: ProtectPolicy,
-    /// Around a planned move, resolvers may keep the names' answers for so long at most.
+    /// The longest TTL of the service's names around a planned move.
     pub ttl_before_move: Option<Duration>,
 }
 
@@ -315,7 +315,7 @@ impl ProtectPolicy {
     }
 }
 
-/// Fail over without being told to?
+/// Whether the mesh fails over automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AutomaticMode {
@@ -402,7 +402,7 @@ impl Manifest {
         self.traffic.iter().filter(|record| !record.follows_writer)
     }
 
-    /// Among the regions to move to, the place of this one: the lowest is tried first.
+    /// The region's rank as a target. The lowest is tried first.
     pub fn rank(&self, region: &RegionId) -> u32 {
         self.standbys.get(region).and_then(|standby| standby.rank).unwrap_or(u32::MAX)
     }
@@ -431,7 +431,7 @@ impl Manifest {
         })
     }
 
-    /// Resources of which one region's copy is written, and the target's is promoted.
+    /// The resources that have one writable copy, so that a move promotes the target's.
     pub fn promoted(&self) -> impl Iterator<Item = &str> {
         let declared = self.declared().filter(|(_, declared)| declared.is_promoted()).map(|(name, _)| name);
         let rds = self.databases().map(|(name, _, _)| name);

@@ -32,7 +32,7 @@ pub struct Phase<'r> {
     pub ends: Timestamp,
 }
 
-/// What it waits for people with.
+/// A question that the migration waits for people to answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked<'r> {
     pub step: &'r StepId,
@@ -59,7 +59,7 @@ pub fn phases(run: &Run, now: Timestamp) -> Vec<Phase<'_>> {
         }
         let Some(phase) = phases.get_mut(at) else { continue };
         if step.again().is_some() {
-            // What goes on and on beside a phase does not keep it open.
+            // A repeating step does not keep its phase open.
             phase.failed.extend(failure(&work.state).map(|reason| (&step.id, reason)));
             continue;
         }

@@ -30,12 +30,12 @@ pub use crate::episode::{Episode, Episodes, NOT_TO, Telling, drops_repeats, is_e
 
 /// After this time without success another agent, or the topic of another region, is tried.
 const TIME: Duration = Duration::from_secs(60);
-/// More attempts than fit into that time: a receiver that refuses at once does not use up a page.
+/// More attempts than fit into that time, so that a receiver that refuses at once does not exhaust them early.
 const RETRY: Retry =
     Retry { attempts_max: 30, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
 /// For a test: a person waits for what came of it.
 const RETRY_TEST: Retry = Retry { attempts_max: 5, ..RETRY };
-/// An agent that has had a notice for so long, and is gone, will not say what came of it.
+/// How long to wait for the outcome from an agent that was assigned a notice. After that, the agent is assumed gone.
 const ANSWER_WITHIN: Duration = Duration::from_secs(180);
 /// After an hour it is given up.
 const ROUNDS_MAX: u64 = 12;
@@ -44,7 +44,7 @@ const ROUNDS_MAX: u64 = 12;
 const AGENTS_MAX: usize = 4;
 /// Notices that an agent has at a time. It takes 64 intents, and the steps of runs need room as well.
 const IN_HAND_MAX: usize = 32;
-/// The same, of one channel: a receiver that hangs holds up no other channel.
+/// The most notices of one channel that an agent has at a time, so that a hanging receiver delays no other channel.
 const OF_CHANNEL_MAX: usize = 4;
 /// A topic gets more than that while the agent has fewer notices than this in all: SNS takes bursts, and a notice keeps its place
 /// for two commits.
@@ -70,7 +70,7 @@ pub(crate) fn begin(service: &mut Service, kind: Kind, mut episode: Episode) {
     service.episodes.insert(kind, episode);
 }
 
-/// What is committed of a notice of which nobody knows whether it arrived.
+/// The state to commit for a notice whose delivery is unknown.
 pub fn in_doubt(service: &Service, step: &StepId, reason: &str) -> Telling {
     let keyed = sent_as(&service.manifest, step).and_then(Notice::outlet).is_some_and(Outlet::knows_keys);
     match keyed {
@@ -104,8 +104,8 @@ pub(crate) fn follow(service: &mut Service, items: &[Item], now: Timestamp) -> b
     changed
 }
 
-/// Is it a notice beside the runs? It carries its service's generation and belongs to none: taking it ends no older lease, and
-/// no call waits for it. A notice that is a step of a run belongs to that run's generation.
+/// Whether the job is a notice outside of any run. It carries its service's generation, but accepting it ends no older
+/// lease, and no call waits for it. A notice that is a step of a run belongs to that run's generation.
 pub fn is_beside_runs(job: &Job) -> bool {
     run_name(&job.service).is_some_and(|name| name == job.run)
 }
@@ -336,13 +336,14 @@ impl InHand {
     }
 }
 
-/// What may hang as one. Channels of several services can have one name, and each its own receiver.
+/// The key of a receiver, which may hang as a whole. Channels of several services can share a name and still have
+/// different receivers.
 fn channel(notice: Option<&Notice>, topic: &str) -> String {
     let outlet = notice.and_then(Notice::outlet);
     outlet.map_or_else(|| topic.to_owned(), |outlet| format!("{} {}", outlet.name(), outlet.secret()))
 }
 
-/// What the leader proposes: to ask an agent, or to give one up. What no agent has room for stays due.
+/// The commands that assign notices to agents, or give up on an agent. A notice that no agent has room for stays due.
 pub fn due(fleet: &Fleet, view: &View) -> Vec<Command> {
     due_with(fleet, view, &mut InHand::count(fleet))
 }
@@ -404,7 +405,8 @@ fn due_with(fleet: &Fleet, view: &View, in_hand: &mut InHand) -> Vec<Command> {
     commands
 }
 
-/// Is the agent not waited for any longer? Where a key tells repeats, that is as soon as it is lost: another one sends the notice.
+/// Whether to stop waiting for the agent. If the receiver detects duplicates by key, that is as soon as the agent is
+/// lost, and another one sends the notice.
 fn is_given_up(noted: Noted<'_>, step: &StepId, (agent, at): (&AgentId, Timestamp), view: &View) -> bool {
     let outlet = sent_as(&noted.service.manifest, step).and_then(Notice::outlet);
     let is_keyed = outlet.is_some_and(Outlet::knows_keys);
@@ -422,7 +424,7 @@ fn is_lost(view: &View, agent: &AgentId) -> bool {
 
 fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Option<Command> {
     let Noted { service, kind, episode, .. } = noted;
-    // What a person has settled before anybody was notified wakes nobody. An automatic run may end as soon.
+    // Skip a problem that a person resolved before anybody was notified. An automatic run may end just as quickly.
     if episode.ended.is_some() && kind.needs_a_person() && closes(step).is_none() {
         return None;
     }
@@ -433,10 +435,10 @@ fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Op
     if kind == Kind::Recovered && view.now.since(episode.at) < RECOVERED_AFTER {
         return None;
     }
-    // Who tests the channels waits for the result.
+    // A test gets one round, since a person waits for the result.
     let rounds = if kind == Kind::Test { 1 } else { ROUNDS_MAX };
     let was_refused = matches!(episode.told.get(step), Some(Telling::Refused { .. }));
-    // An alert that stays open wakes people though the trouble is over: its end has an hour of its own.
+    // An alert that stays open keeps paging people, so its closing gets its own hour of retries.
     let due_at = episode.over_at().filter(|_| closes(step).is_some()).unwrap_or(episode.at);
     if was_refused && times_passed(due_at, ROUND, view.now) >= rounds && !episode.is_in_round(view.now) {
         return None;
@@ -445,7 +447,8 @@ fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Op
     Some(asks(noted, step, topic, agent))
 }
 
-/// Topic and agent: of the region that the service goes to, else of another; of the one that is being left, last.
+/// Chooses a topic and an agent: first in the service's target region, then in another, and last in the region that is
+/// being left.
 fn choose(
     service: &Service,
     episode: &Episode,
@@ -515,7 +518,8 @@ fn hand_on(noted: Noted<'_>, step: &StepId, telling: &Telling, view: &View, in_h
     Some(asks(noted, step, topic.clone(), agent))
 }
 
-/// Any agent reaches it. One that could not makes room for one of another region: it may be the region that cannot.
+/// Chooses an agent for a channel that any region can reach. After a failure it prefers another region, since the whole
+/// region may be cut off.
 fn by_any_region(
     service: &Service,
     episode: &Episode,

@@ -39,13 +39,13 @@ use writers::Moved;
 /// What was seen lately, for the predicted loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// Of the outage that is being left, or now.
+    /// The start of the outage, or the current time if there is none.
     pub onset: Onset,
     pub lag: Vec<LagSample>,
 }
 
 impl Evidence {
-    /// Of one service, as one leader knows it.
+    /// The evidence about one service, as one leader knows it.
     pub fn of(service: &Service, known: &detect::Evidence) -> Self {
         let verdicts = detect::assess(service, known);
         let active = verdicts.get(&service.active);
@@ -91,7 +91,7 @@ const GRANT_TIMEOUT: Duration = Duration::from_secs(60);
 /// whether to close a writer for a move that no client sees.
 const NAMES_LOOK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How the warning begins that clients are led nowhere.
+/// The prefix of the warning that no DNS name directs clients.
 const NO_TRAFFIC: &str = "the manifest has no `traffic`";
 
 pub(crate) fn says_no_traffic(warning: &str) -> bool {
@@ -148,7 +148,7 @@ fn built_in(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result<Vec<S
 /// it is. None: no step closes it.
 pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
     let manifest = &service.manifest;
-    // What has one writer for all regions, such as Aurora, is handed over to the one that was named.
+    // A resource with one writer for all regions, such as Aurora, is handed over to the named region.
     let is_other = |other: &&RegionId| *other != region && manifest.regions.contains_key(*other);
     let elsewhere = [&service.active].into_iter().chain(manifest.regions.keys()).find(is_other)?;
     let moved = Plan {
@@ -196,7 +196,8 @@ pub fn plan_traffic_setup(service: &Service) -> Result<Plan, PlanError> {
     finish(service, PlanKind::TrafficSetup, &service.active, steps, warnings, PredictedLoss::Nothing)
 }
 
-/// The records of the active region, or of the shift that is in force, for whoever finds others there: a skipped step, a controller, somebody's edit.
+/// A plan that restores the records of the active region, or of the current shift, after a skipped step, a controller
+/// or a manual edit left others.
 pub fn plan_traffic_repair(service: &Service) -> Result<Plan, PlanError> {
     let (manifest, active) = (&service.manifest, &service.active);
     if manifest.traffic.is_empty() {
@@ -268,8 +269,8 @@ struct Builder<'a> {
     manifest: &'a Manifest,
     from: &'a RegionId,
     to: &'a RegionId,
-    /// It never had write authority, so a standalone instance there is one that was promoted by hand. One that did is
-    /// the old primary with the old data.
+    /// The target never had write authority, so a standalone instance there was promoted by hand. In a region that had
+    /// it, that instance is the old primary with the old data.
     target_is_new: bool,
     steps: Vec<Step>,
 }
@@ -286,8 +287,8 @@ impl Builder<'_> {
         Ok(self.steps)
     }
 
-    /// Before anything is touched: can the target take over, and how does it stand? Nothing is fenced for a target
-    /// that could not serve, and what was there is committed before it is changed.
+    /// The checks before any change. They ensure that nothing is fenced for a target that cannot serve, and commit the
+    /// previous state before it is changed.
     fn look(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
         let mut looks = self.look_at_writers()?;
         looks.extend(self.look_at_resources()?);
@@ -343,7 +344,7 @@ impl Builder<'_> {
         closed.extend(self.close_declared(looks)?);
         let mut stopped = self.stop_requests(looks)?;
         stopped.extend(self.stop_declared(looks)?);
-        // Where it closes by itself, the throttle is still not what is waited for alone.
+        // If no step closes the region, the grant waits for the checks as well, not only for the throttle.
         if closed.is_empty() {
             closed.clone_from(looks);
         }
@@ -373,8 +374,8 @@ impl Builder<'_> {
         Ok(Moved { writable, rest })
     }
 
-    /// With leases it waits for the proof that the old region is closed: at most for two leases (the last one, and the
-    /// promises that prolong it) and for the fence that closes by itself.
+    /// The grant's timeout. With leases, the grant waits for the proof that the old region is closed: up to two leases
+    /// (the last one, and the promises that extend it) plus the dead-man fence.
     fn grant_timeout(&self) -> Duration {
         let fencing = &self.manifest.fence;
         if !fencing.is_leased() {
@@ -461,7 +462,7 @@ impl Builder<'_> {
 
     fn notify(&mut self, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
         for notice in &self.manifest.notices {
-            // Other channels hear of it beside the run.
+            // Other channels are notified outside of the run.
             let Some(topics) = notice.topics().filter(|_| notice.severity == Severity::Info) else { continue };
             let topic_arn = topics.get(self.to).cloned().ok_or_else(|| PlanError::Unfit {
                 reason: format!("notice {} has no topic in {}", notice.name, self.to),

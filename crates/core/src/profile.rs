@@ -1,4 +1,4 @@
-//! One word for the times of an automatic failover that belong together, and what so short times give and ask for.
+//! Profiles: one word for a consistent set of failover times, and advice on the gains and requirements of short times.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::lease::stretched;
 use crate::manifest::{AutomaticMode, Check, Manifest, Probe, ResourceKind, WriterMode};
 use crate::survey::Finding;
 
-/// It stands for times where the manifest says none. What is written out wins, so a manifest holds times and no profile.
+/// A profile supplies the times that the manifest omits. Explicit values win, so a parsed manifest holds only times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
     #[default]
@@ -102,8 +102,8 @@ const fn latency_max(probe: &Probe) -> Option<Duration> {
     }
 }
 
-/// What a failover that begins within seconds gives, and what it asks for. Empty: the mesh waits out a restart, or moves
-/// nothing by itself.
+/// The gains and requirements of a failover that begins within seconds. Empty if the mesh waits out a restart, or does
+/// not fail over automatically.
 pub fn advice(manifest: &Manifest) -> Vec<Finding> {
     const SUBJECT: &str = "quick failover";
     let policy = &manifest.policy;
@@ -138,7 +138,7 @@ pub fn advice(manifest: &Manifest) -> Vec<Finding> {
     found
 }
 
-/// What a writer waits for all the same.
+/// The delays that the writer still has, despite the short times.
 fn of_the_writer(manifest: &Manifest) -> impl Iterator<Item = (String, &'static str)> {
     let fence = &manifest.fence;
     let unclosed = (!fence.closes_without_agents() && !fence.accepts_unfenced()).then(|| {

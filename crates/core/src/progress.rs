@@ -72,10 +72,10 @@ pub(crate) fn essential_left(run: &Run) -> bool {
     })
 }
 
-/// Can two people decide that the run goes on without it? Not without what keeps one writer: the look at the replica,
-/// the fence (that has a consent of its own), the grant, the promotion. Whoever suggests it asks here first.
+/// Whether two people may skip the step. They cannot skip the steps that ensure one writer: the check of the replica,
+/// the fence (which has its own consent), the grant and the promotion. Check this before suggesting a skip.
 pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
-    // They state that what the step would close is gone.
+    // In a closing run, people state that the resource to be closed is gone.
     if run.is_endless(Direction::Forward) {
         return run.plan.step(id).is_some();
     }

@@ -39,7 +39,7 @@ const LAG_AGE_MAX: Duration = Duration::from_secs(900);
 pub enum Seen {
     Well,
     Stops(String),
-    /// Denied, throttled, or nobody there who could look.
+    /// The check was denied or throttled, or no agent could run it.
     Unknown(String),
 }
 
@@ -48,9 +48,9 @@ pub enum Seen {
 pub enum Protection {
     /// This region could take over.
     Protected { by: RegionId },
-    /// No region could. `to` is the one that `cause` and `text` tell of first.
+    /// No region could take over. `to` is the first region that `cause` and `text` describe.
     Unprotected { to: RegionId, cause: Cause, text: String },
-    /// None is known to be able to, and not all are known to be unable.
+    /// No region is known to be fit, and not all are known to be unfit.
     Unknown { text: String },
 }
 
@@ -97,7 +97,7 @@ pub fn fitness(
     }
 }
 
-/// Copies that are too far behind, and those of which nobody knows how far.
+/// The copies that are too far behind, and those whose lag is unknown.
 fn lag(service: &Service, to: &RegionId, lags: &[LagSample], now: Timestamp) -> (Vec<Obstacle>, Vec<String>) {
     let (mut behind, mut unmeasured) = (Vec::new(), Vec::new());
     let objective = service.manifest.objectives.rpo;
@@ -136,7 +136,7 @@ pub fn is_overdue(service: &Service, since: Timestamp, now: Timestamp) -> bool {
     service.manifest.objectives.protected_again.is_some_and(|limit| now.since(since) >= limit)
 }
 
-/// Of all regions that the service could move to. None: it has no other region.
+/// Combines the fitness of all regions that the service could move to. `None` if it has no other region.
 pub fn conclude(service: &Service, regions: BTreeMap<RegionId, Fitness>) -> Option<Protection> {
     let manifest = &service.manifest;
     let mut regions: Vec<(RegionId, Fitness)> = regions.into_iter().collect();

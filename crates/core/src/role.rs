@@ -127,7 +127,8 @@ impl Role {
         }
     }
 
-    /// No run goes on without it, whoever consents: it keeps one writer. (The fence has a consent of its own.)
+    /// Whether the step ensures that there is only one writer, so that no consent can skip it. (The fence has its own
+    /// consent.)
     pub const fn keeps_one_writer(self) -> bool {
         match self {
             Self::LookAtTarget | Self::Grant | Self::Promote => true,

@@ -16,10 +16,10 @@ use crate::signal::Reading;
 use crate::verdict::{RegionVerdict, Verdict};
 use crate::wording::words;
 
-/// A count of items is believed for so long. The longest count that an agent makes is repeated within it.
+/// How long a count of items is trusted. Even an agent's slowest count is repeated within this time.
 pub const ITEMS_FRESH: std::time::Duration = std::time::Duration::from_secs(600);
 
-/// The rules that runs of the service must obey: its own, and those of the mesh, whoever's manifest they stand in.
+/// The rules that runs of the service must obey: its own, and the mesh-wide rules of any manifest.
 pub fn rules_of<'f>(fleet: &'f Fleet, service: &'f Service) -> Vec<&'f SafetyRule> {
     let own = service.manifest.safety.iter();
     let others = fleet.services.values().filter(|other| other.manifest.service != service.manifest.service);
@@ -90,8 +90,8 @@ fn regions_on(service: &Service, verdicts: &BTreeMap<RegionId, RegionVerdict>, a
     (if enough { RuleState::Held } else { RuleState::Blocks }, text)
 }
 
-/// An agent of the target counts both ends, and says so about the subject that the rule is called by. Of a region that is
-/// lost nothing can be counted any more: what was counted before it stands, with its age.
+/// Evaluates `items-equal`. An agent of the target counts both sides and reports them under the rule's subject. A lost
+/// region cannot be counted, so the last count is used, with its age.
 fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Predicate) -> (RuleState, String) {
     let subject = rule.counted().unwrap_or_default();
     let table = rule.resource().unwrap_or_default();

@@ -14,12 +14,12 @@ use crate::time::Timestamp;
 
 pub use crate::fleet::schedule::{LATE_MAX, Scheduled, Ttls};
 
-/// Nobody remembers what was scheduled longer ago.
+/// How far ahead a switchover may be scheduled. People would forget an older one.
 pub const AHEAD_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// From so long before a scheduled switchover on, resolvers are to forget the names' answers soon: longer than almost any TTL.
+/// How long before a scheduled switchover the TTLs are lowered: longer than almost any TTL.
 pub const TTLS_AHEAD: Duration = Duration::from_secs(24 * 3600);
-/// And for so long after any move: people may want to go back.
+/// How long the TTLs stay low after any move, since people may want to go back.
 pub const TTLS_KEPT: Duration = Duration::from_secs(3600);
 
 /// May resolvers keep any of its answers for longer than the policy wants before a move?

@@ -1,8 +1,8 @@
-//! Which coordinator an agent tries next, and for what: to speak to the leader itself, or, where it is out of reach, to
-//! have the session passed on to it by another.
+//! Chooses the coordinator that an agent tries next: the leader itself or, if that is unreachable, another coordinator
+//! that passes the session on.
 //!
-//! Direct first. A leader that does not answer, though a coordinator names it or it was heard before, is reached by way of
-//! the others, that of the agent's own region first, each once. Then everything is tried again from the beginning.
+//! Direct connections come first. If a leader does not answer although a coordinator names it or it was heard before,
+//! the agent tries via each other coordinator once, starting with that of its own region. Then it starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::ids::RegionId;
 const HINTS_MAX: u32 = 3;
 /// Addresses that are remembered: more than a mesh has coordinators.
 const KNOWN_MAX: usize = 64;
-/// The leader has to answer for so long before a session that is passed on goes back to it.
+/// How long the leader has to answer before a relayed session becomes direct again.
 const STEADY_MIN: Duration = Duration::from_secs(5);
 const STEADY_MAX: Duration = Duration::from_secs(5 * 60);
-/// A direct session that lasted for so long makes up for what failed before.
+/// A direct session that lasts this long resets the backoff.
 const LASTED: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct Target<A> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     AtOnce,
-    /// All that there was has been tried.
+    /// All options have been tried.
     AfterAPause,
 }
 
@@ -45,7 +45,7 @@ pub struct Seeker<A> {
     hints: u32,
     /// Leaders that did not answer.
     unreached: BTreeSet<A>,
-    /// The leader to reach by way of another, and whom not to ask for that any more.
+    /// The leader to reach via another coordinator, and the coordinators that were already asked for that.
     beyond: Option<A>,
     asked: BTreeSet<A>,
 }
@@ -108,7 +108,7 @@ impl<A: Ord + Clone> Seeker<A> {
         }
     }
 
-    /// A session that stood, or an answer that was a refusal: whoever spoke is within reach.
+    /// Records that an established session ended or was refused. Either way, the coordinator is reachable.
     pub fn lost(&mut self, target: &Target<A>) -> Next {
         if target.pass_on_to.is_some() {
             return self.failed(target);
@@ -169,7 +169,7 @@ impl<A: Ord + Clone> Seeker<A> {
             self.beyond = Some(leader);
             self.asked.clear();
         }
-        // It was asked to, and cannot.
+        // The target was asked to pass the session on, and cannot.
         if target.pass_on_to.is_some() {
             self.asked.insert(target.address.clone());
         }
@@ -204,8 +204,8 @@ impl<A: Ord + Clone> Seeker<A> {
     }
 }
 
-/// For how long the leader has to answer before the way to it counts as mended: longer each time that the direct way did
-/// not last, so that nothing swings between the two.
+/// How long the leader has to answer before the direct link counts as repaired. This grows each time a direct session
+/// ends early, so that the agent does not flap between the two paths.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     pub steady: Duration,
@@ -218,7 +218,7 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// A direct session is over that began by going back, after this time.
+    /// Records how long a direct session lasted after the return from a relayed one.
     pub fn note(&mut self, lasted: Duration) {
         self.steady = if lasted < LASTED { self.steady.saturating_mul(2).min(STEADY_MAX) } else { STEADY_MIN };
     }

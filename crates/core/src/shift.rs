@@ -52,7 +52,7 @@ impl Shares {
         Ok(Self(weights))
     }
 
-    /// As [`Shares::new`], where none at all stand for no shift.
+    /// Like [`Shares::new`], but an empty map means no shift.
     pub fn read(weights: BTreeMap<String, u32>) -> Result<Self, SharesError> {
         if weights.is_empty() { Ok(Self::default()) } else { Self::new(weights) }
     }
@@ -62,7 +62,7 @@ impl Shares {
         Self(BTreeMap::from([(destination.to_owned(), 100)]))
     }
 
-    /// So many hundredths to `destination`, the rest to `rest`.
+    /// Gives `percent` to `destination`, and the remainder to `rest`.
     pub fn split(destination: &str, percent: u32, rest: &str) -> Self {
         let percent = percent.min(100);
         let weights = [(destination.to_owned(), percent), (rest.to_owned(), 100 - percent)];

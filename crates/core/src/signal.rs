@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AgentId, RegionId, ServiceId};
 use crate::time::Timestamp;
 
-/// Before the name of a traffic entry: the subject of a look at what its name is made to answer. No check is called so, and none
-/// of these counts for a verdict.
+/// Prefix of the subject of a DNS record check; the name of the traffic entry follows. No health check has such a name,
+/// and these signals do not count for a verdict.
 pub const RECORDS: &str = "records/";
 
 /// One agent's present view of one subject.
@@ -22,8 +22,8 @@ pub struct Signal {
     /// Name of the check, or of the resource whose lag it is.
     pub subject: String,
     pub reading: Reading,
-    /// Of a failure: something there answered, and was not well. So the observer is not cut off from the region. A refused
-    /// connection is no answer: a firewall on the way says the same.
+    /// For a failure: the region answered, though with an error, so the observer is not cut off from it. A refused
+    /// connection does not count, since a firewall on the path does the same.
     #[serde(default)]
     pub answered: bool,
     /// Wall time of the observation at the observer.

@@ -1,4 +1,4 @@
-//! What agents answer the health checks of Route 53, for names that those move.
+//! The agents' answers to Route 53's health checks, for names that those checks move.
 //!
 //! Each region has a record set and a health check that asks its agents. The first region's set is the PRIMARY, the other's
 //! the SECONDARY. Route 53 answers the PRIMARY while that is healthy, and also while neither is:
@@ -9,10 +9,11 @@
 //! | unhealthy | healthy | SECONDARY |
 //! | unhealthy | unhealthy | PRIMARY |
 //!
-//! So a "yes" of the PRIMARY's region overrules the other's, and must end by itself: an agent that is cut off from the mesh
-//! would keep the name in a region that was left. A "no" of that region costs nothing while the other says "no". The
-//! SECONDARY's "yes" is the reverse: it is overruled as soon as the PRIMARY says "yes", and its end would lead clients back to a
-//! region that was left. It lasts until a leader reports another target, through any loss of quorum.
+//! So a "yes" from the PRIMARY's region overrules the other's, and must expire: otherwise an agent that is cut off from
+//! the mesh would keep the name in a region that was left. A "no" from that region is harmless while the other says
+//! "no". The SECONDARY's "yes" is the reverse: it is overruled as soon as the PRIMARY says "yes", and its expiry would
+//! send clients back to a region that was left. So it lasts until a leader reports another target, through any loss of
+//! quorum.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,8 +24,8 @@ use crate::manifest::{Manifest, RecordSet, RegionRole, Routing, Steer, TrafficRe
 use crate::plan::Action;
 use crate::run::{Run, Work, WorkState};
 
-/// For how long the PRIMARY's region says "yes" after the last word of a leader, where no lease says how long: as long as a
-/// lease usually is.
+/// How long the PRIMARY's region keeps saying "yes" after a leader's last report, for a service without leases. It
+/// equals the usual length of a lease.
 pub const KEPT_FOR: Duration = Duration::from_secs(15);
 
 /// Seconds between two questions of one health checker: the shorter of the two that Route 53 offers.
@@ -38,7 +39,7 @@ pub struct News {
     pub to: RegionId,
     /// The region with the PRIMARY record set.
     pub primary: RegionId,
-    /// Whoever writes needs a lease.
+    /// Writing the service requires a lease.
     pub leased: bool,
 }
 
@@ -52,7 +53,7 @@ pub enum Right {
     Ended,
 }
 
-/// To a health check.
+/// The answer to a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// 200: clients go to this region.
@@ -100,8 +101,8 @@ pub fn answer(own: &RegionId, heard: Option<(&News, Duration)>, right: Right) ->
     }
 }
 
-/// What agents are to be told of a service. None: no name of it follows health checks, or nobody knows where it writes, and what
-/// was told before stands.
+/// What to report to agents about a service. `None` if none of its names follows health checks, or if its writing
+/// region is unknown; the previous report then stays in effect.
 pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
     if !follows_health(&service.manifest) || service.unconfirmed {
         return None;
@@ -171,8 +172,8 @@ pub struct ServedName {
     pub writer: Option<Writer>,
 }
 
-/// The region that a name leads to. Its own agents lead nobody there while it has no right to write: it may have been left, and
-/// they cut off from the leader that would say so.
+/// The region that a name points to. Its own agents direct no clients there while it has no right to write: the service
+/// may have left it while they were cut off from the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Writer {
     pub service: ServiceId,
@@ -209,7 +210,7 @@ fn writer(manifest: &Manifest, record: &TrafficRecord, sets: &[RecordSet]) -> Op
     }
 }
 
-/// What a run has made of the name. None: it has not to do with it.
+/// The record sets that the run has set for the name, or `None` if the run has not touched it.
 fn steered_by(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
     let answers = |action: &Action| {
         let Action::MeshDnsAnswer { record: name, sets, .. } = action else { return None };

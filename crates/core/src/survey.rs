@@ -24,10 +24,10 @@ pub const NAMESPACES_MAX: usize = 32;
 pub const DEPLOYMENTS_MAX: usize = 64;
 pub const TAGS_MAX: usize = 50;
 pub const TOPICS_MAX: usize = 256;
-/// Of one kind that declares its own keys.
+/// The most resources of one kind that declares its own keys.
 pub const THINGS_MAX: usize = 256;
 pub const ZONES_MAX: usize = 512;
-/// Of one zone.
+/// The most names of one zone.
 pub const NAMES_MAX: usize = 256;
 pub const SETS_MAX: usize = 16;
 pub const FINDINGS_MAX: usize = 256;
@@ -37,8 +37,8 @@ pub const FINDING_TEXT_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Question {
-    /// What is there in the agent's region? With `names`, also what is the same for all regions: Route 53.
-    /// Hosted zones named like `service` are read first; empty: in any order.
+    /// Lists the resources in the agent's region. With `names`, also those of Route 53, which is the same for all
+    /// regions. Hosted zones named like `service` are read first; if it is empty, in any order.
     Discover { names: bool, service: String },
     /// Could this service fail over as the world is now?
     Examine(Box<Examination>),
@@ -112,7 +112,7 @@ impl Level {
         }
     }
 
-    /// Does it stand in the way? What could not be looked at does: a look that saw nothing proves nothing.
+    /// Whether the finding is an obstacle. `Unknown` is one, since a check that saw nothing proves nothing.
     pub const fn stands_in_the_way(self) -> bool {
         match self {
             Self::Ok | Self::Warning => false,
@@ -148,7 +148,7 @@ pub struct Inventory {
     /// ARNs of SNS topics.
     pub topics: Sight<Vec<String>>,
     pub zones: Sight<Vec<Zone>>,
-    /// Of [`crate::kinds`], by kind. One that is not among them was not looked for.
+    /// The resources of [`crate::kinds`], by kind. A kind that is missing was not searched for.
     pub declared: BTreeMap<String, Sight<Vec<Thing>>>,
     /// What else could not be looked at.
     pub gaps: Vec<Finding>,

@@ -45,7 +45,7 @@ pub enum Pattern {
     Flapping,
     /// Nobody outside can say.
     Blind,
-    /// Most regions of the service look dead, which is rather ourselves: nothing counts as down.
+    /// Most regions of the service look dead, which suggests a fault of the observers. No region counts as down.
     MostRegionsDown,
 }
 
@@ -69,29 +69,29 @@ impl Pattern {
 pub struct RegionVerdict {
     pub verdict: Verdict,
     pub pattern: Pattern,
-    /// Of a failure: when as many as are needed (or as there are) had begun to see it.
+    /// For a failure: when the needed number of observers (or all, if fewer) had begun to see it.
     pub since: Option<Timestamp>,
-    /// Of the check that decides.
+    /// The quorum of the deciding check.
     pub quorum: Quorum,
-    /// Observers that must yet have seen it fail for the whole of the time before it can be down; none if it does not fail,
-    /// or is down. For the leader's own next look: nobody else is told.
+    /// How many more observers must see the region fail for the whole period before it is down. `None` if it does not
+    /// fail, or is down. Only the leader uses this, to schedule its next check.
     #[serde(skip)]
     pub short: Option<usize>,
     /// At most [`VIEWS_MAX`], those that fail first.
     pub views: Vec<View>,
-    /// What is wanted yet for `down`, in words; empty when it is down, or when nothing fails.
+    /// What is still missing for `down`, as text. Empty if the region is down, or if nothing fails.
     pub missing: Vec<String>,
 }
 
-/// Observers outside the region, of one check.
+/// Counts of the observers outside the region, for one check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quorum {
     pub needed: usize,
-    /// That have a vote.
+    /// The observers that have a vote.
     pub fresh: usize,
-    /// That see it fail now, for however long.
+    /// The observers that see the check fail now, regardless of for how long.
     pub failing: usize,
-    /// Regions of those.
+    /// The number of regions of the failing observers.
     pub regions_failing: usize,
     pub regions_needed: usize,
 }

@@ -1,8 +1,8 @@
-//! Certificates that the mesh refuses although they are valid: of agents that were retired, of coordinators that were
-//! removed, and of whoever an administrator denied.
+//! Certificates that the mesh refuses although they are valid: those of retired agents, of removed coordinators, and of
+//! names that an administrator denied.
 //!
-//! A name that was denied stays denied. Whoever lags behind in the log then refuses at most what everybody refuses, so that
-//! a coordinator can never be kept from voting by what another has not heard yet.
+//! A denied name stays denied. So a coordinator that lags behind in the log refuses only names that all others refuse
+//! too, and its stale state can never keep another coordinator from voting.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,12 +14,12 @@ use super::{Identity, Role};
 use crate::ids::{HolderName, NameError};
 use crate::time::Timestamp;
 
-/// Whose certificates: `ann` means every certificate of that name, `agent/use1-a` only those of an agent.
+/// The holder of certificates: `ann` means every certificate of that name, `agent/use1-a` only those of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Holder {
     pub name: String,
-    /// None: of any role.
+    /// `None` matches any role.
     pub role: Option<Role>,
 }
 

@@ -6,12 +6,12 @@ use crate::aws_event::AwsEvent;
 use crate::fleet::Service;
 use crate::time::Timestamp;
 
-/// For so long an event that AWS has not closed explains what is seen.
+/// How long an event that AWS has not closed counts as an explanation.
 const EXPLAINS: Duration = Duration::from_secs(24 * 3600);
-/// AWS said it at most so long after what it explains.
+/// An event explains an observation only if AWS reported it at most this much later.
 const SAID_WITHIN: Duration = Duration::from_secs(2 * 3600);
 
-/// Those of all known events that may explain what was seen of the service then.
+/// The known events that may explain what was observed of the service at `then`.
 pub fn explaining<'e>(events: &[&'e AwsEvent], service: &Service, then: Timestamp) -> Vec<&'e AwsEvent> {
     let explain = events.iter().copied().filter(|event| event.explains(service, then));
     explain.filter(|event| !events.iter().any(|other| event.is_outdated(other, then))).collect()
@@ -20,7 +20,7 @@ pub fn explaining<'e>(events: &[&'e AwsEvent], service: &Service, then: Timestam
 impl AwsEvent {
     /// May it explain what was seen of the service then?
     pub fn explains(&self, service: &Service, then: Timestamp) -> bool {
-        // AWS often speaks of it only after others have seen it.
+        // AWS often reports an event only after others have noticed it.
         let lasts =
             self.facts.status != "closed" && then.since(self.at) < EXPLAINS && self.at.since(then) < SAID_WITHIN;
         lasts && self.facts.category == "issue" && self.facts.concerns(&service.manifest)

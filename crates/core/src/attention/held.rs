@@ -19,7 +19,7 @@ use crate::wording::quoted;
 
 /// Pods, nodes and records need some time in every failover.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Of the questions that a run asks at once, those whose commands are shown. `status` of a migration shows all.
+/// The most concurrent questions of a run whose commands are shown. `status` of a migration shows all.
 const ANSWERS_MAX: usize = 3;
 
 pub(super) fn item(fleet: &Fleet, service: &Service, run: &Run, now: Timestamp) -> Option<Item> {
@@ -60,7 +60,7 @@ fn half_moved(run: &Run, now: Timestamp) -> Option<Item> {
     Some(about(run, Kind::Decision, format!("{}/{}", run.id, step.id), text, remedies, now))
 }
 
-/// What a held run waits for; none for another.
+/// The item for a held run, or `None` if the run is not held.
 pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
     let RunState::Held { reason, need } = &run.state else { return None };
     let (id, service, to) = (&run.id, &run.plan.service, &run.plan.to);

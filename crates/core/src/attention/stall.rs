@@ -1,5 +1,5 @@
-//! What agents report of steps that make no progress, and when the leader commits it: so every view shows it, people can
-//! consent before the step's time is over, and a new leader knows it.
+//! Agents' reports of stalled steps, and when the leader commits them. Once committed, every view shows the stall,
+//! people can consent before the step times out, and a new leader knows about it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::plan::Role;
 use crate::run::{Run, Stall, WorkState};
 use crate::time::Timestamp;
 
-/// Of each agent that has reported since its session began: the intents that make no progress. All its others do.
+/// The stalled intents of each agent that has reported in its current session. Its other intents make progress.
 pub type Reported = BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>>;
 
 /// How often it is committed that fewer clients are left.

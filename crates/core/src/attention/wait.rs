@@ -106,7 +106,8 @@ fn wait(
         (true, people) => Then::NeedsConsent { people },
         (false, _) => Then::NeedsDecision,
     };
-    // What closes a region on its return goes on until it is closed, and clients hold no run: nobody is asked.
+    // Nobody is asked about a closing run, which retries until the region is closed, or about clients, which hold no
+    // run.
     let asks_nobody = endless || run.plan.follows_move(step);
     let then_of = |then: Then| if asks_nobody { Then::GoesOn } else { then };
     let (reason, since, until, then) = if let Some(halted) = fleet.halted(run, now) {
@@ -122,7 +123,7 @@ fn wait(
                 };
                 (stalled(step, stall), stall.since, limit, then)
             }
-            // It has been done, and its next turn comes.
+            // A repeating step that succeeded and waits for its next execution.
             WorkState::Backoff { .. } if step.again().is_some() && !failed_last(work) => return None,
             WorkState::Backoff { reason, .. } => {
                 let failed = work.intents.last().and_then(|intent| intent.closed_at).unwrap_or(ready);

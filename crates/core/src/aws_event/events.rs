@@ -1,4 +1,4 @@
-//! The events that the mesh remembers: up to [`EVENTS_MAX`], of which few have a notice that is still open.
+//! The events that the mesh remembers: up to [`EVENTS_MAX`]. Usually only a few have a notice that is still open.
 //!
 //! The leader looks for due notices after every commit. Two indexes keep that from growing with the number of events. They follow
 //! from the events, so they are neither stored nor hashed.
@@ -44,7 +44,7 @@ impl Events {
         Some(event)
     }
 
-    /// What `change` returns. None: there is no such event.
+    /// Applies `change` to the event and returns its result, or `None` if there is no such event.
     pub(crate) fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut AwsEvent) -> T) -> Option<T> {
         let mut event = self.remove(id)?;
         let result = change(&mut event);

@@ -5,8 +5,9 @@
 //! people itself, and confirms it. If neither answers, each agent that has the event notifies them, and says that this may be a
 //! repeat; so does one that finds a claim which nobody confirmed.
 //!
-//! Quorum and table can also fail one after the other, so that neither knows what was sent with the other's help. The event's age
-//! tells whether that is possible, and then the notice is marked: of all notices of one event in a channel, at most one has no mark.
+//! The quorum and the table can also fail one after the other, so that neither knows what was sent via the other. The
+//! event's age shows whether that is possible, and the notice is then marked as a possible repeat. In each channel, at
+//! most one notice of an event is unmarked.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const YOUNG: Duration = Duration::from_secs(20);
 /// A leader may take events for this long after an agent last heard one: the agent needs some seconds to find a new leader.
 const LEADER_UNHEARD: Duration = Duration::from_secs(10);
 
-/// The way of one message.
+/// The processing state of one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intake {
     has_table: bool,
@@ -108,7 +109,7 @@ pub enum Heard {
     Entered(bool),
     /// Whether this agent was the first. None: the table did not answer.
     Claimed(Option<bool>),
-    /// See [`super::sent_by`]. None: nobody can have the notice.
+    /// See [`super::sent_by`]. `None` if the notice certainly reached nobody.
     Notified(Option<String>),
     /// The claim was confirmed or removed, or the table did not answer.
     Settled,

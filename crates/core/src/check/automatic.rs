@@ -1,4 +1,4 @@
-//! What a manifest must say before the mesh may act on it by itself, and which safety rules make sense.
+//! What a manifest must declare before the mesh may act on it automatically, and which safety rules make sense.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -84,7 +84,8 @@ fn check_procedures(manifest: &Manifest, found: &mut Problems) {
     }
 }
 
-/// Steps of which each can use what those before it save. `saved`: what is there before the first.
+/// Checks a sequence of steps, each of which can use the outputs of earlier ones. `saved`: the outputs that exist
+/// before the first.
 pub(super) fn check_steps(
     manifest: &Manifest,
     steps: &[ProcedureStep],
@@ -224,7 +225,8 @@ fn check_words(words: &[String], key: &str, task: &Task, at: &str, saved: &BTree
     }
 }
 
-/// What a draft leaves open within a command, `<hosted zone id>` or `<ZONE_ID>`. A tag like `<b>` is none.
+/// Finds a placeholder that a draft left in a command, such as `<hosted zone id>` or `<ZONE_ID>`. A tag like `<b>` does
+/// not count.
 fn blank(word: &str) -> Option<&str> {
     word.match_indices('<').find_map(|(at, _)| {
         let (inner, rest) = word.get(at + 1..)?.split_once('>')?;

@@ -14,7 +14,7 @@ const LENGTH: RangeInclusive<Duration> = Duration::from_secs(2)..=LEASE_MAX;
 const MARGIN: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(30);
 /// A check interval, the killing of sessions and the longest request, together.
 const REACTION: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(600);
-/// With its kind before it, it names a step.
+/// The longest name of a hook. With a prefix, it becomes the id of a step.
 const HOOK_NAME_MAX: usize = 40;
 /// Identifiers of APIs and names of stages, as API Gateway takes them.
 const API_ID_MAX: usize = 64;

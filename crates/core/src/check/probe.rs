@@ -12,7 +12,7 @@ use crate::manifest::{Check, Manifest, Metric, Probe, ResourceKind, Threshold};
 /// CloudWatch takes no more of them (AWS, "Dimension").
 const DIMENSIONS_MAX: usize = 30;
 const DATAPOINTS_MAX: u32 = 10;
-/// What a service notices least of all its requests, and several round trips.
+/// The shortest interval: a negligible load for a service, and long enough for several round trips.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found: &mut Problems) {
@@ -263,7 +263,8 @@ fn check_threshold(threshold: Threshold, path: &str, found: &mut Problems) {
     }
 }
 
-/// The name alone: what an agent reads for a manifest lies in one directory, so that a manifest cannot name its keys.
+/// Accepts only a plain file name. The files that manifests name are in one directory, so that a manifest cannot name
+/// the agent's keys.
 fn check_file(name: Option<&str>, path: &str, found: &mut Problems) {
     found.unless(
         name.is_none_or(is_file_name),

@@ -40,7 +40,7 @@ pub(super) fn check_rollout(manifest: &Manifest, spec: &RolloutSpec, path: &str,
             found.unless(asked, &at, format!("{name:?} says nothing about {to}"), "give the check that region, too");
         }
     }
-    // Of a region without the writer, whichever is active: from the primary's side.
+    // The shift is checked as if the primary were active, whichever region is active now.
     if let Some(primary) = manifest.primary().filter(|_| region.is_some()) {
         let whole = shift::Shares::split(&spec.to, 50, primary.as_str());
         if let Err(why) = shift::check(manifest, primary, &whole) {

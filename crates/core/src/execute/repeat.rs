@@ -1,9 +1,9 @@
-//! A call that may have been sent already, at a provider that cannot be asked whether it was, and drops repeats for a
-//! while: it is sent again only while it is certainly young enough.
+//! Repeating a call that may have been sent already, to a provider that cannot be asked about it but drops duplicates
+//! for a while. The call is repeated only while it is certainly recent enough.
 //!
-//! Its age is counted by the mesh's time and by the agent's wall clock, which fail apart from each other: a step of
-//! either makes them disagree, and then nobody can say how old it is. A leader's clock that was ahead and was set right
-//! is no disagreement: the mesh's time then goes on at half speed until the clock has caught up.
+//! Its age is measured by both the mesh's time and the agent's wall clock, which fail independently. If either jumps,
+//! they disagree and the age is unknown. A leader's clock that was ahead and was corrected causes no disagreement: the
+//! mesh's time then runs at half speed until the clock has caught up.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ const REPEAT_WITHIN_BY_CLOCKS: Duration = Duration::from_secs(120);
 /// Two clocks that differ by more than this say nothing of ages.
 const SKEW_MAX: Duration = Duration::from_secs(30);
 
-/// `Ok`: is it a repeat? `Err`: why nobody can tell that a repeat would be dropped. `sent_ago`: this process itself sent
-/// it first so long ago. `job`: as [`Job::for_provider`] made it.
+/// Returns whether the call is a repeat, or an error if the provider might not drop the duplicate. `sent_ago`: how long
+/// ago this process first sent it. `job` comes from [`Job::for_provider`].
 pub fn within_reach(job: &Job, sent_ago: Option<Duration>, wall: Timestamp) -> Result<bool, String> {
     let since = job.maybe_sent_since;
     if sent_ago.is_none() && since.is_none() {

@@ -16,7 +16,7 @@ const ENTRIES_MAX: usize = 256;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Offered {
     Taken,
-    /// It is in hand; nothing new happens.
+    /// The agent is already working on the intent.
     Known,
     /// Its outcome is in the journal: report it again.
     Finished(Box<Report>),

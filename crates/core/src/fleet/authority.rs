@@ -19,7 +19,7 @@ impl AuthorityState {
 }
 
 impl Service {
-    /// Of the longest lease that an agent of the region which writes can still have.
+    /// The terms of the longest lease that an agent of the writing region can still have.
     pub fn lease_terms(&self) -> Terms {
         let fencing = &self.manifest.fence;
         let of_anybody = self.merged_asks.as_ref().is_some_and(|merged| merged.anybody);
@@ -93,7 +93,7 @@ impl Service {
         known.filter(|region| **region != self.active).cloned().collect()
     }
 
-    /// The generation for which the rights of all other regions end, if it is one.
+    /// The generation for which the rights of all other regions are ending, if it is the same for all.
     pub fn others_end_at(&self) -> Option<Generation> {
         let ending = |region: &RegionId| match self.authority.get(region)?.state {
             AuthorityState::Ending { wanted } => Some(wanted),

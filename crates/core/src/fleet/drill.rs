@@ -21,7 +21,7 @@ pub struct Drill {
     pub kind: Kind,
     pub home: RegionId,
     pub away: RegionId,
-    /// The SPIFFE id of who started it, or `mesh`: its runs begin in that name.
+    /// The SPIFFE id of the person who started the drill, or `mesh`. Its runs are started in that name.
     pub by: String,
     pub started_at: Timestamp,
     /// It does not leave `home` after this.
@@ -31,14 +31,14 @@ pub struct Drill {
     pub since: Timestamp,
     /// Oldest first.
     pub runs: Vec<RunId>,
-    /// None: it is going.
+    /// `None` while the drill is in progress.
     pub ended: Option<Ended>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stage {
-    /// Of a rehearsal, the only one.
+    /// The only stage of a rehearsal.
     Look,
     /// The service moves to the other region.
     Out,
@@ -88,7 +88,7 @@ impl Stage {
         }
     }
 
-    /// None: the drill has passed.
+    /// The next stage, or `None` if the drill has passed.
     const fn next(self, has_databases: bool) -> Option<Self> {
         match self {
             Self::Out if has_databases => Some(Self::FollowAway),
@@ -120,7 +120,7 @@ impl Drill {
         }
     }
 
-    /// The run that the present stage consists of. None: it has none.
+    /// The run that the current stage consists of, if it has one.
     pub fn wanted(&self) -> Option<(PlanKind, &RegionId)> {
         match self.stage {
             Stage::Look => None,
@@ -210,7 +210,7 @@ impl Service {
         if mode == AutomaticMode::Full && self.lacks_drill(now).is_some() { AutomaticMode::Fence } else { mode }
     }
 
-    /// The time within which a drill should have passed, and none has.
+    /// The period within which a drill is required, if none has passed in it.
     pub fn lacks_drill(&self, now: Timestamp) -> Option<Duration> {
         let within = self.manifest.drills.as_ref()?.required_within?;
         let is_recent = self.drilled_at().is_some_and(|at| now.since(at) <= within);

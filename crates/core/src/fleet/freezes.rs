@@ -16,7 +16,7 @@ impl Fleet {
         self.freezes_of(run).map(|freeze| freeze.until).max()
     }
 
-    /// A run that was asked for despite a freeze is halted by what people say later alone.
+    /// The freezes that apply to the run. A run that was requested despite a freeze is halted only by later ones.
     fn freezes_of(&self, run: &Run) -> impl Iterator<Item = &Freeze> {
         let despite = matches!(run.cause, Cause::DespiteFreeze { .. });
         let started = run.started_at;

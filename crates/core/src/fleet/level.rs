@@ -12,7 +12,7 @@ use super::Command;
 pub const LEVEL: u32 = if cfg!(feature = "next-level") { CURRENT + 1 } else { CURRENT };
 const CURRENT: u32 = 0;
 
-/// Refuses what belongs to a mesh of a higher level than this version supports: it may mean what is not known here.
+/// Refuses a level above the one that this version supports, since this version may misread its data.
 pub fn check(level: u32) -> Result<(), String> {
     match level.cmp(&LEVEL) {
         Ordering::Less | Ordering::Equal => Ok(()),
@@ -20,8 +20,8 @@ pub fn check(level: u32) -> Result<(), String> {
     }
 }
 
-/// The level to commit next, if every coordinator supports it: the leader `own`, and the others, none where one has not
-/// answered.
+/// The next level to commit, if every coordinator supports it. `own` is the leader's level; an entry of `others` is
+/// `None` if that coordinator has not answered.
 pub fn next(current: u32, own: u32, others: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
     let least = others.into_iter().try_fold(own, |least, one| Some(least.min(one?)))?;
     (least > current).then_some(least)

@@ -24,7 +24,7 @@ pub struct Rollout {
     pub phase: Phase,
     /// When the phase began. The soak time counts from here.
     pub since: Timestamp,
-    /// Nothing is changed while it is there, not even back.
+    /// While the rollout is paused, traffic is not changed, not even rolled back.
     pub paused: Option<Pause>,
     /// Why the next stage does not begin though nobody paused it; or why the rollout ended.
     pub note: String,
@@ -140,7 +140,7 @@ impl Rollout {
     }
 }
 
-/// So many hundredths to `to`; what had all clients before has the rest.
+/// Gives `percent` to `to`, and the rest to the destination that had the traffic before.
 fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
     match before.weights().keys().find(|name| *name != to) {
         Some(rest) => Shares::split(to, percent, rest),
@@ -149,7 +149,7 @@ fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
 }
 
 impl Service {
-    /// Traffic that has to go back does not wait for the shift that brought it.
+    /// Whether a rollback ends `run`. It does not wait for the shift that it reverses.
     pub(crate) fn rolls_back_over(&self, run: &Run) -> bool {
         let back = self.rolling().is_some_and(|(rollout, _)| rollout.phase == Phase::RollingBack);
         back && run.plan.kind == PlanKind::Shift

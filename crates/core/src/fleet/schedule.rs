@@ -18,7 +18,7 @@ pub const LATE_MAX: Duration = Duration::from_secs(15 * 60);
 pub struct Scheduled {
     pub to: RegionId,
     pub at: Timestamp,
-    /// The SPIFFE id of who scheduled it: the run begins in that name.
+    /// The SPIFFE id of the person who scheduled it. The run is started in that name.
     pub by: String,
     /// Why it did not start. It stays until people schedule another one, cancel this one, or move the service.
     pub missed: Option<String>,
@@ -41,7 +41,7 @@ pub struct Ttls {
 }
 
 impl Service {
-    /// As its names are published now.
+    /// The service with the TTLs that its names are published with now.
     pub fn published(&self) -> Cow<'_, Self> {
         let Some(most) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {
             return Cow::Borrowed(self);
@@ -70,7 +70,7 @@ impl Service {
     }
 }
 
-/// Health checks move the others, whose records stay as they were set up.
+/// Whether a move changes the name's records. A name that follows health checks keeps the records of its setup.
 pub(crate) const fn is_changed(steer: Steer) -> bool {
     match steer {
         Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => true,

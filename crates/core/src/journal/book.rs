@@ -22,11 +22,11 @@ pub const ACKNOWLEDGED_KEPT: usize = 64;
 pub struct Entry {
     pub job: Job,
     pub accepted_at: Timestamp,
-    /// Without the ages: those are for who knows the time.
+    /// The progress without its durations, which the caller computes from the current time.
     pub progress: Progress,
     /// When the last call started or ended.
     pub last_call_at: Option<Timestamp>,
-    /// When a call started of which it is not certain that it was not applied: what the provider is told.
+    /// The start of a call that may have been applied. It is passed to the provider.
     pub doubtful_since: Option<Timestamp>,
     /// When the first call was accepted.
     pub provider_since: Option<Timestamp>,
@@ -100,7 +100,7 @@ impl Book {
         self.floors.get(service).copied().unwrap_or_default()
     }
 
-    /// What has to survive a restart of the right to write: floor, promise, and a call that lets somebody write.
+    /// The part of the lease state that must survive a restart: floor, promise, and any open call that enables writes.
     pub fn lease_record(&self, service: &ServiceId) -> lease::Record {
         let writes = |entry: &&Entry| {
             let undecided = entry.outcome.is_none() && entry.progress.calls > 0;
@@ -123,7 +123,7 @@ impl Book {
         self.orders.get(service).copied().filter(|order| order.generation >= self.floor(service))
     }
 
-    /// The services of which there is a floor.
+    /// The services that have a floor.
     pub fn services(&self) -> impl Iterator<Item = &ServiceId> {
         self.floors.keys()
     }
@@ -136,8 +136,8 @@ impl Book {
         self.entries.iter()
     }
 
-    /// Was this intent finished and forgotten, as far as is remembered? One older than all that are remembered was, unless it is
-    /// open: many notices can end while one step of a run lasts.
+    /// Whether the intent was finished and acknowledged. One that is older than all remembered ones counts as settled,
+    /// unless it is open: many notices can end during one step of a run.
     pub fn is_settled(&self, intent: &IntentId) -> bool {
         if self.entries.contains_key(intent) {
             return false;
@@ -156,7 +156,7 @@ impl Book {
     /// Records about an intent that is not in the book (acknowledged already) change nothing.
     pub fn apply(&mut self, record: Record) {
         match &record.event {
-            // The journal's, and nothing that was promised.
+            // The id belongs to the journal and is not part of the book.
             Event::Named(_) => {}
             Event::Accepted(job) => {
                 if !notice::is_beside_runs(job) {

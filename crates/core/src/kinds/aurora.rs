@@ -4,11 +4,11 @@
 //! gets the last of them, and only then writes. So this one call both fences and promotes. It is the fence of every plan, and is
 //! taken back by the same call the other way. The promotion after the grant finds its work done.
 //!
-//! Only where the old region was given up (by two people, or by the proof of a fence that closes by itself) does the promotion
-//! call FailoverGlobalCluster with AllowDataLoss. AWS then tries to stop writes in the old region "on a best-effort basis", so
-//! that proves nothing. When the region is back, AWS keeps a snapshot of the old volume, which has the writes that were lost, and
-//! makes the cluster a replica anew. That is what shows the region closed (invariant FenceOnReturn). (AWS, "Using switchover or
-//! failover in Amazon Aurora Global Database".)
+//! The promotion calls FailoverGlobalCluster with AllowDataLoss only if the old region was given up (by two people, or
+//! by the proof of a dead-man fence). AWS then tries to stop writes in the old region "on a best-effort basis", which
+//! proves nothing. When the region is back, AWS keeps a snapshot of the old volume, which has the lost writes, and
+//! makes the cluster a replica again. That shows the region closed (invariant FenceOnReturn). (AWS, "Using switchover
+//! or failover in Amazon Aurora Global Database".)
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! ElastiCache Global Datastore: one replication group takes writes, and those of other regions follow it.
 //!
-//! The replication is asynchronous, and the one call that moves the writes (FailoverGlobalReplicationGroup) waits for nothing: the
-//! newest writes of a cache may be lost. So it proves nothing about the old region, and is done after the grant, before traffic
-//! comes. AWS makes the old group a follower by itself.
+//! The replication is asynchronous, and the one call that moves the writes (FailoverGlobalReplicationGroup) waits for
+//! nothing, so the newest writes of a cache may be lost. The call proves nothing about the old region; it is made after
+//! the grant and before traffic moves. AWS makes the old group a follower automatically.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use crate::manifest::Manifest;
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::role::Role;
 
-/// Of one region: they are changed by one step.
+/// The most mappings in one region. One step changes all of them.
 const MAPPINGS_MAX: usize = 16;
 
 keys! {

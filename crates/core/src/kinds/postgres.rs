@@ -20,7 +20,7 @@ pub(crate) use writer::writers;
 const NAME_MAX: usize = 63;
 const PATH_MAX: usize = 255;
 
-/// Of `postgresql` in a resource of the manifest.
+/// The keys of `postgresql` in a resource of the manifest.
 pub static KEYS: Record = record(&[required(
     "instances",
     Kind::Regions(&Kind::Record(&INSTANCE)),

@@ -15,7 +15,7 @@ mod writer;
 pub use step::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 pub(crate) use writer::writers;
 
-/// Of `rds` in a resource of the manifest.
+/// The keys of `rds` in a resource of the manifest.
 pub static KEYS: Record = record(&[
     required("instances", Kind::Regions(&Kind::Record(&INSTANCE)), "The instance in every region of the service."),
     default(
@@ -54,8 +54,8 @@ pub struct RdsInstance {
     pub placement: Placement,
 }
 
-/// What a new replica needs in its region, where there is no older instance that it could be taken from. A source in another
-/// region does not pass it on.
+/// The settings of a new replica in its region, if there is no older instance to copy them from. They are not inherited
+/// from a source in another region.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     pub subnet_group: Option<String>,

@@ -12,7 +12,7 @@ pub type Found<'m> = Result<Box<dyn Writer + 'm>, String>;
 
 /// One database on the way from the region that serves, which has the source, to another one, which has the target.
 pub trait Writer {
-    /// Of its resource in the manifest.
+    /// The name of the database's resource in the manifest.
     fn name(&self) -> &str;
 
     /// Looks whether the target can take over. `promoted_ok`: also if somebody has promoted it by hand.
@@ -60,7 +60,7 @@ impl Draft {
 pub struct Past {
     /// It had write authority once.
     pub has_written: bool,
-    /// Tells what is kept of it now from what was kept after earlier moves.
+    /// Distinguishes the data that is kept now from what was kept after earlier moves.
     pub left_at: Generation,
 }
 

@@ -1,5 +1,5 @@
-//! Is a region that lost its right closed? Never by a guess: by the acknowledgement of all who could write, or by the
-//! certain end of everything that could let them.
+//! Decides whether a region that lost its right is closed. That takes either the acknowledgement of all agents that
+//! could write, or the certain end of every lease and promise that could let them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -88,7 +88,7 @@ fn given_up(case: &Case<'_>, ledger: &Ledger, now: Mono) -> Closing {
         (FenceSeen::Open, _) => return waiting(None, "the fence was not seen closed".to_owned()),
         (FenceSeen::NoSteps, None) => return waiting(None, "there is no fence that closes it".to_owned()),
         (FenceSeen::Closed, None) => {}
-        // What has let nobody write cuts nobody off.
+        // If no agent ever had a lease, the dead-man fence has no sessions to cut.
         (FenceSeen::Closed | FenceSeen::NoSteps, Some(_)) if !case.is_written => {}
         (FenceSeen::Closed | FenceSeen::NoSteps, Some(reaction)) => {
             over = over.saturating_add(crate::lease::stretched(reaction));
@@ -103,7 +103,7 @@ fn given_up(case: &Case<'_>, ledger: &Ledger, now: Mono) -> Closing {
     Closing::Proven(Proof::Fenced { agents: named(agents) })
 }
 
-/// No lease lasts, nobody prolongs one, and the fence that closes by itself has had its time.
+/// Proves that all leases have ended, no agent extends them, and the dead-man fence has had time to react.
 fn lease_ended(case: &Case<'_>, ledger: &Ledger, now: Mono) -> Closing {
     let Some(reaction) = case.dead_man else {
         return waiting(None, "no dead-man fence is declared".to_owned());
@@ -149,7 +149,7 @@ fn rights_over(case: &Case<'_>, ledger: &Ledger) -> Option<(Mono, BTreeSet<Agent
     Some((over, promises))
 }
 
-/// What is committed has its bounds, however many agents a mesh has.
+/// Limits the agents that a committed proof names, however many the mesh has.
 fn named(agents: BTreeSet<AgentId>) -> BTreeSet<AgentId> {
     agents.into_iter().take(PROOF_AGENTS_MAX).collect()
 }

@@ -19,8 +19,8 @@ use crate::progress::fence::{
 use crate::run::{Cause, Direction, Need, Run, RunState, Work, WorkState};
 use crate::time::Timestamp;
 
-/// An agent that has been silent for so long leaves the ask lists, so that the others can hold without it. It gets no
-/// lease until it is back on them.
+/// An agent that has been silent for this long is removed from the ask lists, so that the others can get a hold without
+/// it. It gets no lease until it is back on them.
 pub const ASK_SILENCE: Duration = Duration::from_secs(60);
 
 /// What is due, and after how long there may be more.
@@ -36,7 +36,7 @@ pub struct Due {
 pub fn due(fleet: &Fleet, view: &View, ledger: &Ledger, now: Mono) -> Due {
     let mut due = Due::default();
     for (id, service) in &fleet.services {
-        // Of a service without leases, agents report what two people had them do while no coordinator answered.
+        // For a service without leases, agents report only the emergency orders that they carried out.
         let leased = service.manifest.fence.is_leased();
         match ledger.newer(id, service, &fleet.agents) {
             None if leased => due.named(fleet, view, ledger, id, service, now),
@@ -120,7 +120,7 @@ impl Due {
         let led = view.now.since(view.led_since);
         match naming(service, &fleet.agents, ledger, LEASE_MAX, now) {
             Naming::Closed(closed) => self.confirm(id, service, closed),
-            // Its agents may write, and not have told this leader yet.
+            // The region's agents may be writing, and may not have reported to this leader yet.
             Naming::EndOthers { .. } if led < view.agent_silence => {
                 self.again(Some(now.saturating_add(view.agent_silence.saturating_sub(led))), now);
             }
@@ -132,8 +132,8 @@ impl Due {
         }
     }
 
-    /// The databases of the other regions are closed as well, where that is not proven already: whoever named the writer may not have
-    /// reached them.
+    /// Confirms the writer, and closes the databases of the other regions unless they are proven closed: the person who
+    /// named the writer may not have reached them.
     fn confirm(&mut self, id: &ServiceId, service: &Service, closed: BTreeMap<RegionId, Proof>) {
         if !service.is_named() {
             return;
@@ -197,7 +197,8 @@ impl Due {
     }
 }
 
-/// May the agent still ask by the list of this version, on which it is? Not if it has heard of a newer one with its present right.
+/// Whether the agent may still use the ask list of this version, which includes it. It may not once it has received a
+/// newer list with its current right.
 fn may_use(fleet: &Fleet, ledger: &Ledger, id: &ServiceId, service: &Service, agent: &AgentId, version: u64) -> bool {
     let region = fleet.agents.get(agent).map(|record| &record.region);
     let authority = region.and_then(|region| service.authority.get(region));
@@ -266,7 +267,7 @@ pub fn case_of_returned<'a>(
     }
 }
 
-/// Of a target that a run opened and has to close again.
+/// The fence state of a target that the run opened and has to close again.
 fn seen_closed_again(run: &Run) -> FenceSeen {
     let by_hook = |step: &&Step| (step.action.role(), step.action.system()) == (Role::Admit, System::Hook);
     let opened = |step: &&Step| by_hook(step) && step.region == run.plan.to;
@@ -294,7 +295,7 @@ fn holders(fleet: &Fleet, service: &Service, region: &RegionId) -> BTreeSet<Agen
     service.asks.iter().flat_map(|list| &list.members).chain(&merged.members).filter(is_there).cloned().collect()
 }
 
-/// Of each of these sets one agent has to refuse its promise: then no list that agents of `region` may use gives a hold any more.
+/// Sets of agents such that, once one agent of each set refuses its promise, no ask list of `region` can give a hold.
 pub fn givers(
     service: &Service,
     region: &RegionId,
@@ -328,8 +329,8 @@ fn can_be_fenced(run: &Run, region: &RegionId, view: &View) -> bool {
     agents.any(|agent| heard(agent.last_heard)) || view.now.since(view.led_since) < view.agent_silence
 }
 
-/// From when on the fence counts as not carried out, if no agent of the region is heard of until then. An automatic failover leaves a
-/// region that was seen down: there an agent that is silent for longer than a lease lasts is not waited for.
+/// When the fence counts as abandoned, unless an agent of the region is heard before then. An automatic failover leaves
+/// a region that was seen down, so it waits for a silent agent no longer than a lease lasts.
 fn deserted_at(run: &Run, region: &RegionId, terms: Terms, view: &View) -> Timestamp {
     let silence = match run.cause {
         Cause::Automatic { .. } if run.unwind.is_none() => terms.waited_out().min(view.agent_silence),

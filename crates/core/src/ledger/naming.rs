@@ -1,8 +1,9 @@
 //! A person has said which region writes: after a restore, or because somebody else has decided about the service. Its agents
 //! get leases once no other region can have a right to write.
 //!
-//! Rights from before go on without any coordinator, for as long as other agents promise them. So every right ends first that
-//! another region may have. Where the named region writes already, its own goes on, and its clients notice nothing.
+//! Earlier rights continue without any coordinator, as long as other agents give promises. So every right that another
+//! region may have is ended first. If the named region already writes, its right continues and its clients notice
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,15 +35,15 @@ pub fn naming(
 ) -> Naming {
     let (id, fencing) = (&service.manifest.service, &service.manifest.fence);
     let newest = ledger.newest(id, agents).unwrap_or_default();
-    // Whoever writes at a newer one may be of another region.
+    // An agent that writes at a newer generation may be in another region.
     let Some(wanted) = service.others_end_at().filter(|ending| *ending == service.generation || *ending >= newest)
     else {
-        // Whoever was granted this generation was granted it when all others were closed.
+        // This generation was granted only after all other regions were closed.
         let wanted = ledger.writes_at(id, &service.active, agents).unwrap_or(service.generation);
         return Naming::EndOthers { wanted };
     };
     let terms = Terms { length: longest, margin: fencing.margin };
-    // What closes a database there by steps comes after this, and its agents need a right for whatever opens it.
+    // Fence steps come after this proof, and the region's agents would need a right to reopen a database.
     let fence = if fencing.dead_man().is_some() { FenceSeen::NoSteps } else { FenceSeen::Closed };
     let (mut closed, mut missing, mut until) = (BTreeMap::new(), Vec::new(), None);
     for region in service.others() {

@@ -8,7 +8,7 @@ pub const MOVED_PERCENT_DEFAULT: u32 = 99;
 /// Load balancers publish their requests up to three minutes late, and four quiet minutes are wanted.
 pub const MOVED_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 
-/// The manifest's word on who uses the service.
+/// The clients of the service, as declared in the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clients {
     /// Names out of [`CLIENTS`].
@@ -20,7 +20,7 @@ pub struct Clients {
 /// When clients count as moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
-    /// Of the requests, or sessions, that the old region had before, so many in a hundred are gone from it.
+    /// The percentage of the old region's requests or sessions that must have left it.
     pub percent: u32,
     /// After this the run ends all the same, and says who is left.
     pub within: Duration,

@@ -20,13 +20,13 @@ pub struct Environment {
     pub account: String,
     /// The first one serves.
     pub regions: Vec<RegionId>,
-    /// What a person acts as there. None: as they are.
+    /// The IAM role that a person assumes there. If `None`, they use their own identity.
     pub role: Option<String>,
     /// Must they show a code of their MFA device for it?
     pub mfa: bool,
-    /// What deploys there.
+    /// The procedure that deploys to this environment.
     pub procedure: Option<String>,
-    /// So many people must agree before the procedure's last command.
+    /// The number of people who must approve before the procedure's last command.
     pub approvals: u32,
 }
 

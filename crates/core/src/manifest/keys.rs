@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RegionId;
 
-/// What stands at a key.
+/// The type of a key's value.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Text,
@@ -72,7 +72,7 @@ pub struct Field {
 pub enum Presence {
     Required,
     Optional,
-    /// What stands there when the key does not, as it would be written.
+    /// The value that is used if the key is absent, as it would be written.
     Default(&'static str),
 }
 

@@ -20,13 +20,13 @@ pub const KEEP_OLD_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
-    /// Who decides about the cutover and the end. Empty: whoever has an enrolled key.
+    /// The people who decide about the cutover and the end. If empty, anyone with an enrolled key.
     pub decided_by: BTreeSet<String>,
     /// Before anything is built: in any order, beside each other.
     pub prepare: Vec<ProcedureStep>,
     /// Makes the new region, one step after another.
     pub build: Vec<ProcedureStep>,
-    /// What nothing replicates.
+    /// Data that is not replicated and has to be copied.
     pub data: Vec<Copied>,
     /// Shows that the new region is ready, one step after another.
     pub test: Vec<ProcedureStep>,

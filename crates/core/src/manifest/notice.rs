@@ -11,7 +11,7 @@ use crate::ids::{RegionId, StepId};
 pub struct Notice {
     pub name: String,
     pub severity: Severity,
-    /// What needs a person now is sent again after each such time, until somebody has acknowledged it.
+    /// The interval at which an urgent notice is repeated, until somebody acknowledges it.
     pub repeat: Option<Duration>,
     pub channel: Channel,
 }

@@ -103,7 +103,7 @@ pub enum Probe {
         /// `Average`, `Sum`, `Maximum`, `Minimum`, `SampleCount` or a percentile like `p99`.
         statistic: String,
         period: Duration,
-        /// So many of the newest points must all be beyond the threshold.
+        /// This many of the newest data points must all be beyond the threshold.
         datapoints: u32,
         threshold: Threshold,
         missing: Missing,
@@ -176,7 +176,7 @@ pub struct Alarm {
     pub published_in: Option<RegionId>,
 }
 
-/// A value fails that is greater than `above` or less than `below`.
+/// A value fails if it is greater than `above` or less than `below`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Threshold {
     pub above: Option<Decimal>,

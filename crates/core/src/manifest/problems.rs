@@ -42,7 +42,7 @@ impl Problems {
     }
 }
 
-/// Of a database: the primary or a replica is in each region of the service.
+/// Checks that a database has its primary or a replica in each region of the service.
 pub(crate) fn check_in_every_region<T>(
     manifest: &Manifest,
     instances: &BTreeMap<RegionId, T>,

@@ -15,13 +15,13 @@ pub struct RolloutSpec {
     pub steps: Vec<Stage>,
     /// Checks that must pass during a soak time: one that fails makes it begin anew.
     pub gates: Vec<String>,
-    /// Checks of which one that fails brings all traffic back at once.
+    /// If any of these checks fails, all traffic is rolled back at once.
     pub rollback: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {
-    /// Of all clients, 1 to 100.
+    /// The percentage of all clients, 1 to 100.
     pub percent: u32,
     /// How long every gate must pass before the next one.
     pub soak: Duration,

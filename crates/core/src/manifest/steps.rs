@@ -118,7 +118,7 @@ pub struct Question {
     pub text: String,
     /// Owners of enrolled keys who may answer. Empty: each of them.
     pub by: BTreeSet<String>,
-    /// So many different people have to say yes.
+    /// The number of different people who must approve.
     pub people: u32,
 }
 
@@ -131,7 +131,7 @@ impl Side {
         }
     }
 
-    /// None if it is no name of a region.
+    /// Returns `None` if `given` is not a valid region name.
     pub fn parse(given: &str) -> Option<Self> {
         match given {
             "source" => Some(Self::Source),
@@ -150,7 +150,7 @@ impl Task {
 }
 
 impl Question {
-    /// One person, whoever it is.
+    /// A question that any one person may answer.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), by: BTreeSet::new(), people: 1 }
     }

@@ -1,4 +1,4 @@
-//! When the mesh may act by itself: spans of the week, in UTC.
+//! When the mesh may act automatically: spans of the week, in UTC.
 
 use std::fmt;
 use std::str::FromStr;

@@ -134,9 +134,9 @@ impl Action {
         matches!((self.system(), self.role()), (System::Route53 | System::Dns, Role::Look))
     }
 
-    /// Does the provider itself refuse it when it is older than what is there? Otherwise an outstanding call must be
-    /// waited out before the next one on the same resource. Each change of records carries the fencing token in its batch,
-    /// a late health check is used by no record, and what moves a name by health checks calls nobody.
+    /// Whether the provider itself refuses the call if a newer change exists. Otherwise an outstanding call must expire
+    /// before the next one on the same resource. Each change of records carries the fencing token in its batch, no
+    /// record uses a late health check, and a move by health checks makes no call.
     pub const fn provider_checked(&self) -> bool {
         matches!((self.system(), self.role()), (System::Route53 | System::Dns, Role::Traffic))
     }

@@ -109,7 +109,7 @@ pub(super) fn of_mesh(
     })
 }
 
-/// All commands of the team's own, as agents would get them while `active` serves: for whoever looks whether they could run.
+/// All user-defined commands, as agents would get them while `active` serves. Used to check whether they could run.
 pub fn custom_steps(manifest: &Manifest, active: &RegionId) -> Vec<Step> {
     let mut found: Vec<Step> = Vec::new();
     for to in manifest.regions.keys().filter(|region| *region != active) {
@@ -274,7 +274,7 @@ fn neighbours(
         "fence" if anchors.is_empty() => ids(&|step| step.action.role() == Role::Grant),
         _ => anchors,
     };
-    // A plan without steps of this kind has a place for it all the same.
+    // If the plan has no step of this kind, the kind's rank determines the position.
     if let Some(rank) = rank.filter(|_| anchors.is_empty()) {
         let earlier = |step: &Step| rank_of(step).is_some_and(|other| other < rank);
         return Ok((ids(&earlier), ids(&|step| rank_of(step).is_some_and(|other| other > rank))));
@@ -296,7 +296,7 @@ fn neighbours(
     Ok(match custom.place {
         Place::After(_) => (&anchors | &ids(&|step| same.contains(step.id.as_str())), ids(&waits)),
         Place::Before(_) => {
-            // What stands between two of them cannot come before the first.
+            // A step that comes after one anchor cannot also precede the first anchor.
             let mut later = anchors.clone();
             for step in steps {
                 if !step.after.is_disjoint(&later) {
@@ -324,7 +324,7 @@ fn ancestors(steps: &[Step], of: &BTreeSet<StepId>) -> BTreeSet<StepId> {
     found
 }
 
-/// Each step behind all that it waits for; otherwise as they stood.
+/// Sorts the steps so that each follows all that it waits for, and otherwise keeps their order.
 fn in_order(steps: &mut Vec<Step>) -> Result<(), PlanError> {
     let mut left = std::mem::take(steps);
     let mut placed = BTreeSet::new();
@@ -394,7 +394,7 @@ pub(super) fn step(
     let action = Action::RunProgram { program: program(run, false)? };
     let reversibility = match &undo {
         Some(_) => Reversibility::Reversible,
-        // Nobody has to think twice about what may be done again and again.
+        // A repeatable or read-only command needs no undo.
         None if task.repeatable || !action.mutates() => Reversibility::NothingToUndo,
         None => Reversibility::OneWay,
     };

@@ -24,7 +24,7 @@ impl Builder<'_> {
         Ok(steps)
     }
 
-    /// What an earlier failover closed, or was closed from the first.
+    /// Opens the target's stages, which an earlier failover closed or which were closed from the start.
     pub(super) fn admit_requests(&mut self, after: &BTreeSet<StepId>) -> Result<Vec<StepId>, PlanError> {
         let timeout = self.manifest.policy.promote_timeout;
         let mut steps = Vec::new();

@@ -14,7 +14,7 @@ impl Builder<'_> {
         Ok(self.push(id, title, self.from.clone(), fence, fit.clone(), timeout, RETRY, Some(unfence)))
     }
 
-    /// What an earlier failover closed, or was closed from the first, is open where the service is to be written.
+    /// Opens the target by a hook. An earlier failover may have closed it, or it was closed from the start.
     pub(super) fn open_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
         let (fence, unfence) = both(hook);
         let (id, timeout) = (step_id(unfence.name(), hook)?, self.manifest.policy.promote_timeout);

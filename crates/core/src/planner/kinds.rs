@@ -48,7 +48,8 @@ impl Builder<'_> {
         self.add(PartOf::Moves, &[Role::Admit], written, "")
     }
 
-    /// Where all regions write nobody is granted anything: what has one place moves when the target is ready, the old one first.
+    /// For a `multi` service, which has no grant: moves the resources that are active in one region only, once the
+    /// target is ready. The old region is stopped first.
     pub(super) fn open_everywhere(&mut self, ready: &BTreeSet<StepId>) -> Result<Vec<StepId>, PlanError> {
         if self.manifest.writer == WriterMode::Single {
             return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! A migration: a procedure of weeks, of which the service's own switchover is one step.
+//! A migration: a procedure that takes weeks and has the service's own switchover as one step.
 //!
 //! Its steps are named after their phases, `build.network`: [`crate::migration`] reads a run by them.
 
@@ -16,7 +16,7 @@ use crate::manifest::{Manifest, RecordData, promotes};
 use crate::migration::{CUTOVER, FINISH, MOVE};
 use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibility, STEPS_MAX, Step};
 
-/// Nobody takes a region away alone.
+/// Removing a region needs two people.
 const PEOPLE_TO_FINISH: u32 = 2;
 /// Clients follow a cutover as late as this.
 const TTL_MAX_SECONDS: u32 = 60;
@@ -191,7 +191,7 @@ impl Phases<'_> {
             let title = format!("make the databases of {from} replicas again, in a run of its own");
             let action = Action::OtherRun { kind: PlanKind::Protect, to: from.clone() };
             let step = of_mesh("watch.way-back", title, from, action.clone(), Duration::ZERO, moved.clone())?;
-            // Whoever goes back needs it first, whether or not it was done by then.
+            // A rollback needs this step first, whether or not it was done by then.
             let step = Step { reversibility: Reversibility::Reversible, undo: Some(action), ..step };
             over.insert(self.push(step));
         }

@@ -92,8 +92,8 @@ fn left_last(service: &Service) -> Result<&RegionId, PlanError> {
     }
 }
 
-/// When the writer before the present one began to write. It is the same for every attempt, and higher after each further
-/// move, so that what was set aside is found again and never meets another of its name.
+/// The generation at which the previous writer began to write. It is the same for every attempt and higher after each
+/// move, so an instance that was set aside is found again and its name never collides.
 fn left_at(service: &Service) -> Generation {
     let others = service.authority.iter().filter(|(region, _)| **region != service.active);
     others.map(|(_, authority)| authority.generation).max().unwrap_or_default()

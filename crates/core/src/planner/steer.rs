@@ -43,7 +43,7 @@ pub(super) fn replace(of: &TrafficRecord, sets: Vec<RecordSet>) -> Action {
     }
 }
 
-/// Of a name that is [`changed`]: what is done once, and what it is for.
+/// The one-time setup action for a name that is [`changed`], and its title.
 pub(super) fn begin(service: &Service, of: &TrafficRecord) -> Result<(Action, String), PlanError> {
     let (zone, record) = (of.zone_id.clone(), of.record.clone());
     let title = format!("create the fencing token of {record} and adopt its records");
@@ -57,7 +57,7 @@ pub(super) fn begin(service: &Service, of: &TrafficRecord) -> Result<(Action, St
     })
 }
 
-/// The steps that create health checks and failover sets. What is there already is left as it is.
+/// The steps that create health checks and failover sets. Existing ones are left as they are.
 pub(super) fn set_up(service: &Service) -> Result<Vec<Step>, PlanError> {
     let manifest = &service.manifest;
     let mut steps = Vec::new();
@@ -138,7 +138,7 @@ pub(super) fn warnings(steps: &[Step]) -> Vec<String> {
     price(public.len()).into_iter().chain(by_hand).collect()
 }
 
-/// What so many public health checks cost.
+/// The cost of this many public health checks.
 fn price(checks: usize) -> Option<String> {
     let [inside, outside] = CHECK_CENTS.map(|each| format!("${}.{:02}", each * checks / 100, each * checks % 100));
     (checks > 0).then(|| {

@@ -25,7 +25,8 @@ pub(crate) enum Approved<'s> {
 }
 
 impl Approved<'_> {
-    /// Of two approvals of one person for the same thing the newer counts, whatever its bound.
+    /// Whether both approve the same thing, regardless of their bounds. A person's newer approval then replaces the
+    /// older.
     pub fn is_as(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Loss { .. }, Self::Loss { .. }) | (Self::Proceed { .. }, Self::Proceed { .. }) => true,

@@ -24,13 +24,13 @@ pub(crate) fn leaves_old_region(plan: &Plan, step: &crate::plan::Step) -> bool {
     closes_old_region(plan, step) || stops_requests(plan, step)
 }
 
-/// A throttle is kept as well as API Gateway can, so it proves nothing.
+/// Whether the step throttles requests. API Gateway enforces that on a best-effort basis, so it proves nothing.
 pub(crate) fn stops_requests(plan: &Plan, step: &crate::plan::Step) -> bool {
     (plan.kind.moves() || plan.kind == PlanKind::Fence) && step.action.role() == Role::StopRequests
 }
 
-/// A failover's step that closes the old region there, while nothing there answers: it cannot succeed before the region is
-/// back. Of a run that closes a region on its return none counts: nobody's consent ends that.
+/// A failover's fence step that gets no answer from the old region, and so cannot succeed before the region is back.
+/// Steps of a closing run do not count, since no consent ends those.
 pub fn unanswered_fence(run: &Run) -> Option<(&Step, &Stall)> {
     let closing =
         run.plan.steps.iter().filter(|step| step.region == run.plan.from && closes_old_region(&run.plan, step));
@@ -69,8 +69,8 @@ pub(crate) fn fence_seen(run: &Run) -> bool {
         .all(|(id, _)| run.work(&id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done))
 }
 
-/// Is every fence of the manifest's list closed that only an agent can close? The steps of a database are not asked that the
-/// list does not name: what closes by itself stands before the database.
+/// Whether every fence in the manifest's list that needs an agent is closed. Database steps that the list does not name
+/// are ignored, because the dead-man fence is in front of the database.
 pub(crate) fn declared_fences_seen(run: &Run, fencing: &Fencing) -> bool {
     let is_listed = |system| {
         system == System::Hook || (system == System::Postgresql && fencing.fences.contains(&Fence::PostgresqlReadOnly))

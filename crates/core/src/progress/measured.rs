@@ -40,7 +40,8 @@ fn had_caught_up(run: &Run) -> bool {
     waits.peek().is_some() && waits.all(|step| is_done(run, step) && !was_promoted_before(run, step))
 }
 
-/// Of a PostgreSQL server the wait compares positions, also with one that somebody promoted. RDS shows none.
+/// Whether somebody had promoted the RDS instance before. For PostgreSQL, the wait compares positions even then; RDS
+/// shows none.
 fn was_promoted_before(run: &Run, step: &Step) -> bool {
     step.action.system() == System::Rds && findings(run, step).is_some_and(|found| found.standalone)
 }
@@ -75,7 +76,7 @@ fn after(run: &Run, promotions: &[&Step], service: Option<&Service>, now: Timest
     MeasuredLoss::After { through, outage, closed: closed(run, service, now), bytes_at_least, source }
 }
 
-/// When the outage was first seen; of a run that a person asked for, when the plan was made.
+/// When the outage was first seen or, for a manual run, when the plan was made.
 fn outage(run: &Run) -> Option<Timestamp> {
     let judged = match &run.cause {
         Cause::Asked | Cause::DespiteFreeze { .. } => None,

@@ -16,7 +16,7 @@ pub(crate) struct Wanted<'r> {
     pub run: Option<&'r RunId>,
 }
 
-/// Those whose turn it is, or that have a run.
+/// The steps that start other runs and are ready or already have a run.
 pub(crate) fn wanted(run: &Run) -> impl Iterator<Item = Wanted<'_>> {
     let direction = if run.unwind.is_some() { Direction::Undo } else { Direction::Forward };
     run.plan.steps.iter().filter_map(move |step| {

@@ -8,8 +8,8 @@ use crate::run::{Direction, Run, RunState, WorkState};
 use crate::time::Timestamp;
 
 impl Run {
-    /// Is it what a person asks for? Who names no target means that of a run which is still moving the service. Once it has
-    /// moved, they mean the next move: the region that it went to may be lost.
+    /// Whether this run already does what a person requests. A request without a target matches a run that is still
+    /// moving the service. After the move, it means the next move, since the new region may be lost.
     pub fn does_already(&self, kind: PlanKind, to: Option<&RegionId>) -> bool {
         self.unwind.is_none() && self.plan.kind == kind && to.map_or(!self.has_moved(), |to| self.plan.to == *to)
     }
@@ -51,7 +51,7 @@ impl Run {
         }
     }
 
-    /// For who is about to move the service to `to`.
+    /// Describes what a move to `to` would end, for the person who is about to start it.
     pub fn ends_in_words(&self, to: &RegionId) -> String {
         let ends = format!("run {} {} now: this ends it", self.id, self.yields_what());
         match self.still_rebuilds().filter(|region| *region == to) {
@@ -136,13 +136,13 @@ impl Fleet {
         self.runs.get(service.current_run.as_ref()?).filter(|run| !run.has_moved())
     }
 
-    /// The run that moves the service now: an outage is its matter. What else is done for the service answers no outage.
+    /// The run that is moving the service now, and so handles an outage. Other kinds of run do not.
     pub(crate) fn moving(&self, service: &Service) -> Option<&Run> {
         self.changing(service).filter(|run| run.plan.kind.moves())
     }
 
-    /// Runs of which no mutating call may start: people have stopped them, or another run has ended them while an agent was at work
-    /// that may not know it yet.
+    /// The runs that may start no mutating call: people have stopped them, or another run has ended them while an agent
+    /// was still working and may not know that yet.
     pub fn stopped(&self, now: Timestamp) -> impl Iterator<Item = &RunId> {
         let halted = self.live_runs().map(|(_, run)| run).filter(move |run| self.halted(run, now).is_some());
         let ended = self.runs.values().filter(|run| run.state.is_terminal() && run.open_intents().next().is_some());

@@ -24,7 +24,7 @@ pub enum Again {
 }
 
 impl Protection {
-    /// People who read that the service is not protected read as well why the mesh leaves that to them.
+    /// Adds to an "unprotected" report why the mesh leaves the repair to people.
     #[must_use]
     pub fn with(self, again: Option<&Again>) -> Self {
         match (self, again) {
@@ -41,7 +41,7 @@ pub fn again(fleet: &Fleet, id: &ServiceId, looks: &Looks, now: Timestamp) -> Op
     let service = fleet.services.get(id).filter(|service| may_begin(fleet, service, now))?;
     let (region, left) = left_last(service)?;
     let is_closed = !left.state.may_write() && !left.state.is_unproven() && !service.closing.contains_key(region);
-    // Of a region that is not back, the looks say nothing.
+    // The checks say nothing about a region that is not back yet.
     let lacks_replica = looks.against(service, region).is_some_and(|obstacle| obstacle.cause == Cause::Replica);
     let moved = last_move(fleet, service);
     if !is_closed || !lacks_replica || was_tried(fleet, service, region, moved) {
@@ -102,7 +102,7 @@ fn left_last(service: &Service) -> Option<(&RegionId, &Authority)> {
     left.max_by_key(|(_, authority)| authority.generation)
 }
 
-/// As long as the state keeps it.
+/// The last completed move to the active region, if it is still in the state.
 fn last_move<'f>(fleet: &'f Fleet, service: &Service) -> Option<&'f Run> {
     let ended = fleet.runs.values().filter(|run| run.plan.service == service.manifest.service);
     let moves =

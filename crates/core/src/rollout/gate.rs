@@ -27,14 +27,14 @@ pub fn ask_about(service: &Service, region: Option<&RegionId>, checks: &[String]
     fails.or_else(unknown).cloned().unwrap_or(Verdict::Passes)
 }
 
-/// Does one of them fail? What nobody knows brings no traffic back.
+/// Whether any of the checks fails. An unknown result causes no rollback.
 pub fn ask_any(service: &Service, spec: &RolloutSpec, checks: &[String], evidence: &Evidence) -> Verdict {
     let region = service.manifest.region_of(&spec.to);
     let mut verdicts = checks.iter().map(|name| ask(service, region, name, evidence));
     verdicts.find(|verdict| matches!(verdict, Verdict::Fails(_))).unwrap_or(Verdict::Passes)
 }
 
-/// One check about the region that gets the traffic, as most of those see it who know.
+/// The result of one check on the region that gets the traffic, by the majority of the observers that have a result.
 fn ask(service: &Service, region: Option<&RegionId>, name: &str, evidence: &Evidence) -> Verdict {
     let check = service.manifest.checks.iter().find(|check| check.name == name);
     let Some((check, region)) = check.zip(region) else {

@@ -1,5 +1,5 @@
-//! Whose is a resource, and which resource of one region belongs to which of the other? Tags and names are evidence; where
-//! they fit several, a person decides (invariant ExactIdentity).
+//! Decides which service owns a resource, and which resources of two regions form a pair. Tags and names are evidence;
+//! if they fit several, a person decides (invariant ExactIdentity).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,7 +118,7 @@ pub enum Kinship {
     Same,
 }
 
-/// Of `one/other` the nearer part counts.
+/// How closely `name` matches the service's name. For `one/other`, the closer part counts.
 pub fn kinship(service: &str, name: &str) -> Kinship {
     name.split('/').map(|part| kinship_of_one(service, part)).max().unwrap_or(Kinship::None)
 }
@@ -145,7 +145,7 @@ fn kinship_of_one(service: &str, name: &str) -> Kinship {
     }
 }
 
-/// Could it be told from others of its kind by this word?
+/// Whether this word can distinguish a resource from others of its kind.
 fn is_telling(word: &str) -> bool {
     !(PLACES.contains(&word) || KINDS.contains(&word) || is_region_code(word) || is_number(word))
 }
@@ -232,7 +232,7 @@ pub fn matches<'a>(service: &str, named: &BTreeSet<String>, here: &[&'a str], th
             _ => unsure.push((name, partners)),
         }
     }
-    // One partner for two is no partner.
+    // A partner that matches two resources is paired with neither.
     let doubled: BTreeSet<&str> = pairs
         .iter()
         .filter(|(_, partner)| pairs.iter().filter(|(_, other)| other == partner).count() > 1)

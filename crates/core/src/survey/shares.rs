@@ -13,7 +13,7 @@ use crate::survey::Finding;
 
 /// Fewer say nothing of a share.
 const REQUESTS_MIN: f64 = 100.0;
-/// In hundredths: a share may be off by half of the smaller side, but by this at least, and by that at most.
+/// The tolerance, in percentage points: half of the smaller side, but at least the first value and at most the second.
 const OFF_MIN: f64 = 5.0;
 const OFF_MAX: f64 = 15.0;
 
@@ -52,7 +52,7 @@ pub fn destinations(manifest: &Manifest, record: &TrafficRecord) -> Result<Desti
     Ok(found)
 }
 
-/// Those to which the destination's own answers lead. What gets no traffic by them is not asked.
+/// The load balancers that the destination's own records point to, except those that get no traffic.
 fn balancers(manifest: &Manifest, record: &TrafficRecord, name: &str) -> BTreeMap<String, RegionId> {
     let sets = own_answers(manifest, record, name).unwrap_or_default();
     let served = sets.iter().filter(|set| match set.routing {

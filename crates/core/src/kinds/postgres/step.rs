@@ -19,7 +19,7 @@ pub enum PostgresStep {
     /// With `replica_ok`, a server that has become a replica counts as closed.
     #[serde(rename = "postgres-fence")]
     Fence { instance: PostgresInstance, replica_ok: bool },
-    /// What the fence noted before it changed it, exactly.
+    /// Restores exactly the settings that the fence noted before it changed them.
     #[serde(rename = "postgres-unfence")]
     Unfence { instance: PostgresInstance },
     /// Waits until the replica has replayed the last WAL of the fenced primary.

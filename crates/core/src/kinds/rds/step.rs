@@ -61,7 +61,7 @@ pub enum RdsStep {
     SetParameterGroup { former: FormerInstance },
 }
 
-/// What an identifier ends in under which an old instance is kept; a generation follows.
+/// The suffix of the identifier under which an old instance is kept. A generation follows it.
 pub const ASIDE: &str = "-left-at-g";
 
 /// A DB instance of a region that was left, and the replica that takes its place.
@@ -72,7 +72,7 @@ pub struct FormerInstance {
     /// The identifier under which the old instance is kept.
     pub aside: String,
     pub closed_security_group: String,
-    /// Those of the replica.
+    /// The security groups of the replica.
     pub security_groups: BTreeSet<String>,
     pub source_instance: String,
     pub source_region: RegionId,

@@ -27,7 +27,7 @@ struct Database<'m> {
     to: &'m RegionId,
     old: &'m RdsInstance,
     new: &'m RdsInstance,
-    /// Of automated backups.
+    /// The retention of automated backups.
     days: u32,
 }
 
