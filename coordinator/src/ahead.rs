@@ -1,5 +1,6 @@
-//! What a start or an outcome makes due is proposed together with it, so that both take one round of consensus. The log
-//! keeps their order, and each is checked when it is applied: what foresight got wrong is refused and changes nothing.
+//! Commands that a start or an outcome makes due are proposed together with it, so that all take one round of
+//! consensus. The log keeps their order, and each is checked when it is applied, so a wrongly predicted command is
+//! refused and changes nothing.
 
 use std::future::poll_fn;
 
@@ -17,19 +18,19 @@ use crate::view;
 
 type Committed = Result<Reply, ConsensusError>;
 
-/// Commands that were proposed and may not be applied yet. When it is dropped, their steps are the driver's again.
+/// Commands that were proposed and may not be applied yet. When this is dropped, the driver handles their steps again.
 struct Flight<'a> {
     node: &'a Node,
     number: u64,
 }
 
-/// Commits and applies `command`, and what becomes due by it.
+/// Commits and applies `command`, together with the commands that it makes due.
 pub async fn commit(node: &Node, command: Command) -> Committed {
     let mut proposing: Option<BoxFuture<'_, Committed>> = None;
     poll_fn(|context| match &mut proposing {
         Some(proposing) => proposing.poll_unpin(context),
         none => {
-            // Each proposal hands its entry over when it is first polled.
+            // A proposal submits its entry when it is first polled, so the first poll happens under the lock.
             let _order = node.sessions.ahead.in_order();
             none.insert(propose(node, command.clone())).poll_unpin(context)
         }
@@ -61,9 +62,9 @@ fn propose(node: &Node, command: Command) -> BoxFuture<'_, Committed> {
 }
 
 fn foresee(node: &Node, service: &ServiceId, command: &Command) -> Vec<Command> {
-    // Read before the state: what ends its flight meanwhile shows there.
+    // Read the flights before the state: a command that leaves its flight in between then appears in the state.
     let flying = node.sessions.ahead.flying(service);
-    // Nothing that depends on how long this node leads is foreseen.
+    // Commands that depend on how long this node has led are not predicted.
     let view = view::of(node, node.now()).connected;
     let (calls, now) = (&node.sessions.ahead.calls, Instant::now());
     node.replica.with_fleet(|fleet| {

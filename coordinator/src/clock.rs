@@ -1,12 +1,13 @@
 //! The mesh's time, which never runs backwards, and runs no faster than time passes.
 //!
-//! At least the last committed time; else this node's own clock, as far as it can be believed. A wall clock can be
-//! stepped by minutes in either direction, and what is waited out (calls that may still arrive, approvals, time-outs of
-//! steps, freezes) is counted in the mesh's time. So a clock that jumps ahead is followed slowly, and one that falls behind
-//! lets the time go on at half speed until it has caught up: a wait takes longer, and hardly less.
+//! The time is at least the last committed time, and otherwise follows this node's clock within limits. A wall clock
+//! can be stepped by minutes in either direction, and all waits (for calls that may still arrive, approvals, step
+//! timeouts, freezes) are measured in the mesh's time. So a clock that jumps ahead is followed slowly, and while a
+//! clock is behind, the time runs at half speed until the clock has caught up. A wait may thus take longer, but hardly
+//! ever less.
 //!
-//! A follower takes the time from its leader, and goes on from there when it leads. At a start nothing is known: the time
-//! stands still until this node has heard a leader, or has compared its clock with the others' ([`believable`]).
+//! A follower takes the time from its leader, and continues from there when it leads. After a start the time stands
+//! still until this node has heard a leader, or has compared its clock with the others' ([`believable`]).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,9 +15,9 @@ use std::time::Duration;
 use mesh_core::time::Timestamp;
 use tokio::time::Instant;
 
-/// Behind the mesh's time, a clock is waited for at this part of its speed.
+/// While the wall clock is behind the mesh's time, the mesh's time runs slower by this factor.
 const SLOWER_BY: u32 = 2;
-/// Ahead of it, it is approached by this part of the time that passes.
+/// While the wall clock is ahead, the mesh's time gains the elapsed time divided by this.
 const CATCH_UP_BY: u32 = 8;
 
 #[derive(Debug, Default)]
@@ -26,7 +27,7 @@ pub struct MeshClock(Mutex<State>);
 struct State {
     /// The last stamp, exact, and when it was given.
     last: Option<(Duration, Instant)>,
-    /// Of the leader that was last heard.
+    /// The term of the leader that was last heard.
     term: u64,
 }
 
@@ -44,7 +45,8 @@ impl MeshClock {
         rounded(stamp)
     }
 
-    /// The leader of `term` said that it is `leaders`. False if a later leader was heard before.
+    /// Adopts the time `leaders` from the leader of `term`. Returns false if a leader of a later term was already
+    /// heard.
     pub fn follow(&self, term: u64, leaders: Timestamp, now: Instant) -> bool {
         let mut state = self.state();
         let is_current = term >= state.term;
@@ -54,7 +56,7 @@ impl MeshClock {
         is_current
     }
 
-    /// It is `at`, as far as can be known after a start. Ignored once a leader was heard.
+    /// Sets the initial time after a start. Ignored once a leader has been heard.
     pub fn begin(&self, at: Timestamp, now: Instant) {
         self.state().last.get_or_insert((exact(at), now));
     }
@@ -64,7 +66,8 @@ impl MeshClock {
     }
 }
 
-/// Of several clocks the one in the middle; of two the earlier, since a wait may take longer and must not end early.
+/// The median of several clocks. With two in the middle it takes the earlier, because a wait may last longer but must
+/// not end early.
 pub fn believable(mut clocks: Vec<Timestamp>) -> Option<Timestamp> {
     clocks.sort_unstable();
     clocks.get(clocks.len().checked_sub(1)? / 2).copied()

@@ -18,9 +18,9 @@ use crate::consensus::{ConsensusConfig, Founder, SNAPSHOT_EVERY_DEFAULT};
 use crate::store::{StoreOptions, snapshot};
 use crate::web::WebConfig;
 
-/// Below, the disk is busy with snapshots; above, a restart applies a long log again.
+/// With a lower value snapshots keep the disk busy; with a higher one a restart replays a long log.
 const SNAPSHOT_EVERY: RangeInclusive<u64> = 100..=1_000_000;
-/// Milliseconds: a second is for tests; beyond a day nobody would learn in time that a replica is gone.
+/// In milliseconds. One second is for tests; with more than a day a lost replica would be noticed too late.
 const PROTECTION: RangeInclusive<u64> = 1_000..=86_400_000;
 const SNAPSHOTS_KEPT: RangeInclusive<usize> = snapshot::KEPT..=16;
 /// Coordinators of one mesh: 3 or 5, and 7 only while one set replaces another.
@@ -42,7 +42,7 @@ pub struct Config {
     pub log: LogConfig,
     #[serde(default)]
     pub metrics: MetricsConfig,
-    /// The web page and its JSON API; absent: none.
+    /// The web page and its JSON API. They are not served if this is absent.
     pub web: Option<WebConfig>,
     #[serde(default)]
     pub timing: TimingConfig,
@@ -64,7 +64,7 @@ pub struct TlsConfig {
     pub certificate: PathBuf,
     pub key: PathBuf,
     pub authorities: PathBuf,
-    /// The pair that signs renewals. Both or none.
+    /// The certificate and key that sign renewals. Set both or neither.
     pub issuing_certificate: Option<PathBuf>,
     pub issuing_key: Option<PathBuf>,
 }
@@ -77,7 +77,7 @@ pub struct TimingConfig {
     pub election_min: u64,
     pub election_max: u64,
     pub agent_silence: u64,
-    /// Longest time between two looks whether a standby of a service could take over.
+    /// Maximum time between two checks of whether a service's standby could take over.
     pub protection: u64,
 }
 
@@ -116,7 +116,7 @@ impl Config {
         }
     }
 
-    /// The first rule that the types do not state and the file breaks: the key to point at, and the reason.
+    /// Checks the rules that the types cannot express. Returns the key and the reason of the first violation.
     fn broken_rule(&self) -> Option<(&'static str, String)> {
         let refuse = |key, reason: &str| Some((key, reason.to_owned()));
         let timing = &self.timing;

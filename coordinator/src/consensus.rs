@@ -1,9 +1,9 @@
 //! The replicated log and state of the coordinators.
 //!
-//! Everything else of the coordinator sees this module's [`Consensus`] only; openraft is named nowhere else. Commands
-//! go in by [`Consensus::propose`], the state is read by [`Consensus::with_fleet`], and whatever leaves the process (a
-//! read that must not be stale, a permission for an agent) waits for [`Consensus::read_index`] first: being leader by
-//! one's own account proves nothing.
+//! The rest of the coordinator uses only [`Consensus`]; openraft is named nowhere else. Commands are submitted with
+//! [`Consensus::propose`], the state is read with [`Consensus::with_fleet`], and anything that leaves the process (a
+//! read that must not be stale, a permission for an agent) waits for [`Consensus::read_index`] first: a node that
+//! believes it leads may already have been replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -65,12 +65,12 @@ pub mod types;
 
 /// Entries between snapshots: few enough to replay in seconds, many enough that snapshots are rare.
 pub const SNAPSHOT_EVERY_DEFAULT: u64 = 5_000;
-/// Of an encoded command; with its envelope it fits into a gRPC message and a frame of the log.
+/// Maximum size of an encoded command. With its envelope it must fit into one gRPC message and one log frame.
 pub const COMMAND_BYTES_MAX: usize = grpc::MESSAGE_MAX / 2;
-/// After this a proposal's outcome is unknown to its proposer.
+/// A proposal that has not committed within this time has an unknown outcome.
 pub const PROPOSE_DEADLINE: Duration = Duration::from_secs(5);
 pub const READ_DEADLINE: Duration = Duration::from_secs(5);
-/// A leader of which a follower has had no word for so many heartbeats is likely out of its reach.
+/// A follower that misses this many heartbeats assumes that it cannot reach the leader.
 const HEARTBEATS_MISSED: u32 = 2;
 /// Proposals in flight; the others wait within their deadline.
 const PROPOSALS_MAX: usize = 256;
@@ -94,12 +94,13 @@ pub struct ConsensusConfig {
     pub region: String,
     pub advertise: String,
     pub data_dir: PathBuf,
-    /// Whom [`Consensus::found`] founds a mesh of; every founder lists the same set. Empty for a node that joins later.
+    /// The nodes with which [`Consensus::found`] founds a mesh; every founder lists the same set. Empty for a node that
+    /// joins later.
     pub bootstrap: Vec<Founder>,
     pub heartbeat: Duration,
     pub election_min: Duration,
     pub election_max: Duration,
-    /// A snapshot is taken after so many entries.
+    /// The number of entries between two snapshots.
     pub snapshot_every: u64,
     pub store: StoreOptions,
 }
@@ -107,13 +108,13 @@ pub struct ConsensusConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     pub term: u64,
-    /// Id and address, as this node knows it.
+    /// The leader's id and address, as far as this node knows.
     pub leader: Option<(u64, String)>,
-    /// This node believes to lead. It is proven only by [`Consensus::read_index`].
+    /// Whether this node believes that it leads. Only [`Consensus::read_index`] proves it.
     pub is_self: bool,
 }
 
-/// A backup on this node's disk; it is gone when this is dropped.
+/// A backup file on this node's disk. Dropping this value deletes the file.
 pub struct Backup {
     pub part: Part,
     _permit: tokio::sync::OwnedSemaphorePermit,
@@ -127,7 +128,7 @@ pub struct Consensus {
     admission: Arc<Admission>,
     heard: Arc<Heard>,
     differing: Arc<watch::Sender<agreement::Differing>>,
-    /// The other voters that said at the last comparison that their renewal is overdue, and when each certificate ends.
+    /// The other voters that reported an overdue renewal at the last comparison, and when each certificate expires.
     overdue: watch::Sender<BTreeMap<u64, u64>>,
     own_overdue: Overdue,
     leadership: watch::Sender<Leadership>,
@@ -144,10 +145,10 @@ pub struct Consensus {
 /// This node's wall clock.
 pub type Wall = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// When this node's certificate ends, if its renewal is overdue.
+/// Returns when this node's certificate expires, if its renewal is overdue.
 pub type Overdue = Arc<dyn Fn() -> Option<Timestamp> + Send + Sync>;
 
-/// What consensus takes from the machine that it runs on. A test or a simulation has its own.
+/// The environment that consensus runs in: network, clock and disk. Tests and simulations supply their own.
 #[derive(Clone)]
 pub struct Surroundings {
     pub dial: Dial,
@@ -155,9 +156,9 @@ pub struct Surroundings {
     pub fatal: Fatal,
     pub wall: Wall,
     pub overdue: Overdue,
-    /// When the log is synced; `None` leaves that to threads.
+    /// Controls when the log is synced. With `None`, background threads sync it.
     pub disk: Option<Arc<dyn Disk>>,
-    /// What this node's version can apply. A test or a simulation has other versions beside this one.
+    /// The highest level that this node's version can apply. Tests and simulations set it to mimic other versions.
     pub level: u32,
     /// The level that a command needs in this node's version.
     pub level_of: fn(&Command) -> u32,
@@ -174,7 +175,7 @@ impl Surroundings {
 pub type RaftService = v1::raft_server::RaftServer<service::RaftHandler>;
 
 impl Consensus {
-    /// Opens what is on disk and takes part. A failing disk ends the process.
+    /// Opens the data on disk and starts to take part in consensus. A disk failure ends the process.
     pub async fn start(config: ConsensusConfig, identities: Arc<Identities>) -> Result<Arc<Self>, ConsensusError> {
         let own = Arc::clone(&identities);
         let overdue: Overdue = Arc::new(move || own.overdue_until(unix_now()));
@@ -182,7 +183,7 @@ impl Consensus {
         Self::start_in(config, Surroundings { overdue, ..Surroundings::new(dial, Fatal::exit_process()) }).await
     }
 
-    /// As [`Consensus::start`], in other surroundings.
+    /// Like [`Consensus::start`], with the given surroundings.
     pub async fn start_in(config: ConsensusConfig, surroundings: Surroundings) -> Result<Arc<Self>, ConsensusError> {
         let Surroundings { dial, fatal, wall, overdue, disk, level, level_of } = surroundings;
         let raft_config = Arc::new(raft_config(&config)?);
@@ -303,8 +304,8 @@ impl Consensus {
         }
     }
 
-    /// Proves by a round of a quorum, begun after the call, that this node leads, and waits until its state holds all
-    /// that was committed before.
+    /// Proves that this node leads, by a quorum round that begins after the call. Then waits until the local state
+    /// includes everything that was committed before.
     pub async fn read_index(&self) -> Result<(), ConsensusError> {
         self.has_time().await?;
         let late = |_| ConsensusError::Unavailable("no quorum has confirmed this leader in time".to_owned());
@@ -316,7 +317,7 @@ impl Consensus {
         tokio::time::timeout(READ_DEADLINE, round).await.map_err(late)?
     }
 
-    /// Nothing is decided by the clock of a node that has just started.
+    /// Waits until this node has the mesh's time, so that no decision relies on the clock of a node that just started.
     async fn has_time(&self) -> Result<(), ConsensusError> {
         let late =
             |_| ConsensusError::Unavailable("this coordinator has not compared its clock with others yet".to_owned());
@@ -337,7 +338,7 @@ impl Consensus {
         self.leadership.subscribe()
     }
 
-    /// Has a leader appended to this node's log, or only beaten, within a few heartbeats?
+    /// Whether this node received entries or a heartbeat from a leader within the last few heartbeat intervals.
     pub fn hears_leader(&self) -> bool {
         self.heard.within(self.config.heartbeat.saturating_mul(HEARTBEATS_MISSED))
     }
@@ -371,13 +372,13 @@ impl Consensus {
         self.store.audit(from_index, limit).map_err(storage)
     }
 
-    /// Stops taking part. What was acknowledged is on disk.
+    /// Stops consensus on this node. Everything that was acknowledged is on disk.
     pub async fn shutdown(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(std::sync::PoisonError::into_inner));
         for task in &tasks {
             task.abort();
         }
-        // None of them may see consensus end and take that for a failure.
+        // Wait for the tasks first: a task that saw consensus stop would treat that as a failure.
         for task in tasks {
             drop(task.await);
         }
@@ -406,7 +407,7 @@ fn refused(reason: String) -> ConsensusError {
     ConsensusError::Refused(reason)
 }
 
-/// What is committed must be readable by every replica, for ever: it is read back before it is proposed.
+/// Decodes a command before it is proposed, because every replica must always be able to read what is committed.
 fn check_command(bytes: &[u8], command: &Command, level: u32) -> Result<(), ConsensusError> {
     if bytes.len() > COMMAND_BYTES_MAX {
         let length = bytes.len();
@@ -437,7 +438,7 @@ type Opened = (Arc<Wal>, Arc<Store>, Option<GroupId>);
 
 fn open(config: &ConsensusConfig, fatal: Fatal, disk: Option<Arc<dyn Disk>>, level: u32) -> Result<Opened, StoreError> {
     let dir = &config.data_dir;
-    // Whatever was ever in a manifest is in it.
+    // The directory is private because it holds everything that was ever in a manifest.
     files::private_dir(dir).map_err(|source| StoreError::io("make", dir, source))?;
     let admitted = identity::read(dir, &disk_identity(config))?;
     let wal = Arc::new(Wal::open_on(&dir.join("log"), admitted.is_some(), fatal.clone(), disk)?);
@@ -448,16 +449,16 @@ fn open(config: &ConsensusConfig, fatal: Fatal, disk: Option<Arc<dyn Disk>>, lev
             dir.display()
         )));
     }
-    // An older version in a simulation only reports less: the simulation's judge finds out whether it is sent more.
+    // A simulated older version only reports a lower level. The simulation checks that it gets no newer commands.
     #[allow(clippy::unnecessary_min_or_max, reason = "the level is zero only until the first release raises it")]
     let store = Store::open_up_to(level.max(LEVEL), dir, &wal, config.store, fatal)?;
     Ok((wal, store, admitted))
 }
 
-/// openraft's bounds of the random part of an election timeout, from the bounds of the whole.
+/// Converts the configured bounds of the election timeout to openraft's bounds for its random part.
 ///
-/// It lets a follower stand when the upper bound *and* a random timeout have passed since the last heartbeat. So half of
-/// the whole is its upper bound, and the random part is what is left.
+/// In openraft a follower starts an election when the upper bound *and* a random timeout have passed since the last
+/// heartbeat. So the upper bound is half of the configured maximum, and the random part is the remainder.
 fn election_bounds(config: &ConsensusConfig) -> (u64, u64) {
     let heartbeat = millis(config.heartbeat);
     let max = (millis(config.election_max) / 2).max(heartbeat.saturating_add(2));
@@ -486,8 +487,8 @@ fn raft_config(config: &ConsensusConfig) -> Result<Config, ConsensusError> {
         api_channel_size: Some(API_QUEUE_MAX),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        // The shortest that openraft accepts: a leader without a quorum falls silent for so long, and so its followers
-        // are free to elect another.
+        // The minimum that openraft accepts. A leader without a quorum sends nothing for this time, which lets its
+        // followers elect another leader.
         quorum_loss_probe_interval: Some(election_max.saturating_mul(2)),
         ..Config::default()
     };

@@ -19,11 +19,11 @@ use crate::node::Node;
 use crate::refusal;
 use crate::sessions::Session;
 
-/// Between two looks at the members' certificates.
+/// The interval between checks of the members' certificates.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A member that was heard so lately is who answers at its address.
+/// If a member was heard within this time, the certificate seen at its address is taken to be its own.
 const HEARD_WITHIN_MS: u64 = 2_000;
-/// Names are noted in one round, and who has left is retired in the next.
+/// One round records the names, and the next retires those of former members.
 const ROUNDS_MAX: usize = 3;
 
 /// Refuses these identities from now on. A denied agent loses its session. So does an agent whose session is passed on by a
@@ -52,7 +52,7 @@ pub fn is_refused(node: &Node, session: &Session) -> bool {
         || via.is_some_and(|name| refused(identity(Role::Coordinator, name)))
 }
 
-/// Commits, while this node leads, which certificates the members have, and retires those of who is none any more.
+/// While this node leads: commits which certificates the members have, and retires those of former members.
 pub async fn run(node: Arc<Node>) {
     loop {
         tokio::select! {
@@ -68,7 +68,7 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// Until nothing is left to commit about the coordinators. `by`: who changed the membership.
+/// Commits changes to the coordinators' certificates until no more are due. `by` is who changed the membership.
 pub async fn settle(node: &Node, by: &str) -> Result<(), ConsensusError> {
     for _ in 0..ROUNDS_MAX {
         let members = members(node);
@@ -98,7 +98,8 @@ fn members(node: &Node) -> BTreeMap<u64, Option<String>> {
     node.replica.membership().members.iter().map(|member| (member.id, name(member))).collect()
 }
 
-/// A coordinator whose certificate is refused could neither vote nor lead. Ask it something first: then it has shown it.
+/// Refuses a new coordinator whose certificate is denied, because it could neither vote nor lead. Call the node first,
+/// so that its certificate is known.
 pub fn check_newcomer(node: &Node, address: &str) -> Result<(), Status> {
     let refused = node.peers.identity_at(address).and_then(|identity| node.peers.denials().refusal(&identity));
     refused.map_or(Ok(()), |reason| Err(Status::failed_precondition(format!("{address}: {reason}"))))

@@ -1,6 +1,6 @@
 //! While this node leads: proposes what the engine says is due, and offers every open intent to its agent.
 //!
-//! Each round starts from the full state; commits, sessions and the engine's own timer only say when to look. An offer
+//! Each round starts from the full state; commits, sessions and the engine's own timer only trigger a round. An offer
 //! follows the commit of its intent, never precedes it.
 
 use std::sync::Arc;
@@ -42,11 +42,12 @@ use proposals::Proposals;
 /// Pauses between attempts to confirm a new term with a quorum.
 const CONFIRM_MIN: Duration = Duration::from_millis(20);
 const CONFIRM_MAX: Duration = Duration::from_millis(500);
-/// The engine's timers are exact; the state is looked at this often all the same, should one of them be wrong.
+/// The engine's timers are exact. A round still runs at least this often, in case one of them is wrong.
 const LOOK_AT_LEAST_EVERY: Duration = Duration::from_secs(5);
 
-/// A round looks at every agent. What it takes beyond this is rested for, in many times as long while nothing moves: ten
-/// thousand agents that join are ten thousand reasons to look, and a tenth of a core looks often enough.
+/// A round reads every agent. If it takes longer than this, the driver rests in proportion to the excess, and much
+/// longer while no run is active. Ten thousand joining agents trigger ten thousand rounds, and a tenth of a core is
+/// enough for them.
 const ROUND_FREE: Duration = Duration::from_millis(2);
 const REST_FACTOR: u32 = 9;
 
@@ -62,7 +63,7 @@ pub async fn run(node: Arc<Node>) {
                 () = node.draining.cancelled() => return,
                 () = lead(&node, &now, &calls) => {}
             }
-            // It goes round only while it leads.
+            // The driver loops only while this node leads, so the watchdog must not expect it now.
             systemd::rest("driver");
         }
         tokio::select! {
@@ -122,7 +123,7 @@ fn rest_after(round: Duration, moves: bool) -> Option<Duration> {
     Some(if moves { long } else { long.saturating_mul(REST_FACTOR) })
 }
 
-/// ReadIndex at the start of the term: from here on the local state holds all that earlier leaders committed.
+/// Runs ReadIndex at the start of the term. Afterwards the local state includes all that earlier leaders committed.
 async fn confirm(node: &Node, leadership: &mut watch::Receiver<Leadership>, term: &Leadership) -> bool {
     let mut backoff = Backoff::seeded_by_os(CONFIRM_MIN, CONFIRM_MAX);
     while same_term(&leadership.borrow_and_update(), term) {
@@ -135,7 +136,7 @@ async fn confirm(node: &Node, leadership: &mut watch::Receiver<Leadership>, term
     false
 }
 
-/// Proposes and offers what is due. Returns for how long nothing else will be.
+/// Proposes and offers what is due. Returns the time until something else can become due.
 fn round(
     node: &Arc<Node>,
     led_since: Timestamp,
@@ -164,7 +165,7 @@ fn round(
     let of_leases = leases::due(node, &view.all);
     for command in of_leases.commands {
         if matches!(command, Command::ProveClosed { .. }) {
-            // The grant follows it, and what the grant makes due.
+            // The grant that follows this command, and what the grant makes due, are proposed with it.
             proposals.propose_ahead(node, command);
         } else {
             proposals.propose(&node.replica, command);

@@ -1,4 +1,4 @@
-//! What this node knows of the outside, as the core judges it.
+//! This node's observations of the outside world, in the form in which the core judges them.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::node::Node;
 
-/// One look at all observers, for the judging of many services.
+/// A snapshot of all observers, shared by the judging of many services.
 pub struct Snapshot {
     now: Timestamp,
     led_since: Timestamp,
@@ -21,15 +21,15 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Not while the state is looked at: the mesh's time is read from there, too.
+    /// Do not call this while reading the replicated state: it reads the mesh's time from that state too.
     pub fn take(node: &Node, led_since: Timestamp) -> Self {
-        // The instant before the mesh's time: ages round up.
+        // Read the instant before the mesh's time, so that ages are rounded up.
         let (instant, now) = (Instant::now(), node.now());
         let observers = node.replica.with_fleet(|fleet| observers(node, fleet, now, instant));
         Self { now, led_since, instant, observers: observers.into() }
     }
 
-    /// What was told of `services`.
+    /// The evidence that agents reported about `services`.
     pub fn evidence<'a>(&self, node: &Node, services: impl IntoIterator<Item = &'a ServiceId>) -> Evidence {
         let (mut sights, mut looks) = (Vec::<Sight>::new(), BTreeMap::new());
         for service in services {
@@ -40,7 +40,7 @@ impl Snapshot {
     }
 }
 
-/// Every registered observer. Asked for with every look, so nothing is copied but what is returned.
+/// Every registered observer. This runs for every snapshot, so it copies only what it returns.
 fn observers(node: &Node, fleet: &Fleet, now: Timestamp, instant: Instant) -> BTreeMap<AgentId, Observer> {
     let (heard, doubts) = (node.sessions.heard_of(fleet.agents.keys()), node.signals.doubts());
     let registered = fleet.agents.iter().zip(heard).map(|((agent, record), heard)| {
@@ -54,7 +54,7 @@ fn observers(node: &Node, fleet: &Fleet, now: Timestamp, instant: Instant) -> BT
     registered.collect()
 }
 
-/// What the mesh makes of the service, and of a target that a person asks about. `None`: there is no such service.
+/// Judges the service, optionally for a target that a person asks about. Returns `None` if there is no such service.
 pub fn judge(node: &Node, seen: &Snapshot, service: &ServiceId, to: Option<&RegionId>) -> Option<Judgement> {
     node.replica.with_fleet(|fleet| {
         let stored = fleet.services.get(service)?;
@@ -64,7 +64,7 @@ pub fn judge(node: &Node, seen: &Snapshot, service: &ServiceId, to: Option<&Regi
     })
 }
 
-/// Whether those have moved on which it depends is a rule, too.
+/// The service and its dependencies. One rule checks whether the dependencies have moved.
 pub(crate) fn with_needed(service: &Service) -> impl Iterator<Item = &ServiceId> {
     std::iter::once(&service.manifest.service).chain(&service.manifest.depends_on)
 }

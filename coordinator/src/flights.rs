@@ -1,4 +1,4 @@
-//! Commands that are on their way to the log, and calls that can still arrive: what the driver must not overtake.
+//! Tracks what the driver must not overtake: commands that are being proposed, and calls that can still arrive.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,7 +8,7 @@ use mesh_core::late_calls;
 use mesh_core::proposals::subject;
 use tokio::time::Instant;
 
-/// What foresight shares with the driver.
+/// The state that proposing ahead shares with the driver.
 #[derive(Default)]
 pub struct Ahead {
     /// The proposals of one flight reach the log before those of the next.
@@ -20,12 +20,14 @@ pub struct Ahead {
 #[derive(Default)]
 struct Flights {
     last: u64,
-    /// In the order of their proposal. No more than outcomes that are being settled, each with what it makes due.
+    /// In the order in which they were proposed. Bounded by the outcomes being committed and the commands that those
+    /// make due.
     commands: Vec<(u64, ServiceId, Command)>,
 }
 
 impl Ahead {
-    /// Steps that are being opened this way. Read this before the state: what is let go meanwhile shows there.
+    /// The steps that flights are opening. Read this before the state: a step that is released in between then appears
+    /// in the state.
     pub fn held(&self) -> Vec<String> {
         let flights = lock(&self.flights);
         flights.commands.iter().filter(|(_, _, command)| opens(command)).map(|(_, _, one)| subject(one)).collect()

@@ -1,4 +1,4 @@
-//! What this leader last made of each service: soft state of one term, for `status` and for what is due.
+//! This leader's last judgement of each service: soft state of one term, used for `status` and to decide what is due.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,10 +9,10 @@ use mesh_core::ids::{AgentId, IntentSeq, ServiceId};
 use mesh_core::protection::{Looks, Watch};
 use mesh_core::time::Timestamp;
 
-/// A wait for a moment that has come already, or comes at once.
+/// The wait when the next judgement is already due or almost due.
 const LOOK_SOON: Duration = Duration::from_millis(10);
 
-/// At most one a service of the state.
+/// Holds at most one judgement for each service in the state.
 #[derive(Debug, Default)]
 pub struct Judgements(Mutex<Memory>);
 
@@ -21,9 +21,9 @@ struct Memory {
     /// None while this node does not lead.
     led_since: Option<Timestamp>,
     of: BTreeMap<ServiceId, Arc<Judgement>>,
-    /// Whether a standby could take over, by the last looks.
+    /// Whether a standby could take over, according to the last checks.
     protection: BTreeMap<ServiceId, Watch>,
-    /// Kept while a run is going: it decides where the run goes on if its target fails.
+    /// Kept during a run, because it decides the run's next target if the current one fails.
     looks: BTreeMap<ServiceId, Looks>,
     /// Calls that a run waits for before it goes on to another target.
     in_the_way: Vec<(ServiceId, AgentId, IntentSeq)>,
@@ -51,7 +51,7 @@ impl Judgements {
         self.lock().of.values().cloned().collect()
     }
 
-    /// Returns the one before it.
+    /// Stores a judgement and returns the service's previous one.
     pub fn keep(&self, judgement: Judgement) -> Option<Arc<Judgement>> {
         self.lock().of.insert(judgement.service.clone(), Arc::new(judgement))
     }
@@ -91,7 +91,7 @@ impl Judgements {
         self.lock().protection.insert(service.clone(), watch);
     }
 
-    /// Those that may be out of date: their moment has come, or they are old.
+    /// The services whose judgement may be out of date: its next check is due, or it is older than `age_max`.
     pub fn due(&self, now: Timestamp, age_max: Duration) -> Vec<ServiceId> {
         let memory = self.lock();
         let due = memory.of.values().filter(|judgement| next_look(judgement, age_max) <= now);

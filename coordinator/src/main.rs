@@ -29,15 +29,15 @@ use tracing::{error, info, warn};
 const EXIT_FAILED: u8 = 1;
 /// EX_CONFIG of sysexits.h.
 const EXIT_CONFIG: u8 = 78;
-/// How long a stopping leader tries to hand over before the others elect one by themselves.
+/// How long a stopping leader tries to hand over before it leaves the others to hold an election.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
-/// One waits for the disk while the other answers.
+/// Two threads, so that one can answer while the other waits for the disk.
 const CONSENSUS_THREADS: usize = 2;
-/// How often they say that they run.
+/// How often the consensus threads report to the watchdog.
 const BEAT_EVERY: Duration = Duration::from_secs(1);
 
-/// Beside connections: the log's, the state's and the snapshots' files.
+/// Open files besides connections: those of the log, the state and the snapshots.
 const OTHER_FILES: u64 = 1024;
 
 /// Decides: one of the 3 or 5 coordinators of a mesh. It holds no cloud credentials and calls no cloud.
@@ -229,7 +229,7 @@ async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> 
         tasks.spawn(web::serve(page, Arc::clone(&node)));
     }
     let systemd = Systemd::from_environment().context("the socket of systemd")?;
-    // On the threads of consensus: if those stand still, so does the group.
+    // The beats run on the consensus threads, because the group stalls if those do.
     beside.spawn(beats());
     tasks.spawn(systemd.serve(coordinator));
     info!(node = config.node_id, region = %config.region, listen = %config.listen, "coordinator runs");
@@ -278,7 +278,7 @@ impl Beside {
 }
 
 impl Drop for Beside {
-    /// A runtime's own drop waits, which is forbidden within another one.
+    /// Shuts down in the background. Dropping a runtime blocks, which is not allowed inside another runtime.
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();

@@ -21,11 +21,11 @@ pub struct Node {
     pub replica: Arc<dyn Replicated>,
     pub sessions: Sessions,
     pub signals: Signals,
-    /// What this node makes of each service while it leads.
+    /// This node's judgement of each service, while it leads.
     pub judgements: Judgements,
     pub pongs: Pongs,
     pub peers: Peers,
-    /// Of people, to this node's web page.
+    /// People's sign-ins to this node's web page.
     pub sign_ins: SignIns,
     pub timing: Timing,
     /// Cancelled when the process drains: streams end, so that clients go elsewhere.
@@ -35,7 +35,7 @@ pub struct Node {
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     pub agent_silence: std::time::Duration,
-    /// Longest time between two looks whether a standby of a service could take over.
+    /// Maximum time between two checks of whether a service's standby could take over.
     pub protection: std::time::Duration,
 }
 

@@ -1,4 +1,5 @@
-//! `mesh.v1.Operator`: what people ask. Every answer but a status that was asked for as stale is the leader's.
+//! `mesh.v1.Operator`: requests from people. The leader answers all of them, except a status that was requested as
+//! stale.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,7 +54,7 @@ macro_rules! at_leader {
     }};
 }
 
-/// As `at_leader`, for a handler that reads nothing and only commits: the commit itself proves who leads.
+/// Like `at_leader`, for a handler that reads nothing and only commits: the commit itself proves who leads.
 macro_rules! commit_at_leader {
     ($self:ident, $request:ident, $method:ident, $handler:path) => {{
         let asked = Asked::of($request)?;
@@ -312,7 +313,7 @@ impl v1::operator_server::Operator for OperatorService {
         at_leader!(self, request, reconcile, control::reconcile)
     }
 
-    /// Not the leader's: a link leads to the coordinator that made it.
+    /// Answered locally, not by the leader, because a link points to the coordinator that made it.
     async fn make_web_link(
         &self,
         request: Request<v1::MakeWebLinkRequest>,

@@ -1,4 +1,4 @@
-//! Channels to the other coordinators, one an address, made when first needed.
+//! Channels to the other coordinators, one per address, created when first needed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

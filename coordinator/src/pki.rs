@@ -1,4 +1,4 @@
-//! Renewal of certificates: of those who ask, and of this node's own.
+//! Renews certificates: those of callers, and this node's own.
 
 use std::path::PathBuf;
 use std::sync::Arc;

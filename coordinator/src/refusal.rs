@@ -10,7 +10,7 @@ use crate::consensus::ConsensusError;
 use crate::hex::hex;
 use crate::node::Node;
 
-/// Metadata of a refusal for want of approvals: what has to be signed.
+/// Metadata of a refusal for lack of approvals. It holds the subject that has to be signed.
 pub const NEEDS_APPROVAL: &str = "mesh-needs-approval";
 
 pub fn of(refusal: &Refusal) -> Status {
@@ -50,7 +50,7 @@ pub async fn commit(node: &Node, command: Command) -> Result<Reply, Status> {
     }
 }
 
-/// What two people would have to sign for this command.
+/// The subject that two people would have to sign for this command.
 fn subject(command: &Command) -> Option<String> {
     match command {
         Command::EnrollKey { key, owner, public_key, .. } => Some(enroll_subject(key, owner, &hex(public_key))),

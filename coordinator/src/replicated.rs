@@ -1,5 +1,5 @@
-//! What the server needs of consensus, as a trait: the services, the sessions and the driver are tested against one
-//! process that applies commands to a `Fleet` at once.
+//! The trait through which the server uses consensus. It lets the services, the sessions and the driver be tested
+//! against one process that applies commands to a `Fleet` at once.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::store::{Store, StoreError};
 
 #[async_trait]
 pub trait Replicated: Send + Sync + 'static {
-    /// Commits and applies. Leader only. `NotLeader` and `Unavailable` do not say that it was not committed.
+    /// Commits and applies. Leader only. `NotLeader` and `Unavailable` do not prove that the command was not committed.
     async fn propose(&self, command: Command) -> Result<Reply, ConsensusError>;
 
     /// Confirms leadership with a quorum and waits until the local state holds all that was committed before the call.
@@ -33,7 +33,7 @@ pub trait Replicated: Send + Sync + 'static {
 
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
-    /// Has a leader said something to this node a moment ago? A hint, for what may fail.
+    /// Whether a leader has contacted this node recently. This is only a hint, for operations that may fail anyway.
     fn hears_leader(&self) -> bool;
 
     fn membership(&self) -> v1::Membership;
@@ -51,10 +51,10 @@ pub trait Replicated: Send + Sync + 'static {
     /// At most `limit` audit records, from index `from` on, in order.
     async fn audit(&self, from: u64, limit: usize) -> Result<Vec<v1::AuditRecord>, ConsensusError>;
 
-    /// An ended run that has left the state for the history.
+    /// An ended run that was retired from the state to the history.
     async fn retired_run(&self, id: &RunId) -> Result<Option<v1::Run>, ConsensusError>;
 
-    /// At most `limit` of these in a line each, those first that left last.
+    /// Summaries of at most `limit` retired runs, most recently retired first.
     async fn retired_runs(
         &self,
         service: Option<&ServiceId>,
@@ -154,7 +154,7 @@ impl Replicated for Consensus {
     }
 }
 
-/// The history is on disk, and reading it is not quick.
+/// Reads the store on a blocking thread, because the history is on disk.
 async fn reading<T: Send + 'static>(
     consensus: &Consensus,
     read: impl FnOnce(&Store) -> Result<T, StoreError> + Send + 'static,

@@ -15,7 +15,7 @@ use crate::consensus::running;
 use crate::store::backup::{self, Contents, NewMember, Restore};
 use crate::store::rescue::{self, Rescued};
 
-/// `despite_answers`: the old group is gone, whatever answers at its addresses.
+/// `despite_answers` asserts that the old group is gone, even if something answers at its addresses.
 pub fn restore(config: &Config, from: &Path, lost_ago: Duration, despite_answers: bool) -> anyhow::Result<ExitCode> {
     let consensus = config.consensus();
     let Some(own) = consensus.bootstrap.iter().find(|founder| founder.id == config.node_id) else {
@@ -47,7 +47,8 @@ pub fn restore(config: &Config, from: &Path, lost_ago: Duration, despite_answers
     Ok(ExitCode::SUCCESS)
 }
 
-/// Two groups would each lead the agents that they reach, and let another region write.
+/// Refuses to restore while old coordinators answer. Two groups would each direct the agents that they reach, and could
+/// let different regions write.
 fn refuse_beside_others(config: &Config, from: &Path) -> anyhow::Result<()> {
     let (_, contents) = backup::read(from, |_| Ok(())).with_context(|| format!("reading {}", from.display()))?;
     let identities = Identities::load(&config.tls_files(), &config.mesh)

@@ -1,4 +1,4 @@
-//! What one coordinator serves, and the tasks that run beside it.
+//! The services of one coordinator, and its background tasks.
 
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ pub fn tasks(node: &Arc<Node>) -> JoinSet<()> {
     tasks
 }
 
-/// As [`tasks`], for the renewal of the node's own certificate.
+/// Like [`tasks`], for the renewal of the node's own certificate.
 pub fn renewal(tasks: &mut JoinSet<()>, node: &Arc<Node>, identities: &Arc<Identities>, issuing: Option<IssuingFiles>) {
     tasks.spawn(pki::renew_own(Arc::clone(node), Arc::clone(identities), issuing));
 }

@@ -1,4 +1,4 @@
-//! The agents that have a session with this node. At most one an agent: a newer one replaces the older.
+//! The agents that have a session with this node. Each agent has at most one: a newer session replaces the older.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,9 +22,9 @@ pub mod watchlists;
 
 pub use session::Session;
 
-/// Agents of one mesh; what is remembered of them is this many times a few dozen bytes.
+/// Maximum number of agents in one mesh. A few dozen bytes are kept for each.
 pub const AGENTS_MAX: usize = 10_000;
-/// Each has a connection of its own, and people and coordinators have some.
+/// Each agent needs its own connection, and people and coordinators need some more.
 const _: () = assert!(AGENTS_MAX < mesh_runtime::grpc::CONNECTIONS_MAX, "every agent must be able to connect");
 
 pub struct Sessions {
@@ -38,7 +38,7 @@ pub struct Sessions {
 #[derive(Default)]
 struct Known {
     live: BTreeMap<AgentId, Arc<Session>>,
-    /// Agents that had a session and have none now, with when they were last heard.
+    /// Agents whose session has ended, and when each was last heard.
     gone: BTreeMap<AgentId, Gone>,
 }
 
@@ -67,7 +67,7 @@ impl Default for Sessions {
 }
 
 impl Sessions {
-    /// Makes `session` the agent's one. False if there are too many agents.
+    /// Registers `session` as the agent's current session. Returns false if there are too many agents.
     pub fn enter(&self, session: &Arc<Session>) -> bool {
         let replaced = {
             let mut known = self.lock();
@@ -106,7 +106,7 @@ impl Sessions {
         self.lock().live.get(agent).cloned()
     }
 
-    /// The agent's session after `ended`, as soon as there is one.
+    /// Waits for the agent's next session after `ended`.
     pub async fn after(&self, ended: &Arc<Session>) -> Arc<Session> {
         let mut changes = self.changed.subscribe();
         loop {
@@ -115,13 +115,13 @@ impl Sessions {
                 Some(_) | None => {}
             }
             if changes.changed().await.is_err() {
-                // The sender is ours.
+                // Unreachable in practice: `self` owns the sender.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Regions of which an agent had a session a moment ago, and none has one.
+    /// Regions in which an agent was heard within `within`, but no agent has a session now.
     pub fn lately_silent(&self, within: Duration) -> Vec<RegionId> {
         let known = self.lock();
         let mut gone: Vec<RegionId> = known
@@ -144,12 +144,12 @@ impl Sessions {
         self.lock().live.values().cloned().collect()
     }
 
-    /// How many speak by way of another coordinator.
+    /// The number of agents that are connected via another coordinator.
     pub fn passed_on(&self) -> usize {
         self.lock().live.values().filter(|session| session.via.is_some()).count()
     }
 
-    /// When each of these agents was last heard, if ever. Ask in the order of their names.
+    /// When each of these agents was last heard, if ever. `agents` must be sorted by name.
     pub fn heard_of<'a>(&self, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Option<Instant>> {
         let known = self.lock();
         let (mut live, mut gone) = (Roll::of(&known.live), Roll::of(&known.gone));
@@ -174,7 +174,7 @@ impl Sessions {
         gone.chain(live).collect()
     }
 
-    /// What the agents report of intents that make no progress, in the mesh's time.
+    /// The intents that agents report as stalled, with times converted to the mesh's time.
     pub fn stalls(&self, now: Timestamp) -> Reported {
         let reported = self.live().into_iter().filter_map(|session| Some((session.agent.clone(), session.stalls()?)));
         let stall = |(intent, one): ((ServiceId, IntentSeq), session::Stalled)| {
@@ -184,12 +184,12 @@ impl Sessions {
         reported.map(|(agent, stalls)| (agent, stalls.into_iter().map(stall).collect())).collect()
     }
 
-    /// Changes whenever an agent's session begins or ends, or steps are let go that were held.
+    /// Changes whenever an agent's session begins or ends, or held steps are released.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// The driver looks again.
+    /// Wakes the driver.
     pub(crate) fn tell(&self) {
         self.changed.send_modify(|count| *count = count.wrapping_add(1));
     }

@@ -15,11 +15,11 @@ use tonic::Status;
 
 use crate::hex::hex;
 
-/// To open a link on the phone that lies beside the terminal.
+/// Long enough to open a link on a phone.
 const LINK_FOR: Duration = Duration::from_secs(5 * 60);
-/// A night shift. A wall screen has a client certificate.
+/// Long enough for a night shift. A wall screen uses a client certificate instead.
 pub const SESSION_FOR: Duration = Duration::from_secs(12 * 60 * 60);
-/// Beyond these the one that would end first makes room.
+/// Beyond this limit, the entry that would expire first is dropped.
 const LINKS_MAX: usize = 64;
 const SESSIONS_MAX: usize = 256;
 /// 128 bits: nobody guesses one, and a link stays short enough for a small QR code.
@@ -54,7 +54,7 @@ impl SignIns {
         Ok(v1::MakeWebLinkResponse { url: format!("{url}/enter/{token}"), valid_ms: duration_millis(LINK_FOR) })
     }
 
-    /// Whom a link signs in. It stays good.
+    /// The person whom a link would sign in. This does not use up the link.
     pub(crate) fn invited(&self, token: &str) -> Option<Identity> {
         find(&self.links, token)
     }
@@ -115,8 +115,9 @@ fn cookie_name(node: u64) -> String {
     format!("__Host-mesh-{node}")
 }
 
-/// As long as the session. `Lax`, so that a link to a run that somebody posts in a chat opens it: with `Strict` a signed-in
-/// browser that follows it is asked to sign in. Forms, frames and scripts of other sites still come without the cookie.
+/// The cookie lasts as long as the session. It is `Lax`, so that a link to a run that somebody posts in a chat opens
+/// it: with `Strict` a signed-in browser that follows it is asked to sign in. Forms, frames and scripts of other sites
+/// still come without the cookie.
 pub(crate) fn cookie(node: u64, secret: &str, lasting: Duration) -> String {
     format!("{}={secret}; Path=/; Max-Age={}; Secure; HttpOnly; SameSite=Lax", cookie_name(node), lasting.as_secs())
 }

@@ -1,4 +1,4 @@
-//! What a coordinator keeps on disk, and how it comes back from it.
+//! What a coordinator keeps on disk, and how it recovers its state from there.
 //!
 //! ```text
 //! data_dir/
@@ -11,7 +11,7 @@
 //!   state/             the applied state, quick to open (sled): never trusted, always rebuilt from the others
 //! ```
 //!
-//! Everything is mesh.v1 protobuf. Nothing here knows of consensus: entries come in order, and each once.
+//! Everything is mesh.v1 protobuf. This module does not depend on consensus: it receives each entry once, in order.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ pub enum StoreError {
     LogLost { dir: PathBuf },
     #[error("{} is damaged: {reason}", path.display())]
     SnapshotCorrupt { path: PathBuf, reason: String },
-    /// Not damage: it is left as it is.
+    /// The file has another format version. It is not damaged and is left unchanged.
     #[error("{} has format {found}, and this version knows format {known}: another version of mesh-coordinator wrote it. \
              Install the version that the other coordinators run (`meshctl doctor` names it)", path.display())]
     OtherFormat { path: PathBuf, found: u32, known: u32 },
@@ -85,7 +85,7 @@ impl StoreError {
         Self::Io { attempted, path: path.to_owned(), source }
     }
 
-    /// raft-log names a chunk by its number; people look for a file.
+    /// Builds the error for a corrupt log. raft-log names a chunk by its number, so this adds the file's path.
     pub fn log_corrupt(dir: &Path, reason: &str) -> Self {
         let chunk = reason.split_once("ChunkId(").and_then(|(_, rest)| rest.split_once(')')).map(|(number, _)| number);
         let reason = match chunk {
@@ -102,24 +102,25 @@ impl From<StoreError> for io::Error {
     }
 }
 
-/// The applied state: in memory for reading, and what brings it back.
+/// The applied state: a copy in memory for reads, and the files from which it is recovered.
 pub struct Store {
     machine: RwLock<Machine>,
     applied: Applied,
     snapshots: Snapshots,
     history: History,
     newest: Mutex<Option<SnapshotFile>>,
-    /// History moves from the applied state to segments; who reads both must not fall between.
+    /// Held for writing while history moves from the applied state to segments, so that a reader of both misses
+    /// nothing.
     moving: RwLock<()>,
-    /// One at a time seals, and writes or installs a snapshot.
+    /// Only one thread at a time may seal history, or write or install a snapshot.
     snapshotting: Mutex<()>,
     index: watch::Sender<u64>,
     fatal: Fatal,
-    /// The highest level that is applied.
+    /// The highest level that this store can apply.
     level: u32,
 }
 
-/// What an operator can set, and tests.
+/// Settings for operators and tests.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
     /// Snapshot files that are kept; at least two.
@@ -145,7 +146,8 @@ impl Store {
         Self::open_up_to(LEVEL, data_dir, wal, options, fatal)
     }
 
-    /// As [`Store::open`], for a version that applies commands up to `level`. Snapshots are read up to [`LEVEL`] only.
+    /// Like [`Store::open`], for a version that applies commands up to `level`. Snapshots are read up to [`LEVEL`]
+    /// only.
     pub(crate) fn open_up_to(
         level: u32,
         data_dir: &Path,
@@ -204,12 +206,12 @@ impl Store {
         }
     }
 
-    /// Returns when everything that was applied is on disk as far as sled goes: what opens the directory then has it.
+    /// Waits until everything that was applied has been written to sled, so that reopening the directory finds it.
     pub fn settle(&self) {
         self.applied.settle();
     }
 
-    /// `read` holds up the next apply.
+    /// Reads the applied state. The next apply waits until `read` returns.
     pub fn with_machine<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
         read(&self.machine.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -277,7 +279,7 @@ impl Store {
     pub fn install_snapshot(&self, path: &Path, part: Option<Part>) -> Result<SnapshotFile, StoreError> {
         let (summary, base) = self.inspect(path)?;
         let _one = self.snapshotting.lock().unwrap_or_else(PoisonError::into_inner);
-        // What this node has itself, it need not ask others for.
+        // Seal the local history first, so that it need not be fetched from other nodes.
         self.seal(&self.summary()).map_err(|error| self.fatal.fail("seal the history", error))?;
         self.put_in_place(path, part, summary, base)
     }
@@ -303,7 +305,7 @@ impl Store {
             None => self.copy(path).and_then(|part| self.snapshots.place(part, &summary, base)),
         };
         let file = file.map_err(|error| self.fatal.fail("keep a snapshot", error))?;
-        // Whoever wrote it may not have known yet what was erased.
+        // The snapshot's writer may not yet have known what was erased, so the next start must scrub again.
         let _ = std::fs::remove_file(self.history.scrubbed());
         let restored = recover::restore(&self.applied, &file.path);
         let machine = restored.map_err(|error| self.fatal.fail("install a snapshot", error))?;
@@ -318,8 +320,8 @@ impl Store {
         Ok(file)
     }
 
-    /// Makes a snapshot from another coordinator the state, in place of one that was found to be wrong. What was sealed
-    /// since the state went wrong is wrong, too, and taken from others.
+    /// Replaces a state that was found to be wrong with a snapshot from another coordinator. Segments sealed after the
+    /// state went wrong are wrong too, and are fetched from other coordinators.
     pub fn replace_state(&self, part: Part) -> Result<SnapshotFile, StoreError> {
         let path = part.path().to_owned();
         let (summary, base) = self.inspect(&path)?;
@@ -353,7 +355,7 @@ impl Store {
         Ok(records)
     }
 
-    /// A run that left the state.
+    /// Finds a run that was retired from the state.
     pub fn retired_run(&self, id: &RunId) -> Result<Option<v1::Run>, StoreError> {
         if self.erased().runs.contains(id) {
             return Ok(None);
@@ -365,7 +367,7 @@ impl Store {
         }
     }
 
-    /// At most `limit` runs that left the state, those first that left last.
+    /// At most `limit` retired runs, most recently retired first.
     pub fn retired_runs(&self, service: Option<&ServiceId>, limit: usize) -> Result<Vec<v1::RunSummary>, StoreError> {
         let _here = self.moving.read().unwrap_or_else(PoisonError::into_inner);
         let mut runs = self.applied.retired(service, limit)?;

@@ -1,4 +1,4 @@
-//! The leader's soft state as the engine wants it.
+//! The leader's soft state, in the form that the engine takes.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ impl View {
     }
 }
 
-/// How many intents are out with each agent that has any: only runs that have not ended can have them.
+/// The number of open intents of each agent that has any. Only runs that have not ended can have open intents.
 pub fn open_intents(fleet: &Fleet) -> BTreeMap<&AgentId, u32> {
     let mut open: BTreeMap<&AgentId, u32> = BTreeMap::new();
     for (_, _, intent) in fleet.live_runs().flat_map(|(_, run)| run.open_intents()) {

@@ -1,7 +1,7 @@
-//! What those see who watch this coordinator: its health checks, and its state as metrics.
+//! Monitoring of this coordinator: its health checks, and its state as metrics.
 //!
-//! Everything here is read when somebody asks, so nothing outlives what it describes. What is said of services, agents and
-//! other coordinators is said by the leader alone: a coordinator that is cut off would go on saying what was.
+//! Every value is read on request, so a metric disappears with the thing that it describes. Only the leader reports on
+//! services, agents and other coordinators, because a coordinator that is cut off would keep reporting stale values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -149,7 +149,7 @@ fn reachable(it: &Coordinator) -> Series {
         .collect()
 }
 
-/// A region without any is one with 0.
+/// The number of connected agents per region. A region without any is reported as 0.
 fn connected(it: &Coordinator) -> Series {
     let live = it.node.sessions.live();
     it.node.replica.with_fleet(|fleet| {

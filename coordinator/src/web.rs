@@ -1,7 +1,7 @@
 //! The web page of this coordinator and its JSON API, over HTTPS, read-only.
 //!
-//! Who shows a client certificate of the mesh, or has a session ([`sign_in`]), sees what a viewer may see. [`read`] asks the
-//! leader as `meshctl` does, and shows what this node knows where there is none.
+//! A client with a certificate of the mesh, or with a session ([`sign_in`]), sees what a viewer may see. [`read`] asks
+//! the leader as `meshctl` does, and shows this node's own state if there is no leader.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -38,7 +38,7 @@ pub struct WebConfig {
     pub listen: SocketAddr,
     /// How browsers reach it: `https://HOST:PORT`. Without it, the host of `advertise` and the port of `listen`.
     pub url: Option<String>,
-    /// A certificate that browsers trust; both or none. Without it the coordinator shows its own.
+    /// A certificate that browsers trust; set it together with its key. Without it the coordinator presents its own.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
 }
@@ -66,7 +66,7 @@ pub fn load(config: &WebConfig, identities: &Identities) -> anyhow::Result<Brows
     BrowserTls::load(identities, config.pair().as_ref()).context("[web]")
 }
 
-/// Binds, so that an address that is taken ends the start.
+/// Binds the listener early, so that startup fails if the address is in use.
 pub async fn bind(config: &WebConfig, advertise: &str, identities: &Identities) -> anyhow::Result<Bound> {
     let tls = load(config, identities)?;
     let listener = TcpListener::bind(config.listen).await;
@@ -88,7 +88,7 @@ pub async fn serve(bound: Bound, node: Arc<Node>) {
     stop.cancelled().await;
 }
 
-/// Who looks: at most a viewer, whatever else the person may do.
+/// The person who views the page. They get at most a viewer's rights, whatever their role.
 #[derive(Clone, Debug)]
 struct Viewer(Identity);
 
@@ -116,7 +116,7 @@ fn routes(reader: Arc<Reader>) -> Router {
     open.merge(signed_in).layer(middleware::map_response(protect)).with_state(reader)
 }
 
-/// Lets those through who are signed in and not denied.
+/// Admits people who are signed in and not denied.
 async fn admit(
     State(reader): State<Arc<Reader>>,
     Extension(Visitor(certified)): Extension<Visitor>,
@@ -143,7 +143,7 @@ async fn admit(
 static POLICY: LazyLock<HeaderValue> =
     LazyLock::new(|| HeaderValue::from_str(&page::policy()).expect("a policy is ASCII without line breaks"));
 
-/// What every answer says to the browser.
+/// Adds the security headers that every response has.
 async fn protect(mut response: Response) -> Response {
     const FIXED: [(HeaderName, HeaderValue); 5] = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),

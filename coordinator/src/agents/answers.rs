@@ -1,4 +1,4 @@
-//! What agents answer to questions of DNS and to the health checks of Route 53.
+//! The answers that agents give to DNS queries and to Route 53's health checks.
 //!
 //! Only pongs carry the answers, so agents follow only a leader that has its quorum. When a commit changes them, the leader asks
 //! the agents concerned for a ping. If that request is lost, the regular ping brings the answers within a second.
@@ -33,7 +33,7 @@ impl Answers {
     }
 }
 
-/// Runs until the node drains. Started once a node.
+/// Runs until the node drains. Started once per node.
 pub async fn run(node: Arc<Node>) {
     let (mut applied, leadership) = (node.replica.applied(), node.replica.leadership());
     let mut known = Answers::default();
@@ -69,7 +69,7 @@ fn nudge_concerned(before: &Answers, after: &Answers, sessions: impl FnOnce() ->
     }
 }
 
-/// Where the clients of services go whose names follow health checks, for the agents of each region.
+/// For the agents of each region: where clients go, for the services whose names follow health checks.
 fn steered(fleet: &Fleet) -> BTreeMap<RegionId, Vec<v1::Steered>> {
     let mut told: BTreeMap<RegionId, Vec<v1::Steered>> = BTreeMap::new();
     for (id, service) in fleet.services.iter().filter(|(_, service)| steer::follows_health(&service.manifest)) {
@@ -85,7 +85,7 @@ fn steered(fleet: &Fleet) -> BTreeMap<RegionId, Vec<v1::Steered>> {
     told
 }
 
-/// What agents of all regions answer for names with `steer: mesh-dns`.
+/// The records that agents in all regions serve for names with `steer: mesh-dns`.
 fn served(fleet: &Fleet) -> v1::ServedNames {
     let names = fleet.services.values().flat_map(|service| {
         let run = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));

@@ -1,4 +1,5 @@
-//! An agent has heard of an event of AWS Health: it is committed once, together with who sends its notices, and then acknowledged.
+//! Handles an AWS Health event that an agent reports. It is committed once, together with who sends its notices, and
+//! then acknowledged.
 
 use mesh_core::apply::report_of_aws_event;
 use mesh_core::aws_event::AwsFacts;
@@ -23,7 +24,8 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
     let invalid = |error: String| Status::invalid_argument(format!("AWS event: {error}"));
     let facts = AwsFacts::try_from(facts.unwrap_or_default()).map_err(|error| invalid(error.to_string()))?;
     let region = session.region.clone();
-    // What is in the state of a leader is committed. A refusal would be an entry of the audit for each repeat.
+    // A leader's state holds only committed events, so check it first. Proposing each repeat would add a refusal to the
+    // audit.
     let now = node.now();
     let (known, heard, has_room) = node.replica.with_fleet(|fleet| {
         let known = fleet.events.get(&id);

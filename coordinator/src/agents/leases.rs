@@ -1,5 +1,5 @@
-//! The leader's book of leases: what it answered, what was acknowledged, and what is due of it. One for each term: a new
-//! leader knows nothing, and waits.
+//! The leader's record of leases: what it granted, what agents acknowledged, and what is due. Each term has its own, so
+//! a new leader starts with no knowledge and has to wait.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::evidence::Snapshot;
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// Standings in one message: as many as a mesh has services.
+/// Maximum number of standings in one message: one for each service of a mesh.
 const STANDINGS_MAX: usize = 1_000;
 
 fn term(node: &Node) -> Option<u64> {
@@ -30,14 +30,14 @@ fn term(node: &Node) -> Option<u64> {
     leadership.is_self.then_some(leadership.term)
 }
 
-/// What each of these agents is told with its pong. Call it after their ReadIndex.
+/// The lease updates to send with each agent's pong. Call this after the ReadIndex for those pongs.
 pub fn news<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Vec<v1::LeaseNews>> {
     let agents: Vec<&AgentId> = agents.collect();
     let silence = node.timing.agent_silence;
     let told = term(node).and_then(|term| {
         node.sessions.leases.with(term, |ledger, now| {
             node.replica.with_fleet(|fleet| {
-                // Once for all who ask: most services of a large mesh have no leases.
+                // Filter once for all agents, because most services of a large mesh have no leases.
                 let leased = fleet.services.iter().filter(|(_, service)| service.manifest.fence.is_leased());
                 let leased: Vec<(&ServiceId, &Service)> = leased.collect();
                 agents.iter().map(|agent| of_agent(fleet, &leased, ledger, agent, silence, now)).collect()
@@ -82,7 +82,7 @@ fn wire(fleet: &Fleet, service: &ServiceId, news: News) -> v1::LeaseNews {
     }
 }
 
-/// What an agent reports of its own rights and promises.
+/// Records the write rights and promises that an agent reports.
 pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>) {
     let Some(term) = term(node).filter(|_| !standings.is_empty()) else { return };
     let changed = node.sessions.leases.with(term, |ledger, now| {
@@ -101,7 +101,7 @@ pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>)
     }
 }
 
-/// What is due of leases now; and every agent with a session has been told what has ended.
+/// Returns the lease commands that are due now, after notifying every connected agent of the rights that have ended.
 pub fn due(node: &Node, view: &engine::View) -> Due {
     tell_ended(node);
     let due = term(node).and_then(|term| {
@@ -121,7 +121,7 @@ pub fn due(node: &Node, view: &engine::View) -> Due {
     due
 }
 
-/// No region counts as closed by a loss that was measured long ago.
+/// Measures the loss again, so that no region counts as closed on the basis of an old measurement.
 fn measure_again(node: &Node, view: &engine::View, due: &mut Due) {
     let services = node.replica.with_fleet(|fleet| last_look::services(fleet, due));
     if services.is_empty() {
@@ -157,14 +157,14 @@ fn ended(fleet: &Fleet) -> BTreeSet<(ServiceId, Generation)> {
     endings.collect()
 }
 
-/// The agent's address for promises, committed where it changed.
+/// Commits the agent's address for promises, if it has changed.
 pub async fn note_address(node: &Arc<Node>, agent: &AgentId, address: Option<String>) {
     let known = node.replica.with_fleet(|fleet| fleet.agents.get(agent).map(|record| record.address.clone()));
     if known.is_none_or(|known| known == address) {
         return;
     }
     let command = Command::NoteAddress { agent: agent.clone(), address };
-    // Not worth a session: it is tried again with the agent's next one.
+    // A failure does not end the session; the agent's next session tries again.
     if let Err(error) = node.replica.propose(command).await {
         info!(%agent, %error, "its address for promises is not committed");
     }

@@ -1,4 +1,4 @@
-//! An agent's report of how an intent ended: committed first, acknowledged then.
+//! Handles an agent's report of how an intent ended. The outcome is committed first and acknowledged afterwards.
 
 use mesh_core::fleet::{Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use crate::node::Node;
 use crate::{ahead, refusal};
 
-/// Of the refused receivers of a mail, as much is kept.
+/// Maximum length kept of the list of refused recipients of a mail.
 const REFUSED_LEN_MAX: usize = 1_000;
 
 /// A report, decoded.
@@ -26,25 +26,25 @@ pub struct Report {
     outcome: Outcome,
 }
 
-/// What the replicated state says of the reported intent.
+/// The status of the reported intent in the replicated state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Open,
-    /// Closed as unknown, by a leader that had lost the agent: the agent may know better.
+    /// A leader that had lost the agent closed the intent as unknown; the agent may know the outcome.
     Doubtful,
     Closed,
-    /// Given to another agent.
+    /// The intent belongs to another agent.
     Foreign,
     Unheard,
 }
 
-/// Commits the outcome. The acknowledgement, if the agent may forget it; an error ends the session.
+/// Commits the outcome. Returns an acknowledgement if the agent may forget the outcome. An error ends the session.
 pub async fn settle(node: &Node, agent: &AgentId, report: v1::OutcomeReport) -> Result<Option<v1::OutcomeAck>, Status> {
     let report = decode(report)?;
     let acknowledgement = v1::OutcomeAck { service: report.service.clone(), intent: report.seq.0 };
     let mut standing = node.replica.with_fleet(|fleet| standing(fleet, agent, &report));
     if standing == Standing::Unheard {
-        // Only an answer that holds every commit may say that there is no such intent.
+        // Only a state that includes every commit can show that the intent does not exist.
         node.replica.read_index().await.map_err(|error| refusal::of_consensus(&error))?;
         standing = node.replica.with_fleet(|fleet| self::standing(fleet, agent, &report));
     }
@@ -114,7 +114,8 @@ fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
     }
 }
 
-/// A mail server takes a mail though it refuses some receivers. `read_back` has its answer, with those.
+/// Appends the refused recipients to the topic. A mail server can accept a mail but refuse some recipients; `read_back`
+/// holds its answer.
 fn with_refused(topic: String, read_back: &str) -> String {
     let read_back = serde_json::from_str::<serde_json::Value>(read_back).unwrap_or_default();
     let answer = read_back.get("answer").and_then(serde_json::Value::as_str).unwrap_or_default();
@@ -123,7 +124,7 @@ fn with_refused(topic: String, read_back: &str) -> String {
     format!("{topic}{NOT_TO}{refused}")
 }
 
-/// The notice that is reported: its service, whom it is with, and the topic.
+/// The service, the responsible agent and the topic of the reported notice.
 fn asked(fleet: &Fleet, report: &Report) -> Option<(ServiceId, AgentId, String)> {
     let service = ServiceId::new(report.service.as_str()).ok()?;
     if notice::run_name(&service).as_ref() != Some(&report.run) {

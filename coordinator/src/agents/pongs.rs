@@ -1,4 +1,5 @@
-//! Answers pings: each only after a ReadIndex that began when the ping was here, one ReadIndex for all that wait.
+//! Answers pings. Each is answered only after a ReadIndex that began after the ping arrived; all waiting pings share
+//! one ReadIndex.
 //!
 //! A pong is the permission to start mutating calls, so a leader without its quorum must not send one.
 
@@ -15,10 +16,10 @@ use crate::sessions::pongs::WAITING_MAX;
 
 /// Shortest time between two ReadIndex rounds for pings; agents ping every second. A ping that the leader asked for does not wait.
 const ROUND_EVERY: Duration = Duration::from_millis(100);
-/// A pong later than this would permit little.
+/// The deadline of a round. A later pong would leave the agent little time to act.
 const ROUND_MAX: Duration = Duration::from_secs(3);
 
-/// Runs until the node drains. Started once a node.
+/// Runs until the node drains. Started once per node.
 pub async fn run(node: Arc<Node>) {
     let Some(mut waiting) = node.pongs.take_waiting() else { return };
     let mut next_round = Instant::now();

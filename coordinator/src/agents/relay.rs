@@ -1,8 +1,9 @@
-//! Passes an agent's session on to the leader that the agent does not reach itself: one link between two regions that is
-//! dead must not end the leases of a region that lives.
+//! Passes an agent's session on to the leader when the agent cannot reach it directly. One dead link between two
+//! regions must not end the leases of a healthy region.
 //!
-//! Nothing is decided or kept here. Leases and permissions count from the agent's own sending, on its own clock, so what
-//! a way takes only shortens them. Whatever ends one side ends the other at once: the agent then tries the next.
+//! The relay decides and stores nothing. Leases and permissions are timed from when the agent sent its ping, on its own
+//! clock, so a delay only shortens them. When one side ends, the other is ended at once, and the agent tries the next
+//! route.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +26,19 @@ use crate::node::Node;
 use crate::peers::lanes::Place;
 use crate::sessions::session::Outbound;
 
-/// From the agent and not taken by the connection to the leader yet; then nothing more is read from the agent.
+/// Maximum number of the agent's messages queued for the leader. While the queue is full, nothing more is read from the
+/// agent.
 const WAITING_MAX: usize = 32;
-/// For a connection to the leader and its first answer: the agent waits 3 s, and there may be others to ask.
+/// The deadline for connecting to the leader and for its first answer. The agent waits 3 s and may have other
+/// coordinators to try.
 const OPEN_WITHIN: Duration = Duration::from_secs(1);
 const WARM_EVERY: Duration = Duration::from_secs(10);
-/// The leader answers a ping a second. The agent, too, gives up after 3 s.
+/// The leader answers one ping per second. The agent also gives up after 3 s.
 const LEADER_SILENT_MAX: Duration = Duration::from_secs(3);
-/// For either end to take one message.
+/// The deadline for either side to accept one message.
 const TAKEN_WITHIN: Duration = Duration::from_secs(3);
 
-/// Keeps a connection to whoever leads, so that a session can be passed on without the time to make one.
+/// Keeps a connection to the current leader open, so that passing on a session need not wait for a new one.
 pub async fn run(node: Arc<Node>) {
     let mut leadership = node.replica.leadership();
     loop {
@@ -140,7 +143,7 @@ async fn down(node: &Node, mut from_leader: Streaming<v1::ToAgent>, outbound: &O
                 return Status::unavailable("the leader is silent");
             }
         };
-        // It is this node's region that the agent learns from it.
+        // The agent must see this node's region here, not the leader's.
         if let Some(Heard::NotLeader(not)) = &mut message.message {
             not.region = node.region.to_string();
         }

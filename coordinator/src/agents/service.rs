@@ -30,17 +30,18 @@ use crate::node::Node;
 use crate::sessions::session::{Listens, OUTBOUND_MAX, Outbound, Session, Stalled, Stalls};
 use crate::{denials, refusal};
 
-/// Refused sessions, by agent and reason.
+/// Limits how often a refused session is logged, by agent and reason.
 static REFUSED: Seldom = Seldom::new();
 /// How long a new connection may take to say who it is.
 const HELLO_WITHIN: Duration = Duration::from_secs(5);
-/// Outcomes of one agent that are being committed at a time; while there are so many, nothing more is read from it.
+/// Maximum number of one agent's outcomes that are committed concurrently. At this limit nothing more is read from the
+/// agent.
 const SETTLING_MAX: usize = 16;
 /// Longest version text.
 const VERSION_MAX: usize = 64;
-/// As many intents as an agent carries out at a time.
+/// Maximum number of stalls that an agent reports: one for each intent that it can carry out at a time.
 const STALLS_MAX: usize = 64;
-/// Characters of a reason: it is committed.
+/// Maximum length of a stall's reason in characters, because the reason is committed.
 const STALL_REASON_MAX: usize = 512;
 /// Signals in one message.
 const SIGNALS_PER_MESSAGE_MAX: usize = 4096;
@@ -79,7 +80,7 @@ impl v1::agent_session_server::AgentSession for AgentSessionService {
 /// Who opens a session.
 struct Speaker {
     agent: Identity,
-    /// The coordinator that passes it on: it goes no further.
+    /// The coordinator that passed the session on. Such a session is not passed on again.
     via: Option<String>,
 }
 
@@ -205,7 +206,7 @@ fn claimed(caller: &Identity, hello: &v1::Hello) -> Result<(AgentId, RegionId), 
     Ok((agent, region))
 }
 
-/// Proves that this node leads: by a round for an agent that is known, by the commit of its registration for a newcomer.
+/// Proves that this node leads: by ReadIndex for a known agent, or by committing the registration of a new one.
 async fn lead_for(node: &Node, agent: &AgentId, region: &RegionId) -> Result<Reply, ConsensusError> {
     if node.replica.with_fleet(|fleet| fleet.agents.contains_key(agent)) {
         return node.replica.read_index().await.map(|()| Reply::Ok);
@@ -222,7 +223,8 @@ fn belongs(node: &Node, agent: &AgentId, region: &RegionId) -> Result<(), Status
     }
 }
 
-/// The name stands for one journal. A refusal is no command: an agent that keeps asking would fill the audit.
+/// Binds the agent's name to one journal. A refusal is not proposed as a command, because an agent that keeps retrying
+/// would fill the audit.
 async fn bind_journal(node: &Node, agent: &AgentId, journal: &[u8]) -> Result<(), Status> {
     let journal = match journal {
         [] => None,
@@ -253,7 +255,7 @@ async fn converse(
     let mut leadership = node.replica.leadership();
     let mut watchlist = node.sessions.watchlists.subscribe();
     let (mut settling, mut noting) = (FuturesUnordered::new(), FuturesUnordered::new());
-    // Watched before the registry knows the session, so that no change between the two is missed.
+    // Subscribe before the session is registered, so that no change in between is missed.
     show_watchlist(session, &mut watchlist);
     if !node.sessions.enter(session) {
         return Err(Status::resource_exhausted("too many agents have a session"));
@@ -262,7 +264,7 @@ async fn converse(
     if denials::is_refused(node, session) {
         return Err(Status::permission_denied("its certificate was denied a moment ago"));
     }
-    // Made once: ten thousand sessions share the places where these wait.
+    // Create these futures once, because ten thousand sessions share their wait lists.
     let (ended, drained) = (session.ended(), node.draining.cancelled());
     tokio::pin!(ended, drained);
     loop {
@@ -356,7 +358,7 @@ fn stalls(told: v1::Stalls) -> Result<Stalls, Status> {
     told.stalls.into_iter().map(one).collect()
 }
 
-/// An older session of the agent may still have something to say, and it is not the newest.
+/// Whether this is the agent's current session. An older session may still deliver messages, which are out of date.
 fn is_present(node: &Node, session: &Arc<Session>) -> bool {
     node.sessions.of(&session.agent).is_some_and(|present| Arc::ptr_eq(&present, session))
 }

@@ -1,4 +1,5 @@
-//! What the agents should watch: every service, and where it is active. Made once for all sessions, when it changes.
+//! The watchlist for agents: every service, and where it is active. It is rebuilt once for all sessions when it
+//! changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,25 +15,26 @@ use tracing::error;
 use crate::denials;
 use crate::node::Node;
 
-/// Agents are told of the newest denials, this many at most. Older ones matter no more: a program's certificate lives for a day, and
-/// a denied one is not renewed.
+/// Maximum number of denials sent to agents, newest first. Older ones no longer matter: a program's certificate is
+/// valid for a day, and a denied one is not renewed.
 const DENIED_TOLD_MAX: usize = 500;
-/// Characters of a reason as agents hear it.
+/// Maximum length of a denial's reason as sent to agents, in characters.
 const REASON_MAX: usize = 128;
-/// Agents of each region that all others know, for `meshctl emergency`: each of them may be lost.
+/// The number of agents per region that all others know, for `meshctl emergency`. It is more than one because any agent
+/// may be lost.
 const PEERS_PER_REGION: usize = 3;
 
-/// What the watchlist was made of: it changes when this does.
+/// The inputs of the watchlist, which is rebuilt when they change.
 struct Edition {
     /// Version, active region and shares of each service, and whether its names have short TTLs.
     services: BTreeMap<ServiceId, (u64, RegionId, Shares, bool)>,
-    /// How many are denied. None ever leaves that list.
+    /// The number of denied identities. Entries are never removed from that list.
     denied: usize,
     keys: Vec<KeyId>,
     peers: Vec<v1::PeerAgent>,
 }
 
-/// Keeps the watchlist as the state has it, until the node drains. Started once a node.
+/// Keeps the watchlist in sync with the state until the node drains. Started once per node.
 pub async fn run(node: Arc<Node>) {
     let mut applied = node.replica.applied();
     let mut shown: Option<Edition> = None;
@@ -58,7 +60,8 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// What the watchlist has of a service follows from this, but for its generation: agents may know an older one.
+/// The fields that determine a service's entry in the watchlist. The generation is not among them: agents may know an
+/// older one.
 fn marks(service: &Service) -> (u64, &RegionId, &Shares, bool) {
     (service.version, &service.active, &service.shares, service.ttls.short)
 }
@@ -72,7 +75,7 @@ fn edition(fleet: &Fleet) -> Edition {
     Edition { services, denied: fleet.denied.len(), keys: fleet.keys.keys().cloned().collect(), peers: peers(fleet) }
 }
 
-/// Without copying: this is asked with every commit.
+/// Compares without copying, because this runs on every commit.
 fn is_of(edition: &Edition, fleet: &Fleet) -> bool {
     let mut pairs = edition.services.iter().zip(&fleet.services);
     edition.denied == fleet.denied.len()
@@ -103,7 +106,7 @@ pub fn watchlist(fleet: &Fleet) -> v1::Watchlist {
     v1::Watchlist { services, denied: denied(fleet), keys, peers: peers(fleet) }
 }
 
-/// The first of each region that give promises.
+/// The first few agents of each region that have an address for promises.
 fn peers(fleet: &Fleet) -> Vec<v1::PeerAgent> {
     let mut known: BTreeMap<&RegionId, usize> = BTreeMap::new();
     let mut peers = Vec::new();
@@ -119,7 +122,7 @@ fn peers(fleet: &Fleet) -> Vec<v1::PeerAgent> {
     peers
 }
 
-/// Those first that were denied last.
+/// The denied identities, most recently denied first.
 fn denied(fleet: &Fleet) -> Vec<v1::DeniedHolder> {
     let mut newest: Vec<_> = fleet.denied.iter().collect();
     newest.sort_by_key(|(_, denial)| std::cmp::Reverse(denial.at));

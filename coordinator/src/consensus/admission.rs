@@ -1,4 +1,4 @@
-//! Who may vote: only a node whose disk holds all that its id ever promised, and only in its own group.
+//! Decides who may vote: only a node whose disk holds every promise made under its id, and only in its own group.
 //!
 //! A node that lost its disk and comes back under the same id would vote a second time in a term, and would break the
 //! count of copies of entries that it once acknowledged. Its empty disk looks like a new node's. So a node with an empty
@@ -30,12 +30,12 @@ use crate::store::wal::Wal;
 use crate::store::{Store, StoreError};
 
 pub const ASK_DEADLINE: Duration = Duration::from_secs(2);
-/// Between two looks at why this node takes no part.
+/// The interval between checks of why this node is not in a group.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// One line in the log for so many looks.
+/// The reason is logged once in this many checks.
 const LOOKS_PER_LINE: u64 = 30;
-/// A group calls each of its members several times a second, and in an election every few seconds. After this long without a
-/// call it has been stopped.
+/// A group calls each of its members several times a second, and in an election every few seconds. A group that has not
+/// called for this long is assumed to have stopped.
 const CALLED_WITHIN: Duration = Duration::from_secs(30);
 
 /// The group of this node, once it is in one.
@@ -46,12 +46,12 @@ pub struct Admission {
     identity: DiskIdentity,
     group: Arc<Group>,
     admitting: Mutex<()>,
-    /// When a group last called this node as its member, while this node was in none.
+    /// When a group last called this node as a member while this node was not in any group.
     called: Heard,
     wal: Arc<Wal>,
     store: Arc<Store>,
     time: Arc<MeshTime>,
-    /// What this version can apply.
+    /// The highest level that this version can apply.
     pub level: u32,
 }
 
@@ -82,18 +82,18 @@ impl Admission {
         self.group.get().copied()
     }
 
-    /// No vote and no entry.
+    /// Whether this node has never voted and has no log entry.
     pub fn is_pristine(&self) -> bool {
         let state = self.wal.state();
         state.vote.is_none() && state.last.is_none()
     }
 
-    /// A Raft call came for this node, which is in no group. New nodes are admitted before they are called.
+    /// Records a Raft call received while this node is in no group. A new node is admitted before it gets calls.
     pub fn note_call(&self) {
         self.called.note();
     }
 
-    /// Why this node's empty disk is a lost one, if the calls of a running mesh show that.
+    /// Returns an error message if calls from a running mesh show that this node is a member that lost its disk.
     pub fn missed_by_a_mesh(&self) -> Option<String> {
         let node = self.identity.node;
         self.called.within(CALLED_WITHIN).then(|| {
@@ -104,8 +104,8 @@ impl Admission {
         })
     }
 
-    /// Lets this node take part in `group`, if it is in none; returns the group that it is in. Durable before anything is
-    /// promised.
+    /// Admits this node to `group`, unless it is already in a group. Returns the group that it is in. The admission is
+    /// on disk before the node promises anything.
     pub fn admit(&self, group: GroupId) -> Result<GroupId, StoreError> {
         let _one = self.admitting.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(own) = self.group() {
@@ -119,7 +119,7 @@ impl Admission {
         Ok(*self.group.get_or_init(|| group))
     }
 
-    /// `at`: the index whose mark is asked for.
+    /// Reports this node's standing, including the mark of its state at index `at`.
     pub fn standing(&self, at: Option<u64>) -> v1::StandingResponse {
         let group = self.group();
         v1::StandingResponse {
@@ -138,7 +138,7 @@ impl Admission {
     }
 }
 
-/// Says in the log why this node takes no part, as long as that is so.
+/// Periodically logs why this node is not in a group, until it is admitted to one.
 pub async fn explain(admission: Arc<Admission>, peers: Arc<Peers>, founders: Vec<Founder>) {
     let node = admission.identity.node;
     let others: Vec<_> = founders.iter().filter(|founder| founder.id != node).collect();
@@ -167,7 +167,7 @@ pub async fn explain(admission: Arc<Admission>, peers: Arc<Peers>, founders: Vec
     }
 }
 
-/// Another coordinator counts `node`, whose disk is empty, among the members.
+/// Returns an error message if another coordinator lists `node`, whose disk is empty, as a member.
 pub fn disk_was_lost(node: u64, standing: &v1::StandingResponse) -> Option<String> {
     let members = standing.membership.as_ref()?;
     members.nodes.contains_key(&node).then(|| {
@@ -179,7 +179,7 @@ pub fn disk_was_lost(node: u64, standing: &v1::StandingResponse) -> Option<Strin
     })
 }
 
-/// Asks a node that may be in any group, or in none, for its standing; with `admit` it is let into that group, if it is new.
+/// Asks a node for its standing, whatever group it is in. With `admit`, a new node is also admitted to that group.
 pub async fn ask(peers: &Peers, node: &Founder, admit: Option<GroupId>) -> Result<v1::StandingResponse, String> {
     let admit = admit.map(|group| group.as_bytes().to_vec());
     ask_within(ASK_DEADLINE, peers, node, v1::StandingRequest { admit, at: None, differs: None }).await
@@ -209,7 +209,7 @@ async fn ask_within(
     let peer = (node.id, node.address.as_str());
     let asked =
         peers.call(peer, request, deadline, |mut client, request| async move { client.standing(request).await });
-    // The reason why no connection came about already names the address.
+    // A connection error already names the address.
     let wrong = |status: Status| match connect_error(&status) {
         Some(error) => format!("node {} at {error}", node.id),
         None => format!("node {} at {}: {}", node.id, node.address, status.message()),

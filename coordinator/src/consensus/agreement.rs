@@ -1,8 +1,10 @@
-//! Replicas compare themselves while they run: same index, same state, same audit (invariant ReplicaAgreement).
+//! Replicas compare their states at run time: the same index must have the same state and audit (invariant
+//! ReplicaAgreement).
 //!
-//! Every few seconds each node asks the others for the mark of the state that it holds itself. What a majority holds is
-//! right, whoever leads. A node that holds something else stops: it would answer wrongly, and decide wrongly when it leads.
-//! When it starts again it takes the state from one of the majority; its log and its votes are not in doubt.
+//! Every few seconds each node asks the others for their mark at the index of its own newest mark. The majority's state
+//! is correct, regardless of who leads. A node with a different state stops, because it would give wrong answers and,
+//! as leader, make wrong decisions. On restart it copies the state from a node of the majority. It keeps its log and
+//! its votes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -29,35 +31,35 @@ use crate::store::{Store, identity};
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 /// `status` shows a node whose state differed for up to this long after it stopped answering.
 const SHOWN_FOR: Duration = Duration::from_secs(600);
-/// People are notified of a difference that was seen in this time, also if it is over: a node may be back within seconds.
+/// A difference is reported to people for this long, even if it is over: a node may be back within seconds.
 const NEWS_FOR: Duration = Duration::from_secs(60);
 const ASK_WITHIN: Duration = Duration::from_secs(2);
-/// For a whole snapshot from one node.
+/// The deadline for fetching a whole snapshot from one node.
 const STATE_WITHIN: Duration = Duration::from_secs(120);
 const TAKE_AGAIN: Duration = Duration::from_secs(2);
-/// On the disk of a node whose state is wrong: the mark that a majority holds.
+/// The name of the marker file on a node whose state is wrong. It holds the majority's mark.
 const DIFFERS: &str = "differs";
 
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Agreed,
-    /// A majority holds what this node holds; these do not.
+    /// This node agrees with the majority; the listed nodes do not.
     Others(Vec<u64>),
-    /// A majority holds this, and this node does not.
+    /// The majority has this mark, and this node does not.
     Own(Mark),
-    /// No majority holds the same.
+    /// No majority agrees on one state.
     Unclear(Vec<u64>),
 }
 
-/// The coordinators that held another state than this node when they were last asked, or said so. One that differs ends soon
-/// after, so it is shown until it answers with the right state.
+/// The coordinators whose state differed from this node's at the last comparison, or that reported a difference
+/// themselves. Such a node stops soon afterwards, so it stays listed until it answers with the correct state.
 #[derive(Debug, Default)]
 pub struct Differing(BTreeMap<u64, Difference>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Difference {
     seen: Instant,
-    /// It has answered with the right state since.
+    /// The node has since answered with the correct state.
     is_over: bool,
     /// No majority held the same state.
     pub is_unclear: bool,
@@ -68,7 +70,7 @@ impl Differing {
         self.0.get(&id).copied().filter(|difference| !difference.is_over)
     }
 
-    /// What people are notified of.
+    /// Returns the nodes to notify people about, and whether any comparison found no majority.
     fn news(&self) -> (BTreeSet<u64>, bool) {
         (self.0.keys().copied().collect(), self.0.values().any(|difference| difference.is_unclear))
     }
@@ -89,7 +91,7 @@ impl Differing {
         self.0.extend(nodes.iter().map(|id| (*id, Difference { seen: now, is_over: false, is_unclear })));
     }
 
-    /// `id` says that its own state differs from the majority's, and stops.
+    /// Records that node `id` reported that its state differs from the majority's and that it is stopping.
     pub fn note_word_of(&mut self, id: u64) {
         self.0.insert(id, Difference { seen: Instant::now(), is_over: false, is_unclear: false });
     }
@@ -106,7 +108,7 @@ pub async fn notify(consensus: Arc<Consensus>) {
             let noted = consensus.propose(command).await;
             tracing::info!(?nodes, ?noted, "people are notified of coordinators whose state differs");
         }
-        // A proposal that failed is repeated after a comparison, which changes what is watched.
+        // A failed proposal is retried after the next comparison, which updates `differing`.
         if differing.changed().await.is_err() {
             return;
         }
@@ -149,7 +151,7 @@ pub async fn watch(consensus: Arc<Consensus>, fatal: Fatal) {
     }
 }
 
-/// The others may not have compared since: they hear it from the node itself before it stops.
+/// Reports to the other voters that this node's state differs. They may not compare again before it stops.
 async fn say_so(consensus: &Consensus) {
     let id = consensus.config.node_id;
     let voters = voters(&consensus.store.summary().membership);
@@ -162,7 +164,7 @@ async fn say_so(consensus: &Consensus) {
     }
 }
 
-/// What this node holds, who answered, and what follows. None before there is anything to compare.
+/// Returns this node's mark, the nodes that answered, and the verdict. `None` if there is no mark to compare yet.
 async fn compare(consensus: &Consensus) -> Option<(Mark, Vec<u64>, Verdict)> {
     let own = consensus.store.with_machine(|machine| machine.newest_mark())?;
     let (id, voters) = (consensus.config.node_id, voters(&consensus.store.summary().membership));
@@ -172,7 +174,7 @@ async fn compare(consensus: &Consensus) -> Option<(Mark, Vec<u64>, Verdict)> {
         Some((voter.id, standing))
     });
     let standings: Vec<(u64, v1::StandingResponse)> = join_all(asked).await.into_iter().flatten().collect();
-    // The answers also tell the leader whose certificate people should hear of.
+    // From these answers the leader also learns which certificates are overdue for renewal.
     let overdue = standings.iter().filter_map(|(id, standing)| Some((*id, standing.overdue_certificate_until?)));
     consensus.overdue.send_replace(overdue.collect());
     let marks = standings.into_iter().filter_map(|(id, standing)| Some((id, mark_from(standing.mark?)?)));
@@ -199,7 +201,7 @@ fn judge(own: &Mark, votes: bool, others: &[(u64, Mark)], voters: usize) -> Verd
     }
 }
 
-/// After a start: takes the state from a node that holds the right one, if this node's own was found to differ.
+/// At startup: if this node's state was found to differ, replaces it with the state of a correct node.
 pub async fn take_over(config: &ConsensusConfig, store: &Arc<Store>, peers: &Peers) -> Result<(), ConsensusError> {
     let path = marker(&config.data_dir);
     let right = match std::fs::read(&path) {
@@ -233,7 +235,7 @@ pub async fn take_over(config: &ConsensusConfig, store: &Arc<Store>, peers: &Pee
 async fn take(store: &Arc<Store>, peers: &Peers, node: &Founder, right: Option<&Mark>) -> Result<u64, ConsensusError> {
     let request = v1::StandingRequest { admit: None, at: right.map(|right| right.index), differs: None };
     let standing = ask_member(ASK_WITHIN, peers, node, request).await.map_err(ConsensusError::Unavailable)?;
-    // One that does not remember so far back was compared with the majority since.
+    // A node that no longer has such an old mark has been compared with the majority since then.
     if standing.mark.and_then(mark_from).is_some_and(|mark| Some(&mark) != right) {
         return Err(refused("it does not hold the state of the majority either".to_owned()));
     }

@@ -1,5 +1,5 @@
-//! ReadIndex for many at a time. Each round is a message to every other node; so whoever comes while enough rounds are under
-//! way shares the next one with all who wait for it.
+//! Batches ReadIndex requests. Each round sends a message to every other node, so callers that arrive while the maximum
+//! number of rounds is running all share the next round.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,8 +8,8 @@ use tokio::sync::Semaphore;
 
 use super::ConsensusError;
 
-/// Rounds under way at a time. Whoever has to wait for the next waits for a fourth of a round trip, where rounds come
-/// evenly.
+/// Maximum number of concurrent rounds. If they are evenly spaced, a caller waits a quarter of a round trip for the
+/// next one.
 const ROUNDS_MAX: usize = 4;
 
 type Confirmed = Result<(), ConsensusError>;
@@ -17,7 +17,7 @@ type Round = Shared<BoxFuture<'static, Confirmed>>;
 
 pub struct Rounds {
     under_way: Arc<Semaphore>,
-    /// Has not begun.
+    /// The next round, which has not begun yet.
     next: Arc<Mutex<Option<Round>>>,
 }
 
@@ -28,7 +28,7 @@ impl Default for Rounds {
 }
 
 impl Rounds {
-    /// What a round comes to that begins after this call.
+    /// Returns the result of a round that begins after this call.
     pub fn join(&self, confirm: impl FnOnce() -> BoxFuture<'static, Confirmed> + Send + 'static) -> Round {
         let (under_way, waiting) = (Arc::clone(&self.under_way), Arc::clone(&self.next));
         lock(&self.next)

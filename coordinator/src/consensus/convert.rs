@@ -1,4 +1,4 @@
-//! openraft's types and their mesh.v1 forms, both ways. What comes in is checked, never trusted to be complete.
+//! Converts between openraft's types and their mesh.v1 forms. Incoming messages are validated and may be incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +106,7 @@ pub fn append_to(request: AppendEntriesRequest<Types>) -> v1::RaftAppendRequest 
         prev_log_id: request.prev_log_id.map(log_id_to),
         entries: request.entries.into_iter().map(entry_to).collect(),
         leader_commit: request.leader_commit.map(log_id_to),
-        // Said by the leader when it sends this.
+        // The leader fills this in when it sends the request.
         now: 0,
     }
 }
@@ -188,7 +188,7 @@ pub fn meta_from(meta: v1::RaftSnapshotMeta) -> Result<SnapshotMeta, WireError> 
     })
 }
 
-/// What openraft is told of a snapshot file.
+/// The metadata of a snapshot file, in openraft's form.
 pub fn meta_of(summary: &Summary) -> Result<SnapshotMeta, WireError> {
     Ok(SnapshotMeta { last_log_id: summary.applied.map(log_id), last_membership: stored_membership(summary)? })
 }
@@ -210,7 +210,7 @@ pub fn message(message: Message) -> v1::RaftMessage {
     v1::RaftMessage { message: Some(message) }
 }
 
-/// The message of the kind that `pick` knows.
+/// Extracts the message with `pick`. Fails if it is of another kind.
 pub fn picked<T>(message: v1::RaftMessage, pick: impl FnOnce(Message) -> Option<T>) -> Result<T, WireError> {
     message.message.and_then(pick).ok_or_else(|| wrong("a message of another kind than the call's"))
 }

@@ -1,15 +1,15 @@
-//! openraft's refusals in the coordinator's words.
+//! Translates openraft's errors into the coordinator's errors.
 
 use openraft::errors::{Fatal, ForwardToLeader};
 
 use super::types::Types;
 
-/// Why a call to consensus came to nothing.
+/// Why a call to consensus failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ConsensusError {
     #[error("this coordinator does not lead")]
     NotLeader { leader: Option<(u64, String)> },
-    /// Nothing is known of the outcome: what was asked for may still happen.
+    /// The outcome is unknown: the request may still take effect.
     #[error("no answer from a quorum: {0}")]
     Unavailable(String),
     /// The request breaks a rule, and nothing was done.

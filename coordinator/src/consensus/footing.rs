@@ -1,4 +1,4 @@
-//! How this node stands in its group, for those who watch the process. Nothing is decided by it.
+//! This node's status in its group, for monitoring only. No decision depends on it.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use openraft::metrics::RaftMetrics;
 use super::Consensus;
 use super::types::Types;
 
-/// Entries that a node which follows may lack: what a leader commits in one round.
+/// The number of entries that a ready follower may lag behind: what a leader commits in one round.
 const LAG_MAX: u64 = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Footing {
     pub term: u64,
-    /// It leads, and a majority has answered it within an election's time. A leader that is cut off does not count.
+    /// This node leads, and a majority answered it within an election timeout. False for a leader that is cut off.
     pub leads: bool,
     /// Index up to which entries are committed, as far as this node has heard.
     pub committed: u64,
@@ -32,7 +32,7 @@ impl Consensus {
         }
     }
 
-    /// Is it in a group that decides, and has it applied what was committed there? The error is the reason why not.
+    /// Checks that this node is in a group with a leader and has applied the committed entries. The error says why not.
     pub fn ready(&self) -> Result<(), String> {
         if self.admission.group().is_none() {
             let new = || "this coordinator is in no mesh yet: see `meshctl coordinator found` and `add`".to_owned();

@@ -1,10 +1,10 @@
-//! Founding a mesh: an act of a person, and never what an empty disk does when it starts.
+//! Founding a mesh. Only a person does this; a node that starts with an empty disk never does.
 //!
-//! Every founder must run, and none may have begun. They are admitted to one new group first, the one with the lowest id
-//! before the others, so that two people who found at once, or one who asks again after a failure, found the same group.
+//! Every founder must be running, and none may have a vote or a log entry. They are first admitted to one new group,
+//! lowest id first, so that concurrent attempts, or a retry after a failure, found the same group.
 //!
-//! A mesh can have grown since it was founded, so its founders may all have lost their disks while it goes on. It then still calls
-//! them as its members, and a node that gets such calls founds nothing.
+//! A mesh may have grown since it was founded, so it can keep running after all its founders lost their disks. It then
+//! still calls them as members, and a node that receives such calls refuses to found a mesh.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +17,12 @@ use super::types::Member;
 use super::{Consensus, ConsensusError, Founder, refused};
 use crate::store::identity::GroupId;
 
-/// For the first leader to be known, so that whoever founded a mesh can go on with it.
+/// How long founding waits for the first leader, so that the caller can use the mesh right away.
 const LEADER_WITHIN: Duration = Duration::from_secs(10);
-/// So many founders are a majority of any mesh of up to five: it does not go on without all of their disks.
+/// This many founders are a majority of any mesh of up to five nodes, which cannot run if all of them lost their disks.
 const FOUNDERS_ENOUGH: usize = 3;
-/// Fewer founders listen for this many election times after their start. In each, a mesh calls its members, with or without a
-/// leader.
+/// With fewer founders, a node first listens for this many election timeouts after its start. A running mesh calls its
+/// members in each of them, with or without a leader.
 const ELECTIONS_LISTENED: u32 = 2;
 
 impl Consensus {
@@ -48,7 +48,7 @@ impl Consensus {
         let member = |f: &Founder| (f.id, Member { address: f.address.clone(), region: f.region.clone() });
         let members: BTreeMap<u64, Member> = founders.iter().map(member).collect();
         let count = members.len();
-        // Refused when another founder was asked at the same time, and has done the same.
+        // This is refused if another founder was asked at the same time and has already initialized the group.
         match self.raft.initialize(members).await {
             Ok(()) => tracing::info!(founders = count, %group, "the mesh is founded"),
             Err(error) => tracing::info!(%error, %group, "the mesh was founded by another node"),
@@ -61,7 +61,7 @@ impl Consensus {
         }
     }
 
-    /// All of them answer, and none has a vote or an entry.
+    /// Checks that all founders answer and that none of them has a vote or a log entry.
     async fn check_founders(&self, founders: &[Founder]) -> Result<(), ConsensusError> {
         let own = self.config.node_id;
         let others = founders.iter().filter(|founder| founder.id != own);
@@ -78,7 +78,7 @@ impl Consensus {
         }
     }
 
-    /// Lets all of them into one group, the lowest id first. A group that an earlier attempt began is taken up.
+    /// Admits all founders to one group, lowest id first. Reuses the group of an earlier attempt, if there is one.
     async fn admit_founders(&self, founders: &[Founder]) -> Result<GroupId, ConsensusError> {
         let mut in_order: Vec<&Founder> = founders.iter().collect();
         in_order.sort_unstable_by_key(|founder| founder.id);

@@ -1,8 +1,8 @@
 //! After a restore: one node has the state, and brings in the other founders of the new group.
 //!
-//! They begin with empty disks and new ids, so each comes in as any newcomer does: as a learner that takes the snapshot
-//! and the history, then as a voter. Until the last has come the marker stays on this node's disk; afterwards the
-//! bootstrap list means nothing again.
+//! They begin with empty disks and new ids, so each joins like any new node: first as a learner that receives the
+//! snapshot and the history, then as a voter. The marker stays on this node's disk until the last one has joined; after
+//! that the bootstrap list is ignored again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::store::backup;
 use crate::store::snapshot::sync_dir;
 
 const RETRY: Duration = Duration::from_secs(1);
-/// One line in the log for so many rounds of waiting.
+/// The wait is logged once in this many rounds.
 const ROUNDS_PER_LINE: u64 = 10;
 
 pub async fn bring_in(consensus: Arc<Consensus>) {
@@ -48,7 +48,7 @@ pub async fn bring_in(consensus: Arc<Consensus>) {
     }
 }
 
-/// Takes the next step for every founder that is not a voter yet; says which is not.
+/// Tries to add and promote every founder that is not a voter yet. Returns what is still being waited for, if anything.
 async fn missing(consensus: &Consensus) -> Result<Option<String>, ConsensusError> {
     let members = consensus.membership().members;
     let is_voter = |founder: &&Founder| members.iter().any(|member| member.id == founder.id && member.voter);

@@ -1,4 +1,4 @@
-//! When a leader last said something to this node.
+//! When this node last received a message from a leader.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};

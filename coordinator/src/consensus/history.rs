@@ -1,4 +1,4 @@
-//! Keeping the sealed history whole: each node verifies its segments once after a start, and takes what it lacks from
+//! Keeps the sealed history complete: each node verifies its segments once after startup, and fetches missing ones from
 //! the others.
 
 use std::io::{Read, Write};
@@ -18,23 +18,23 @@ use super::network::{CHUNK_BYTES, Peers};
 use super::types::Raft;
 use crate::store::Store;
 
-/// Between two segments that are verified: this is nobody's hurry, and the disk is shared with the log.
+/// The pause between verifying two segments. Verification is not urgent and shares the disk with the log.
 const VERIFY_PAUSE: Duration = Duration::from_millis(50);
-/// Between two looks at what is missing.
+/// The interval between checks for missing segments.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// As above, when something was not to be had.
+/// The interval until the next check after a segment could not be fetched.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// One segment, from one peer.
+/// The deadline for fetching one segment from one peer.
 const FETCH_DEADLINE: Duration = Duration::from_secs(60);
 /// A segment ends with the command that fills it, which can hold one run of the largest size.
 const SEGMENT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Chunks that wait for a slow reader.
 const CHUNKS_WAITING: usize = 2;
 
-/// Of each coordinator that was asked for segments.
+/// Limits how often a failed fetch is logged for each coordinator.
 static NOT_HAD: Seldom = Seldom::new();
 
-/// Runs as long as consensus.
+/// Verifies the segments and fetches missing ones for as long as consensus runs.
 pub async fn tend(own_id: u64, store: Arc<Store>, raft: Raft, peers: Arc<Peers>) {
     let _verifying = AbortOnDropHandle::new(tokio::spawn(verify(Arc::clone(&store))));
     loop {
@@ -53,7 +53,7 @@ pub async fn tend(own_id: u64, store: Arc<Store>, raft: Raft, peers: Arc<Peers>)
     }
 }
 
-/// From the first that has it. Who does not answer is not asked again in this round.
+/// Fetches a segment from the first peer that has it. A peer that does not answer is not asked again in this round.
 async fn take(store: &Arc<Store>, peers: &Peers, others: &mut Vec<(u64, String)>, number: u64, reason: &str) -> bool {
     for node in others.clone() {
         let error = match fetch(store, peers, &node, number).await {
@@ -82,9 +82,9 @@ async fn take(store: &Arc<Store>, peers: &Peers, others: &mut Vec<(u64, String)>
 }
 
 enum Missed {
-    /// It did not answer, or not to the end.
+    /// The peer did not answer, or its answer broke off.
     Peer(String),
-    /// It does not have it, or not the right one.
+    /// The peer does not have the segment, or has a wrong one.
     Segment(String),
 }
 
@@ -175,7 +175,7 @@ fn send_made(
     receiver
 }
 
-/// Gives a file to `send` in pieces, until that has enough.
+/// Passes a file to `send` in chunks, until the file ends or `send` returns false.
 pub fn send_file(path: &Path, mut send: impl FnMut(Vec<u8>) -> bool) -> Result<(), Status> {
     let failed = |error: std::io::Error| Status::internal(format!("read {}: {error}", path.display()));
     let mut file = std::fs::File::open(path).map_err(failed)?;

@@ -14,7 +14,7 @@ use super::types::{Entry, LogId, Types, Vote};
 use crate::store::StoreError;
 use crate::store::wal::{Synced, Wal};
 
-/// What one request of replication carries, well below a gRPC message.
+/// Maximum size of the entries in one replication request, well below the limit of a gRPC message.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Clone)]

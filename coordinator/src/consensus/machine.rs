@@ -13,7 +13,7 @@ use super::types::{Answer, LogId, Snapshot, SnapshotData, SnapshotMeta, StoredMe
 use crate::store::snapshot::SnapshotFile;
 use crate::store::{Store, View};
 
-/// Entries applied, and written to the store of applied state, at once.
+/// Maximum number of entries that are applied and written to the state store in one batch.
 const BATCH_MAX: usize = 64;
 
 pub struct StateMachine {

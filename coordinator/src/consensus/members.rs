@@ -15,10 +15,10 @@ use super::types::{Member, Types};
 use super::{Consensus, ConsensusError, Founder, admission, refused};
 use crate::store::identity::GroupId;
 
-/// For a change to commit; a joint change commits twice.
+/// The deadline for a membership change to commit. A joint change commits twice.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(5);
-/// A learner within so many entries of the leader's log needs one round to catch up.
+/// A learner within this many entries of the leader's log needs one round to catch up.
 const PROMOTE_LAG_MAX: u64 = 100;
 
 type Metrics = RaftMetrics<Types>;
@@ -107,8 +107,8 @@ impl Consensus {
         }
     }
 
-    /// Refuses what could not be taken back: a change takes effect when it is in the log, and from then on only a majority
-    /// of `voters` can decide anything, another change included.
+    /// Refuses a change after which no majority of `voters` would answer. It could not be undone: a change takes effect
+    /// as soon as it is in the log, and from then on every decision, including another change, needs that majority.
     fn check_majority(&self, metrics: &Metrics, voters: &BTreeSet<u64>) -> Result<(), ConsensusError> {
         let answers = |id: &u64| {
             *id == self.config.node_id || heard(metrics, *id).is_some_and(|ago| ago <= self.config.election_min)
@@ -131,7 +131,7 @@ impl Consensus {
         )))
     }
 
-    /// `id` has answered within an election's time and lacks at most `lag_max` entries.
+    /// Checks that node `id` answered within an election timeout and lacks at most `lag_max` entries.
     fn check_follows(&self, metrics: &Metrics, id: u64, lag_max: u64) -> Result<(), ConsensusError> {
         match heard(metrics, id) {
             Some(ago) if ago <= self.config.election_min => {}
@@ -146,7 +146,7 @@ impl Consensus {
         }
     }
 
-    /// A voter stands in for those whose disks are lost: it has the whole history, too.
+    /// Checks that node `id` has the whole history. A voter needs it to replace nodes that lose their disks.
     async fn check_history(&self, metrics: &Metrics, id: u64) -> Result<(), ConsensusError> {
         let Some(member) = metrics.membership_config.get_node(&id) else { return Ok(()) };
         let node = Founder { id, address: member.address.clone(), region: member.region.clone() };
@@ -158,7 +158,7 @@ impl Consensus {
         }
     }
 
-    /// Would this change be refused now? Asked before it is put into the audit as decided.
+    /// Checks whether this change would be refused now. Called before the change is recorded in the audit.
     pub async fn check_change(&self, change: &MembershipChange) -> Result<(), ConsensusError> {
         self.read_index().await?;
         let metrics = self.metrics();
@@ -179,7 +179,7 @@ impl Consensus {
         }
     }
 
-    /// Is `node` a member already? Refused if its id is another one's.
+    /// Whether `node` is already a member. Fails if another node has its id.
     fn is_known(&self, node: &Founder) -> Result<bool, ConsensusError> {
         if node.id == 0 {
             return Err(refused("node ids begin with 1".to_owned()));
@@ -191,8 +191,8 @@ impl Consensus {
         }
     }
 
-    /// `node` answers, its disk is empty or of the group `own`, and its version is new enough. With `admit` it is let into
-    /// that group.
+    /// Checks that `node` answers, that its disk is empty or belongs to the group `own`, and that its version is new
+    /// enough. With `admit`, also admits it to that group.
     async fn check_new(&self, node: &Founder, own: GroupId, admit: Option<GroupId>) -> Result<(), ConsensusError> {
         let id = node.id;
         let standing = admission::ask(&self.peers, node, admit).await.map_err(ConsensusError::Refused)?;

@@ -1,9 +1,10 @@
 //! Calls to the other coordinators.
 //!
 //! One channel for each peer, kept and shared by replication, heartbeats, votes and snapshots: HTTP/2 keeps them from
-//! blocking one another. Entries go down one stream, several requests at a time (`pipeline`), so that a commit waits
-//! for no other's round trip. Every call has the deadline that openraft gives it. A call that found no peer ends
-//! `Unreachable`, never in an answer: a made-up grant of a pre-vote would let an isolated node raise its term.
+//! blocking one another. Entries go down one stream, several requests at a time (`pipeline`), so that a commit does not
+//! wait for the round trip of another. Every call has the deadline that openraft gives it. A call that does not reach
+//! its peer ends as `Unreachable`, never with an answer: a made-up grant of a pre-vote would let an isolated node raise
+//! its term.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -39,10 +40,10 @@ mod pipeline;
 
 /// Names the node that a call is meant for, so that a reused address cannot stand in for another node.
 pub const TARGET: &str = "mesh-node";
-/// Names the group that the caller belongs to. A node answers its own group only; with a refusal it names that one.
+/// Names the group that the caller belongs to. A node answers only its own group, and names that group when it refuses.
 pub const GROUP: &str = "mesh-group";
 pub const CHUNK_BYTES: usize = 1024 * 1024;
-/// What one append carries at most beside the entry that crosses this, which is at most half of a gRPC message.
+/// An append takes entries until it reaches this size. The last entry may exceed it by up to half a gRPC message.
 const APPEND_BYTES_MAX: usize = grpc::MESSAGE_MAX / 4;
 
 /// Makes the channel to an address, without waiting for it.
@@ -55,7 +56,7 @@ pub struct Peers {
     group: Arc<Group>,
     time: Arc<MeshTime>,
     channels: Mutex<BTreeMap<String, Channel>>,
-    /// It is said once that another group has this node's place.
+    /// Set once it has been logged that this node's peers belong to another group.
     foreign: AtomicBool,
 }
 
@@ -119,7 +120,7 @@ impl Peers {
         request
     }
 
-    /// With the mesh's time, for whoever leads next.
+    /// Builds an append request. It includes the mesh's time, which the next leader continues from.
     fn append(&self, request: AppendEntriesRequest<Types>) -> v1::RaftMessage {
         let now = self.time.running().unwrap_or_default().as_millis();
         convert::message(Message::Append(v1::RaftAppendRequest { now, ..convert::append_to(request) }))
@@ -292,7 +293,8 @@ impl RaftNetworkV2<Types> for Peer {
     }
 }
 
-/// Keeps of the entries what fits into one message, at least one. If it was not all: the last one kept.
+/// Keeps only the entries that fit into one message, at least one. If any were dropped, returns the id of the last one
+/// kept.
 fn cut_to_size(rpc: &mut AppendEntriesRequest<Types>) -> Option<super::types::LogId> {
     let mut bytes = 0;
     let fitting = rpc.entries.iter().take_while(|entry| {
@@ -320,8 +322,8 @@ fn voted(answer: v1::RaftMessage) -> Result<VoteResponse<Types>, WireError> {
     convert::vote_response_from(response?)
 }
 
-/// `first`, then the file in chunks. A read that fails ends the stream early, which the checksum tells at the other
-/// end.
+/// Streams `first`, then the file in chunks. A failed read ends the stream early; the receiver detects that by the
+/// checksum.
 fn chunks(first: v1::SnapshotChunk, file: tokio::fs::File) -> impl Stream<Item = v1::SnapshotChunk> + Send + 'static {
     futures::stream::unfold((Some(first), file), |(first, mut file)| async move {
         if let Some(first) = first {

@@ -1,4 +1,4 @@
-//! What follows from openraft's metrics: who leads, whether consensus has failed, and the naming of a new mesh.
+//! Tasks that watch openraft's metrics: they publish who leads, detect that consensus has failed, and name a new mesh.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +27,8 @@ fn leadership(metrics: &RaftMetrics<Types>) -> Leadership {
     Leadership { term: metrics.current_term, leader, is_self: metrics.state == ServerState::Leader }
 }
 
-/// Publishes each change of leadership. It is ended before consensus is stopped, so whatever else ends consensus ends the
-/// process: a coordinator that answers and decides nothing would look healthy.
+/// Publishes each change of leadership. An orderly shutdown stops this task first, so if it sees consensus stop, it
+/// ends the process: otherwise a coordinator that can decide nothing would look healthy.
 pub async fn publish(raft: Raft, leadership: watch::Sender<Leadership>, fatal: Fatal) {
     let mut metrics = raft.metrics();
     loop {
@@ -70,7 +70,7 @@ pub async fn name_mesh(consensus: Arc<Consensus>) {
     }
 }
 
-/// The leader commits what all versions in the mesh support by now.
+/// While this node leads: raises the mesh's level to the highest that all coordinators support.
 pub async fn raise_level(consensus: Arc<Consensus>) {
     let mut leadership = consensus.leadership();
     while leadership.wait_for(|now| now.is_self).await.is_ok() {

@@ -1,4 +1,4 @@
-//! Which coordinators of a lost group still answer? Beside the group that is restored they would lead the same agents.
+//! Finds coordinators of a lost group that still answer. They would direct the same agents as the restored group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use super::network::TARGET;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Addresses of former members, and of `founders` of the new group, at which something answers that is no new coordinator with an
-/// empty disk.
+/// Returns the addresses of former members and of the new `founders` where anything other than a new coordinator with
+/// an empty disk answers.
 pub async fn running(
     identities: &Arc<Identities>,
     members: &v1::RaftMembership,

@@ -38,7 +38,7 @@ pub struct RaftHandler {
     receiving: Arc<Semaphore>,
 }
 
-/// What a leader's messages tell beside the entries.
+/// Records what a leader's messages show besides the entries: that it is alive, and the mesh's time.
 #[derive(Clone)]
 pub struct Leader {
     pub heard: Arc<Heard>,
@@ -135,7 +135,7 @@ fn vote_request(message: v1::RaftMessage) -> Result<VoteRequest<Types>, Status> 
 }
 
 impl Leader {
-    /// What is to be appended, after noting that a leader was heard, and what time it has.
+    /// Decodes an append request, and records that a leader was heard and the time that it sent.
     fn append_request(&self, message: v1::RaftMessage) -> Result<AppendEntriesRequest<Types>, WireError> {
         let request =
             convert::picked(
@@ -150,7 +150,7 @@ impl Leader {
     }
 }
 
-/// What one append of a stream came to, in the words of a single one.
+/// Converts the result of one append in a stream to the response of a single append.
 fn appended(result: Result<Option<LogId>, StreamAppendError<Types>>) -> v1::RaftMessage {
     let response = match result {
         Ok(upto) => AppendEntriesResponse::PartialSuccess(upto),

@@ -1,7 +1,7 @@
-//! How this node comes by the mesh's time, and keeps it.
+//! How this node obtains and keeps the mesh's time.
 //!
-//! A follower takes it from the leader's messages, and so goes on with it when it leads: its own wall clock may have been
-//! stepped since. A node that has just started knows nothing; it asks the other voters before it leads.
+//! A follower takes the time from the leader's messages and continues from it when it becomes leader, because its own
+//! wall clock may have been stepped. A node that has just started asks the other voters before it leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use super::{Founder, Wall, voters};
 use crate::clock::{MeshClock, believable};
 use crate::store::Store;
 
-/// For all others to say what time it is; then a majority is enough. An election takes as long, so nothing waits for it.
+/// How long to wait for all other voters to report their time; after that a majority is enough. An election takes as
+/// long, so this delays nothing.
 const COMPARE_WITHIN: Duration = Duration::from_secs(1);
 const COMPARE_AGAIN: Duration = Duration::from_millis(100);
 
@@ -37,7 +38,7 @@ impl MeshTime {
         (self.wall)()
     }
 
-    /// The time to stamp now; that of the last command as long as nothing better is known.
+    /// The time to stamp on a command now. Until a better time is known, this is the time of the last command.
     pub fn stamp(&self, committed: Timestamp) -> Timestamp {
         self.clock.stamp(committed, self.wall(), Instant::now())
     }

@@ -1,4 +1,4 @@
-//! What openraft is told about the mesh's entries, members and replies.
+//! The types of the mesh's entries, members and replies, as declared to openraft.
 
 use std::fmt;
 
@@ -29,7 +29,7 @@ pub type Raft = openraft::Raft<Types, super::machine::StateMachine>;
 #[derive(Clone, PartialEq, Eq)]
 pub struct LogBytes(pub Bytes);
 
-/// What `apply` answered; nothing for entries that carry no command.
+/// The reply of `apply`; `None` for entries that carry no command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer(pub Option<Reply>);
 
@@ -43,7 +43,7 @@ pub struct Member {
 #[derive(Debug)]
 pub struct SnapshotData {
     pub path: std::path::PathBuf,
-    /// Holds the file that came in until it has its final name.
+    /// Owns a received file until it is renamed to its final name.
     pub part: Option<crate::store::snapshot::Part>,
 }
 

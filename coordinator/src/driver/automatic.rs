@@ -1,9 +1,9 @@
 //! While this node leads: judges every service by what the agents see, and proposes what a judgement makes due.
 //!
-//! A service is judged when something about it was seen, when its state changed, when its own judgement said so, and every
-//! second in any case, since an observer that falls silent is no news. Judging is pure; after each pass the loop rests for a multiple
-//! of what the pass took, so that neither ten thousand agents nor a thousand services can make it busy: it only looks less often.
-//! The telling that may complete a quorum ends the rest, as long as this is seldom.
+//! A service is judged when a signal about it arrives, when its state changes, when its last judgement asked for it,
+//! and at least every second, because an observer that falls silent triggers nothing. Judging is pure. After each pass
+//! the loop rests for a multiple of the time that the pass took, so ten thousand agents or a thousand services only
+//! make it run less often. A report that may complete a quorum ends the rest early, provided that this is rare.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,12 +32,12 @@ pub mod telling;
 use editions::Editions;
 use rest::Rest;
 
-/// Whatever no news tells of: an observer that falls silent, a window that opens, a freeze that expires.
+/// Catches changes that trigger no pass: an observer that falls silent, a window that opens, a freeze that expires.
 const JUDGE_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
-/// Services that are judged before others get the thread.
+/// The number of services that are judged before the task yields.
 const AT_A_TIME: usize = 16;
 
-/// Ends the term's judgements, however it ends.
+/// Clears the term's judgements when dropped, however the term ends.
 struct Term<'a>(&'a Node);
 
 impl Drop for Term<'_> {
@@ -72,7 +72,7 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
             }
         };
         tokio::pin!(resting);
-        // What was proposed does not rest.
+        // Proposals in flight keep making progress during the rest.
         while tokio::select! { () = &mut resting => false, () = proposals.next_done() => true } {}
         let pause = node.judgements.until_next_look(node.now(), JUDGE_AT_LEAST_EVERY);
         let pause = proposals.until_retry().unwrap_or(pause).min(pause);
@@ -112,7 +112,7 @@ async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions) {
     }
 }
 
-/// Whose telling this service waits for.
+/// Registers how many more observers' reports this service needs for a quorum, for each failing region.
 fn expect(node: &Node, judgement: &Judgement) {
     let failing = judgement.regions.iter().filter_map(|(region, verdict)| Some((region, verdict.short?)));
     let failing: Vec<(&RegionId, usize)> = failing.collect();
@@ -127,7 +127,7 @@ fn expect(node: &Node, judgement: &Judgement) {
     node.signals.ripening.expect(&judgement.service, waits.unwrap_or_default());
 }
 
-/// What the rollouts make due: their gates are asked as often as services are judged.
+/// The commands that rollouts make due. Their gates are checked as often as services are judged.
 fn rolling(node: &Node, led_since: Timestamp) -> Vec<Command> {
     let going: Vec<ServiceId> = node.replica.with_fleet(|fleet| {
         fleet.services.iter().filter(|(_, service)| service.rolling().is_some()).map(|(id, _)| id.clone()).collect()
@@ -139,7 +139,7 @@ fn rolling(node: &Node, led_since: Timestamp) -> Vec<Command> {
     node.replica.with_fleet(|fleet| rollout::due(fleet, &evidence, &|plan| mesh_proto::plan_hash(plan)))
 }
 
-/// What the checks say that must pass while a procedure waits.
+/// The commands that result from the checks that must pass while a procedure waits.
 fn gated(node: &Node, led_since: Timestamp) -> Vec<Command> {
     let waiting = node.replica.with_fleet(procedures::gated);
     if waiting.is_empty() {

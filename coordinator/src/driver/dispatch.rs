@@ -1,5 +1,5 @@
-//! Offers open intents: once a session, so again after a reconnection and by a new leader. Agents know an intent that
-//! they have already by its number.
+//! Offers each open intent once per session, and therefore again after a reconnection or a change of leader. Agents
+//! recognize a repeated intent by its number.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
             continue;
         }
         let job = node.replica.with_fleet(|fleet| engine::job(fleet, &open.run, &open.step, open.direction, now));
-        // Closed a moment ago, or the next intent of the same step: its own turn comes.
+        // Skip an intent that was just closed. If the step has a newer intent, a later round offers it.
         let Some(job) = job.filter(|job| job.token.intent == open.intent.1) else { continue };
         info!(agent = %open.agent, run = %open.run, step = %open.step, intent = %open.intent.1, "intent offered");
         // The agent asks for a lease first, and no region accepts writes meanwhile.
@@ -57,7 +57,7 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
         }
         session.send(Message::Offer(v1::Job::from(&job)));
     }
-    // Behind the offers: an agent gives up only what it knows.
+    // Withdrawals are sent after the offers, because an agent can give up only an intent that it knows.
     for (service, agent, seq) in needless {
         let Some(session) = node.sessions.of(&agent) else { continue };
         let intent = (service, seq);
@@ -68,7 +68,8 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
     }
 }
 
-/// Of the runs that are not paused: a pause that every executor has acknowledged must not reach a new one.
+/// The open intents of runs that are not paused. Once every executor has acknowledged a pause, no new executor may get
+/// an offer.
 fn open_intents(fleet: &Fleet) -> Vec<Open> {
     let going = fleet.live_runs().map(|(_, run)| run).filter(|run| run.paused.is_none());
     going

@@ -23,14 +23,14 @@ use crate::operator::{check, plans, reads};
 use crate::refusal;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// After a refusal: what is in the way, such as another run, seldom ends at once.
+/// The pause after a refusal. An obstacle, such as another run, seldom goes away at once.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
-/// Nobody refused it: no coordinator led the mesh, or none could commit.
+/// The reason given when nothing refused the drill, but there was no leader or it could not commit.
 const NO_LEADER: &str = "no coordinator could go on with it in time";
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    // Why a service's drill does not go on.
+    // For each service, why its drill is blocked.
     let mut reasons: BTreeMap<ServiceId, String> = BTreeMap::new();
     loop {
         let now = node.now();
@@ -112,8 +112,8 @@ async fn rehearse(node: &Node, id: &ServiceId, to: &RegionId) -> Result<(Outcome
     })
 }
 
-/// What could not be looked at counts: a rehearsal that saw nothing proves nothing. A failover is done without its notices,
-/// and without the answers of resolvers.
+/// Whether this check fails the rehearsal. An unknown result does, because it proves nothing. Notices and resolver
+/// checks do not, because a failover completes without them.
 fn stops(plan: &Plan, check: &StepCheck) -> bool {
     let mut own = plan.steps.iter().filter(|step| step.id.as_str() == check.step);
     let is_needless =

@@ -1,8 +1,8 @@
 //! Intents that this leader gives up as unknown, because their agent has been silent.
 //!
-//! From the moment of that decision the agent must never start a call for them: their calls are waited out from there,
-//! and another agent takes over. So its session has ended before the proposal is made, and no later session is offered
-//! the intent again, whether the proposal has committed yet or not.
+//! From that decision on, the agent must not start a call for them: the wait for calls in flight starts then, and
+//! another agent takes over. So the agent's session is ended before the proposal is made, and no later session is
+//! offered the intent again, whether the proposal has committed yet or not.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use mesh_core::ids::{AgentId, IntentSeq, RunId};
 
 use crate::node::Node;
 
-/// No more than the open intents.
+/// The intents that were given up. Bounded by the number of open intents.
 #[derive(Default)]
 pub struct Lost(BTreeMap<(RunId, IntentSeq), Command>);
 
 impl Lost {
-    /// What is to be proposed: of `due` all but the loss of an agent that was heard of after all, and every loss that
-    /// was decided earlier and has not been committed.
+    /// Returns the commands to propose: `due`, without the intents to close whose agent was heard after all, plus all
+    /// intents that were given up earlier and whose closing has not committed yet.
     pub fn take_up(&mut self, node: &Node, due: Vec<Command>) -> Vec<Command> {
         let mut others = Vec::new();
         for command in due {

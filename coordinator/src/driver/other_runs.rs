@@ -1,6 +1,7 @@
 //! While this node leads: starts the runs that steps of procedures consist of, such as the switchover of a migration.
 //!
-//! What cannot start within a while fails its step, so that a person hears of it: the procedure may have waited for weeks.
+//! A run that cannot start in time fails its step, so that a person is notified: the procedure may have waited for
+//! weeks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use crate::operator::plans;
 use crate::refusal;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Signals of a new leader, a verdict, a lag that falls: what is in the way and ends without a person does so within this time.
+/// Temporary obstacles clear within this time: a new leader's missing signals, a pending verdict, a lag that is
+/// falling.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    // Since when a step's run cannot start.
+    // For each step, when its run was first refused.
     let mut refused: BTreeMap<(RunId, StepId), Instant> = BTreeMap::new();
     loop {
         let now = node.now();

@@ -38,7 +38,7 @@ impl Proposals {
         self.begin(command, |command| async move { replica.propose(command).await }.boxed());
     }
 
-    /// As [`Proposals::propose`], with what becomes due by the command.
+    /// Like [`Proposals::propose`], but also proposes what the command makes due.
     pub fn propose_ahead(&mut self, node: &Arc<Node>, command: Command) {
         let node = Arc::clone(node);
         self.begin(command, |command| async move { ahead::commit(&node, command).await }.boxed());
@@ -57,7 +57,7 @@ impl Proposals {
         self.flying.push(proposed.map(|result| (subject, command, result)).boxed());
     }
 
-    /// Resolves when a proposal has ended; never while there is none.
+    /// Resolves when a proposal ends. Stays pending while no proposal is in flight.
     pub async fn next_done(&mut self) {
         match self.flying.next().await {
             Some(done) => self.note(done),
@@ -65,7 +65,7 @@ impl Proposals {
         }
     }
 
-    /// Time until the next pause ends, if one goes on.
+    /// The time until the next pause before a retry ends, if there is one.
     pub fn until_retry(&self) -> Option<Duration> {
         self.rules.until_retry(self.origin.elapsed())
     }

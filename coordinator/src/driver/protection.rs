@@ -1,9 +1,9 @@
-//! While this node leads: has agents look every few minutes whether a standby of each service could take over, and makes a
-//! region that was left a standby again where the manifest wants that.
+//! While this node leads: has agents check every few minutes whether a standby of each service could take over, and
+//! turns a former active region into a standby again if the manifest asks for that.
 //!
-//! One service is looked at after the other, and Route 53 is asked about one name at a time: the account's few requests a
-//! second belong to failovers. While a run that moves a service or its traffic is under way anywhere, nobody looks. What is seen is
-//! soft state of this term; only what `mesh_core::protection` calls due is committed.
+//! Services are checked one after another, and Route 53 is asked about one name at a time, because failovers need the
+//! account's few requests per second. No checks run while any run is moving a service or its traffic. The results are
+//! soft state of this term; only what `mesh_core::protection` reports as due is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,15 +33,16 @@ mod seen;
 
 /// New services, and the end of a run, are noticed within this time.
 const LOOK_AROUND: Duration = Duration::from_secs(5);
-/// The first look of a term, and the one after a change, come after this part of the usual time.
+/// The first check of a term, and the first after a change, come after the usual interval divided by this.
 const SOON: u32 = 5;
-/// After each look at a name. It costs up to four of the five requests a second that Route 53 allows an account.
+/// The pause after checking a name. A check uses up to four of the five requests per second that Route 53 allows an
+/// account.
 const NAME_REST: Duration = Duration::from_secs(2);
 
-/// When a service is looked at next, and the state that its last look was of.
+/// When a service is checked next, and the state that it had at its last check.
 struct Turn {
     at: Instant,
-    /// The last look found no standby.
+    /// The last check found no usable standby.
     bad: bool,
     of: (u64, Generation, RegionId),
 }
@@ -85,15 +86,15 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
             }
         }
         if let Some(turn) = turns.get_mut(&id) {
-            // A second look decides, so that comes soon.
+            // A bad result needs a second check to confirm it, so schedule that check soon.
             let pause = if bad && !turn.bad { every / SOON } else { every };
             (turn.at, turn.bad) = (Instant::now() + jittered(pause, &mut rng), bad);
         }
     }
 }
 
-/// Plans the next look at each armed service that is not moving; a changed one is looked at soon. Returns the services whose
-/// earlier looks are out of date.
+/// Schedules the next check of each armed service that is not moving; a changed service is checked soon. Returns the
+/// services whose earlier results are out of date.
 fn take_turns(
     fleet: &Fleet,
     turns: &mut BTreeMap<ServiceId, Turn>,
@@ -113,8 +114,8 @@ fn take_turns(
     changed
 }
 
-/// Is a run under way that needs the providers? One that waits for a person does not, nor one that only watches clients. A new
-/// standby takes hours, and hardly asks anybody.
+/// Whether a run that needs the providers is in progress. A run that waits for a person or only watches clients does
+/// not count, nor does creating a standby, which takes hours and makes few calls.
 fn is_moving(fleet: &Fleet) -> bool {
     let runs = fleet.services.values().filter_map(|service| fleet.runs.get(service.current_run.as_ref()?));
     let runs = runs.filter(|run| !matches!(run.plan.kind, PlanKind::Protect | PlanKind::Rejoin));
@@ -124,7 +125,7 @@ fn is_moving(fleet: &Fleet) -> bool {
     })
 }
 
-/// `None`: nothing can be said now.
+/// Checks whether a standby of the service could take over. Returns `None` if that cannot be determined now.
 async fn look(node: &Node, led_since: Timestamp, id: &ServiceId) -> Option<Protection> {
     // A replica whose primary is lost says nothing about the next outage.
     let judged = node.judgements.of(id);
@@ -139,7 +140,8 @@ async fn look(node: &Node, led_since: Timestamp, id: &ServiceId) -> Option<Prote
     }
     let looks = Looks { version: service.version, active: service.active.clone(), regions: regions.clone() };
     node.judgements.keep_looks(id, looks);
-    // The looks are kept without verdicts: a standby that is back may take over before the next look.
+    // The results are stored without verdicts, because a standby that has recovered may take over before the next
+    // check.
     let regions = regions.into_iter().map(|(to, fitness)| (to.clone(), fitness.with_verdict(&to, verdict(&to))));
     standby::conclude(&service, regions.collect())
 }
@@ -157,7 +159,7 @@ async fn look_at(node: &Node, led_since: Timestamp, service: &Service, to: &Regi
     Some(standby::fitness(service, to, looked, &lags, evidence.now))
 }
 
-/// `None`: a run has begun, and needs the providers.
+/// Has agents run the plan's checks. Returns `None` if a run has begun meanwhile and needs the providers.
 async fn ask<'a>(node: &Node, plan: &'a Plan) -> Option<Vec<(&'a Step, Seen)>> {
     let (names, others): (Vec<&Step>, Vec<&Step>) = standby::looks(plan).partition(|step| step.action.looks_at_name());
     let others = others.into_iter().zip(0..);
@@ -178,7 +180,7 @@ async fn one<'a>(node: &Node, plan: &Plan, step: &'a Step, position: usize) -> (
     (step, seen::of(&step.action, report.verdict(), report.detail))
 }
 
-/// Keeps what was found, and commits what is news.
+/// Stores the result, and commits it if people need to know of a change.
 async fn conclude(node: &Node, id: &ServiceId, found: Protection) {
     let watch = Watch::after(node.judgements.protection(id).as_ref(), found, node.now());
     node.judgements.keep_protection(id, watch.clone());
@@ -191,12 +193,13 @@ async fn commit(node: &Node, command: Command) {
     match node.replica.propose(command).await {
         Ok(Reply::Refused(refusal)) => warn!(reason = %refusal, "the state refused what the looks found"),
         Ok(_) => {}
-        // The next round says it again.
+        // The next round proposes it again.
         Err(error) => info!(%error, "not committed, or not known to be"),
     }
 }
 
-/// What keeps it from beginning is told with the next looks: then people are notified that the service is not protected.
+/// Starts the run that makes `region` a standby again. If it cannot start, later checks notify people that the service
+/// is not protected.
 async fn protect(node: &Node, id: &ServiceId, region: &RegionId) {
     match plans::start_due(node, id, PlanKind::Protect, region, BY_ITSELF).await {
         Ok(()) => info!(service = %id, %region, "makes the region that the service has left a standby again"),

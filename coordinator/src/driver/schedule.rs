@@ -1,5 +1,5 @@
-//! While this node leads: starts the switchovers that people have scheduled, when their time has come, and shortens the TTLs of
-//! their names before.
+//! While this node leads: starts the switchovers that people have scheduled, at the scheduled time, and shortens the
+//! TTLs of their names beforehand.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use crate::node::Node;
 use crate::operator::plans;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// After a refusal: what is in the way, such as another run, seldom ends at once.
+/// The pause after a refusal. An obstacle, such as another run, seldom goes away at once.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 
-/// The names of a service that could not be written are tried again so much later.
+/// The pause before retrying a service whose names could not be written.
 const NAMES_RETRY_EVERY: Duration = Duration::from_secs(60);
 
-/// Nobody refused it: no coordinator led the mesh, or none could commit.
+/// The reason given when nothing refused the switchover, but there was no leader or it could not commit.
 const NO_LEADER: &str = "no coordinator could start it in time";
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
-    // Why a service's switchover could not start, and for when that was scheduled.
+    // For each service whose switchover could not start: the scheduled time and the reason.
     let mut refusals: BTreeMap<ServiceId, (Timestamp, String)> = BTreeMap::new();
     let mut names_rest: BTreeMap<ServiceId, Timestamp> = BTreeMap::new();
     loop {
@@ -62,7 +62,7 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// `rest`: services whose names could not be written, and until when they are left alone.
+/// Changes the TTLs that are due. `rest` holds the services whose names could not be written, and when to retry each.
 async fn names(node: &Node, now: Timestamp, rest: &mut BTreeMap<ServiceId, Timestamp>) {
     rest.retain(|_, until| *until > now);
     for (service, short) in node.replica.with_fleet(|fleet| schedule::ttls_due(fleet, now)) {

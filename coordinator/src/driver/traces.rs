@@ -1,5 +1,5 @@
-//! While this node leads: a run that has ended is sent as a trace, if spans are exported. What its agents did is below its steps
-//! already (`mesh_runtime::telemetry::runs`).
+//! While this node leads: exports each ended run as a trace, if spans are exported. The agents' spans are already
+//! children of its steps (`mesh_runtime::telemetry::runs`).
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -13,7 +13,7 @@ use opentelemetry::KeyValue;
 
 use crate::node::Node;
 
-/// Runs until it is dropped. What ended before this node led was sent by the leader before.
+/// Runs until it is dropped. Runs that ended before this node became leader were exported by the previous leader.
 pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     if !runs::are_exported() {
         return pending().await;
@@ -37,7 +37,7 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     }
 }
 
-/// The run, its steps, and each attempt at one.
+/// The spans of a run, of its steps and of each attempt at a step.
 fn past(run: &Run) -> Vec<Past<'_>> {
     let ended = run.ended_at.unwrap_or(run.started_at);
     let text = |key: &'static str, value: String| KeyValue::new(key, value);
@@ -70,7 +70,7 @@ fn past(run: &Run) -> Vec<Past<'_>> {
     std::iter::once(whole).chain(steps).collect()
 }
 
-/// A step that never began has no time of its own. Attempts to undo it stand below the run.
+/// The spans of one step; a step that never began has no span. Attempts to undo it are children of the run's span.
 fn of_step<'r>(
     run: &'r Run,
     step: &'r mesh_core::ids::StepId,

@@ -34,7 +34,7 @@ pub async fn approve(
     let owner = node.replica.with_fleet(|fleet| {
         let known = fleet.runs.get(&run);
         let known = known.ok_or_else(|| Status::not_found(format!("no run {run}: see `meshctl history`")))?;
-        // The core refuses what is no step of the plan, what no one may skip, and too small a loss.
+        // The core refuses a step that is not in the plan, a step that may not be skipped, and too small a loss.
         let subject = if names_a_step(&approval.subject) || accepts_less(known, &approval.subject) {
             approval.subject.clone()
         } else if approval.subject.starts_with("proceed ") {
@@ -54,7 +54,7 @@ pub async fn approve(
     let command = Command::Approve { run: run.clone(), approval, by: caller.to_string() };
     refusal::commit(node, command).await?;
     let missing = node.replica.with_fleet(|fleet| match fleet.runs.get(&run) {
-        // Each may have accepted another loss.
+        // Each person may have accepted a different loss.
         Some(run) if subject.starts_with("accept-loss ") => consents_missing(run, now),
         _ => {
             let missing = needed(fleet, &run, &subject).saturating_sub(owners(fleet, &run, &subject, now));
@@ -64,12 +64,12 @@ pub async fn approve(
     Ok(v1::ApproveResponse { run: Some(reads::run_now(node, &run)?), missing })
 }
 
-/// For this run and plan, and another loss than is expected now.
+/// Whether the subject is for this run and plan, possibly with a different loss than is expected now.
 fn accepts_less(run: &Run, subject: &str) -> bool {
     ["accept-loss", "proceed"].iter().any(|word| subject.starts_with(&format!("{word} {} {} ", run.id, run.plan_hash)))
 }
 
-/// Signatures that the run wants for this subject. A run that goes on has all it wanted.
+/// The number of signatures that the run needs for this subject. A run that is proceeding needs no more.
 fn needed(fleet: &Fleet, run: &mesh_core::ids::RunId, subject: &str) -> usize {
     let state = fleet.runs.get(run).map(|run| &run.state);
     match state {
@@ -97,7 +97,7 @@ fn names_a_step(subject: &str) -> bool {
     subject.starts_with("skip-step ") || subject.starts_with("approve-step ")
 }
 
-/// Different owners whose approval of this subject still holds.
+/// The number of distinct owners whose approval of this subject is still valid.
 fn owners(fleet: &Fleet, run: &mesh_core::ids::RunId, subject: &str, now: Timestamp) -> usize {
     let Some(run) = fleet.runs.get(run) else { return 0 };
     let valid = run.approvals.iter().filter(|approval| approval.subject == subject && approval.expires_at > now);
@@ -149,7 +149,7 @@ pub fn check_all(node: &Node, approvals: Vec<v1::Approval>, subject: &str) -> Re
     Ok(approvals)
 }
 
-/// As [`check_all`], where each says itself what it is for; the core looks for those that it needs.
+/// Like [`check_all`], but each approval names its own subject; the core picks those that it needs.
 pub fn check_each(node: &Node, approvals: Vec<v1::Approval>) -> Result<Vec<Approval>, Status> {
     let mut checked = Vec::new();
     if approvals.len() > APPROVALS_MAX {
@@ -184,7 +184,7 @@ fn check<'a>(
         return Err(invalid("it is valid for more than 24 hours: sign with a nearer expiry".to_owned()));
     }
     if !verify(&key.public_key, mesh, subject, approval.expires_at, &approval.signature) {
-        // As a certificate that does not verify: it is the signer who is not who they say.
+        // Treated like a certificate that does not verify: the signer is not who they claim to be.
         return Err(Status::permission_denied(format!(
             "approval by {id}: its signature is not by the enrolled key, or over something else: sign again with the \
              private key of {id}"

@@ -1,4 +1,5 @@
-//! `ExportAudit`: the chain up to the index that was applied when it was asked for. `EraseAudit`: what it says is gone.
+//! `ExportAudit` returns the chain up to the index that was applied at the time of the request. `EraseAudit` removes
+//! the content of records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::node::Node;
 use crate::refusal;
 use crate::store::machine::decode_command;
 
-/// Records read from the store at a time, and as many that wait for the reader.
+/// The number of records read from the store at a time, and queued for the reader.
 const PAGE: usize = 64;
 
 pub async fn export_audit(
@@ -88,7 +89,7 @@ pub async fn erase_audit(
     Ok(v1::EraseAuditResponse { runs: gone })
 }
 
-/// The state has the manifest that is in force, whatever becomes of the history.
+/// Refuses to erase the manifest that is in force, because the state would still hold it.
 fn check_is_replaced(node: &Node, record: &v1::AuditRecord) -> Result<(), Status> {
     let Ok((_, Command::ApplyManifest { manifest, source, .. })) = decode_command(&record.command) else {
         return Ok(());

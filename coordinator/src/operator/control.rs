@@ -20,7 +20,7 @@ use super::reads;
 use crate::node::Node;
 use crate::refusal;
 
-/// How long a pause waits for acknowledgements. After it, silence is by the end of the agents' permission.
+/// How long a pause waits for acknowledgements. An agent that has not answered by then stops when its permission ends.
 const HALT_WITHIN: Duration = Duration::from_secs(3);
 /// Longest reason of an abort.
 const REASON_LEN_MAX: usize = 1024;
@@ -80,7 +80,7 @@ pub async fn acknowledge_notices(
     Ok(v1::AcknowledgeNoticesResponse {})
 }
 
-/// Who has not confirmed that it sends no change any more, and when it cannot any more.
+/// The agents that have not confirmed that they stopped, and the time after which they can no longer send changes.
 #[derive(Default)]
 pub struct Halted {
     pub unacknowledged: Vec<String>,
@@ -92,9 +92,9 @@ async fn pause(node: &Node, run: &RunId, by: String) -> Result<Halted, Status> {
     Ok(halted(node, std::slice::from_ref(run), Instant::now()).await)
 }
 
-/// After the commit of a pause or a freeze: tells every agent with an open intent of these runs. Pongs that follow the
-/// commit carry it, so an agent that does not answer may act until the permission of its last earlier pong has run out. One that
-/// runs a command does not answer before that has ended, and nothing interrupts it.
+/// After the commit of a pause or a freeze: notifies every agent with an open intent of these runs. Pongs that follow
+/// the commit carry it, so an agent that does not answer may act until the permission of its last earlier pong has run
+/// out. An agent that is running a command answers only when the command has ended; nothing interrupts it.
 pub async fn halted(node: &Node, runs: &[RunId], committed: Instant) -> Halted {
     let mesh_now = node.now();
     let executors = node.replica.with_fleet(|fleet| executors(fleet, runs, mesh_now));
@@ -118,7 +118,7 @@ pub async fn halted(node: &Node, runs: &[RunId], committed: Instant) -> Halted {
     Halted { unacknowledged: unacknowledged.into_iter().collect(), silent_after }
 }
 
-/// Who has an open intent of these runs, and for how long a command that it may be running can go on.
+/// The agents with an open intent of these runs, and how long a command that each may be running can still last.
 fn executors(fleet: &Fleet, runs: &[RunId], now: Timestamp) -> BTreeMap<(AgentId, RunId), Duration> {
     let mut executors = BTreeMap::new();
     for run in runs.iter().filter_map(|run| fleet.runs.get(run)) {

@@ -20,7 +20,7 @@ use crate::refusal;
 
 const REASON_LEN_MAX: usize = 1024;
 
-/// Why the service does not leave its region for a drill now.
+/// Why the service cannot leave its region for a drill now.
 pub enum Obstacle {
     Stands(String),
     /// This leader will know it soon.
@@ -74,7 +74,7 @@ pub async fn begin(
     refusal::commit(node, Command::StartDrill { service: service.clone(), kind, to, until, by }).await.map(drop)
 }
 
-/// The region that could take over by the last look, or else the only other one.
+/// The region that could take over according to the last check, or else the only other one.
 fn target(node: &Node, id: &ServiceId) -> Result<RegionId, Status> {
     if let Some(Protection::Protected { by }) = node.judgements.protection(id).map(|watch| watch.protection) {
         return Ok(by);
@@ -89,7 +89,7 @@ fn target(node: &Node, id: &ServiceId) -> Result<RegionId, Status> {
     })
 }
 
-/// A region that fails: nobody moves a service for a drill then, neither out nor home.
+/// Returns an obstacle if a region is failing. A drill then moves the service neither away nor back.
 pub fn failing(node: &Node, id: &ServiceId) -> Option<Obstacle> {
     let Some(judged) = node.judgements.of(id) else {
         return Some(Obstacle::NotKnown("the leader has no verdict about its regions yet".to_owned()));
@@ -99,7 +99,7 @@ pub fn failing(node: &Node, id: &ServiceId) -> Option<Obstacle> {
     Some(Obstacle::Stands(format!("{region} is {}: `meshctl why-not {id}`", seen.verdict.name())))
 }
 
-/// What keeps the service from leaving its region: it is not protected, or something is wrong with it.
+/// Returns why the service cannot leave its region: it is not protected, or it has a problem.
 pub fn obstacle(node: &Node, id: &ServiceId) -> Option<Obstacle> {
     if let Some(failing) = failing(node, id) {
         return Some(failing);

@@ -1,19 +1,20 @@
-//! A run as it fits one message.
+//! Shortens a run so that it fits into one message.
 //!
-//! The core bounds a run far above a gRPC message: 64 steps, two directions, 64 attempts each, with documents. What a
-//! person looks at is how it stands, so the oldest attempts go first, then the length of documents and of lines; how
-//! much was left out is told. The audit holds all of it.
+//! The core allows runs far larger than a gRPC message: 64 steps, two directions, 64 attempts each, with documents.
+//! People mainly need the current status, so the oldest attempts are dropped first, and then documents and lines are
+//! shortened. The answer reports how much was left out. The audit has everything.
 
 use mesh_proto::{bounds, v1};
 use mesh_runtime::grpc::MESSAGE_MAX;
 use prost::Message;
 
-/// Of an answer's largest part: leaves room for what stands beside it.
+/// Maximum size of an answer's largest part. It leaves room for the other fields.
 pub const ANSWER_BYTES_MAX: usize = MESSAGE_MAX - 64 * 1024;
-/// Attempts kept of each step and direction, in turn until the run fits.
+/// The numbers of attempts to keep for each step and direction, tried in order until the run fits.
 const ATTEMPTS_KEPT: [usize; 4] = [8, 4, 2, 1];
-/// Of each document and text, and lines, when that is not enough. 64 steps in two directions with one attempt of three
-/// such texts each, these lines, and a plan of at most half a message fit.
+/// If dropping attempts is not enough, documents and texts are cut to this size, and lines are limited too. Then 64
+/// steps in two directions fit, each with one attempt of three such texts, together with the lines and a plan of at
+/// most half a message.
 const TEXT_BYTES_KEPT: usize = 2 * 1024;
 const LINES_KEPT: usize = 256;
 
@@ -32,7 +33,7 @@ pub fn fit(mut run: v1::Run) -> (v1::Run, u32) {
         let intents = works(&mut run).flat_map(|work| &mut work.intents);
         for outcome in intents.filter_map(|intent| intent.outcome.as_mut()) {
             clip(&mut outcome.detail);
-            // Half a JSON document says nothing.
+            // A truncated JSON document is useless, so drop it entirely.
             for document in [&mut outcome.read_back, &mut outcome.before] {
                 if document.len() > TEXT_BYTES_KEPT {
                     "{}".clone_into(document);

@@ -1,5 +1,5 @@
-//! A look at the world through an agent, which outlives the agent's session: agents change their coordinator when a
-//! leader does, and whoever asks at such a moment should not have to ask again.
+//! A read-only request to an agent that survives the end of the agent's session. Agents reconnect when the leader
+//! changes, and a caller should not have to ask again because of that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// An agent that lost its session has a new one within a few seconds, or is in trouble.
+/// A healthy agent that lost its session reconnects within this time.
 pub const BACK_WITHIN: Duration = Duration::from_secs(8);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Why an agent told nothing.
+/// Why an agent did not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Silence {
-    /// It has as many questions as it may have.
+    /// The agent already has the maximum number of outstanding requests.
     Busy,
     /// Its session ended, and no new one began.
     Gone,
@@ -44,15 +44,17 @@ pub async fn look<T>(
     }
 }
 
-/// Waits for so long for regions whose last session ended a moment ago; those that are gone for longer are not waited for.
+/// Waits up to `within` for regions whose last session has just ended. Regions that have been silent for longer are not
+/// waited for.
 pub async fn settle(node: &Node, within: Duration) {
     let mut changes = node.sessions.changes();
     let settled = async {
         while !node.sessions.lately_silent(within).is_empty() {
-            // A session may begin, and a region may have been gone for longer by now.
+            // Check again when a session begins, and periodically, because a region may by now have been silent too
+            // long to wait for.
             let _ = timeout(LOOK_EVERY, changes.changed()).await;
         }
     };
-    // Who is not back by then is told of as silent.
+    // An agent that is not back by then is reported as silent.
     let _ = timeout(within, settled).await;
 }

@@ -1,4 +1,5 @@
-//! The coordinators' own membership: committed as a decision first, with its approvals, and changed in Raft then.
+//! Changes to the coordinators' membership. The decision is committed first, with its approvals; then the Raft
+//! membership is changed.
 
 use mesh_core::access::{Identity, membership_subject};
 use mesh_core::fleet::Command;
@@ -23,7 +24,7 @@ pub async fn get_membership(
     Ok(v1::GetMembershipResponse { membership: Some(described(node)) })
 }
 
-/// With the names in the members' certificates.
+/// The membership, with the names in the members' certificates.
 fn described(node: &Node) -> v1::Membership {
     let mut membership = node.replica.membership();
     node.replica.with_fleet(|fleet| {
@@ -40,12 +41,12 @@ pub async fn change_membership(
     request: v1::ChangeMembershipRequest,
 ) -> Result<v1::ChangeMembershipResponse, Status> {
     let change = decode(request.change)?;
-    // What would be refused must not stand in the audit as decided.
+    // Check first, so that a change that would be refused is not recorded in the audit as decided.
     node.replica.check_membership(&change).await.map_err(|error| refusal::of_consensus(&error))?;
     if let MembershipChange::AddLearner { address, .. } = &change {
         denials::check_newcomer(node, address)?;
     }
-    // Who leads is no change of who decides: it needs no second person.
+    // A transfer of leadership does not change who votes, so it needs no second person.
     if let Some(text) = decision(&change) {
         let approvals = approvals::check_all(node, request.approvals, &membership_subject(&text))?;
         let by = caller.to_string();
@@ -53,7 +54,8 @@ pub async fn change_membership(
     }
     tracing::info!(by = %caller, ?change, "membership changes");
     node.replica.change_membership(change).await.map_err(|error| refusal::of_consensus(&error))?;
-    // With its vote a removed coordinator loses its certificate. What is not committed here is seen to within seconds.
+    // A removed coordinator loses its certificate with its vote. If that is not committed here, a background task does
+    // it within seconds.
     if node.leads()
         && let Err(error) = denials::settle(node, &caller.to_string()).await
     {

@@ -1,4 +1,5 @@
-//! Whose database accepts writes? Agents look before a person's word about it is taken: after a restore a wrong one loses data.
+//! Checks which region's database accepts writes before a person names the writer. After a restore, naming the wrong
+//! one loses data.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::check;
 use super::looking::settle;
 use crate::node::Node;
 
-/// Agents are waited for, and then asked at the same time.
+/// The time limit for waiting for the agents and then asking them concurrently.
 pub const LOOK_MAX: Duration = Duration::from_secs(30);
 const SETTLED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -59,7 +60,7 @@ pub async fn check_named(node: &Node, id: &ServiceId, writer: &RegionId) -> Resu
 }
 
 fn seen(looked: &v1::StepCheck) -> Seen {
-    /// What stands there before the fence, as far as PostgreSQL tells it.
+    /// The state of the database before the fence, as far as PostgreSQL reports it.
     #[derive(Deserialize)]
     struct Before {
         state: Option<String>,
@@ -68,7 +69,8 @@ fn seen(looked: &v1::StepCheck) -> Seen {
     let unknown = || Seen::Unknown(looked.detail.clone());
     match looked.verdict() {
         Verdict::Satisfied => Seen::Closed,
-        // Fenced at an older generation, it would be fenced again.
+        // A database that was fenced at an older generation is reported as ready to be fenced again, although it is
+        // closed.
         Verdict::Ready => match serde_json::from_str::<Before>(&looked.detail) {
             Ok(before) if before.state.as_deref() == Some("closed") && before.databases_admitting == Some(0) => {
                 Seen::Closed

@@ -1,4 +1,4 @@
-//! `MakePlan` and `StartRun`: what would be done, and doing it.
+//! `MakePlan` shows what would be done, and `StartRun` does it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +34,7 @@ struct Wanted {
     to: Option<RegionId>,
     from: Option<RegionId>,
     services: BTreeSet<ServiceId>,
-    /// Of a shift.
+    /// The traffic shares, for a shift.
     shares: Shares,
     procedure: Option<String>,
 }
@@ -84,7 +84,7 @@ pub async fn make_plan(
     })
 }
 
-/// What this node knows of the services. Not while the state is looked at.
+/// This node's evidence about the services. Do not call this while reading the replicated state.
 fn seen(node: &Node, services: &[ServiceId]) -> detect::Evidence {
     let led_since = node.judgements.led_since().unwrap_or_else(|| node.now());
     Snapshot::take(node, led_since).evidence(node, services)
@@ -240,7 +240,7 @@ pub async fn schedule(
     Ok(v1::ScheduleResponse {})
 }
 
-/// Plans and starts what is due without a person, by the rules for what a person starts now.
+/// Plans and starts a run that is due automatically, under the same rules as a run that a person starts.
 pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionId, by: &str) -> Result<(), Status> {
     let services = BTreeSet::from([id.clone()]);
     let (to, shares) = (Some(to.clone()), Shares::default());
@@ -258,7 +258,7 @@ pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionI
         .map(drop)
 }
 
-/// As long as people may look at a plan before they start it.
+/// How long a stated loss stays valid: the time that people may take to read a plan before they start it.
 const STATED_HOLDS_FOR: Duration = Duration::from_secs(120);
 
 /// The expected loss, and the safety rules that need measurements, as they stand now.
@@ -280,16 +280,17 @@ fn measure(node: &Node, plan: &Plan) -> (Option<PredictedLoss>, Vec<RuleRecord>)
     })
 }
 
-/// A new leader has measured nothing yet. What the one before it stated in a plan holds for a while.
+/// A new leader has measured nothing yet, so the loss that the previous leader stated in a plan stays valid for a
+/// while.
 fn lately_stated(loss: &PredictedLoss, now: Timestamp) -> PredictedLoss {
     let is_recent = loss.counted_to().is_some_and(|at| at <= now && now.since(at) <= STATED_HOLDS_FOR);
     if is_recent { loss.clone() } else { PredictedLoss::Unknown }
 }
 
-/// Steps that nobody planned are neither carried out nor looked at, whatever their hash: they would point the agents
-/// and their credentials wherever the sender likes. A plan of the past is for the commit to judge: versions and
-/// generations only grow, so it can never start. One of a state to come could, were that state reached between here and
-/// the commit: it is looked at as one of now, whether the service is moving or not.
+/// Refuses a plan that the planner would not make, whatever its hash. Its steps are neither run nor checked, because
+/// they could point the agents and their credentials anywhere. An outdated plan is left for the commit to refuse:
+/// versions and generations only grow, so it can never start. A plan for a future state could start if that state were
+/// reached before the commit, so it is compared with the current state, whether or not the service is moving.
 fn refuse_altered(fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
     let service = fleet.services.get(&plan.service).ok_or_else(|| reads::no_service(&plan.service))?;
     let next = service.generation.next();
@@ -302,7 +303,7 @@ fn refuse_altered(fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
     match planner::is_genuine(service, plan) {
         Ok(true) => Ok(()),
         Ok(false) => Err(Status::invalid_argument(ALTERED)),
-        // What the planner does not plan at all cannot be a plan of it.
+        // If the planner can make no plan for this request, the submitted plan is not one of its plans.
         Err(error) => Err(Status::new(code_of(&error), error.to_string())),
     }
 }
@@ -315,7 +316,8 @@ fn is_of_now(service: &Service, fleet: &Fleet, plan: &Plan) -> bool {
         && service.active == plan.from
 }
 
-/// As [`refuse_altered`], where no commit follows: the plan must be that of now, or of the run that is going.
+/// Like [`refuse_altered`], for requests that commit nothing. The plan must be the current one, or that of the active
+/// run.
 pub fn refuse_unplanned(service: &Service, fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
     let mut going = service.current_run.iter().chain(&service.procedure).filter_map(|run| fleet.runs.get(run));
     if going.any(|run| run.plan == *plan) {

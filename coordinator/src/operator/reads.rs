@@ -1,4 +1,4 @@
-//! What is asked of the state alone.
+//! Requests that are answered from the replicated state alone.
 
 use mesh_core::access::Identity;
 use mesh_core::attention;
@@ -100,7 +100,7 @@ fn aws_events(fleet: &Fleet) -> Vec<v1::NamedAwsEvent> {
     newest.into_iter().take(ITEMS_SHOWN_MAX).map(named).collect()
 }
 
-/// Hundreds of manifests as they were written need not fit one message; `GetService` has each.
+/// Drops the manifests' source texts if the status would not fit into one message. `GetService` returns each of them.
 fn without_sources(mut status: v1::GetStatusResponse) -> v1::GetStatusResponse {
     if status.encoded_len() > fit::ANSWER_BYTES_MAX {
         status
@@ -133,7 +133,7 @@ pub fn waits(fleet: &Fleet, run: &Run, now: Timestamp) -> Vec<v1::StepWait> {
     attention::waits(fleet, run, now).iter().map(Into::into).collect()
 }
 
-/// The run as it stands, or as it stood when it left the state for the history.
+/// The run from the state, or from the history if it was retired.
 pub async fn whole_run(node: &Node, id: &RunId) -> Result<v1::GetRunResponse, Status> {
     let now = node.now();
     if let Some(answer) = node.replica.with_fleet(|fleet| Some(answer(fleet, fleet.runs.get(id)?, now))) {
@@ -144,7 +144,7 @@ pub async fn whole_run(node: &Node, id: &RunId) -> Result<v1::GetRunResponse, St
     Ok(v1::GetRunResponse { run: Some(run), left_out, now: now.as_millis(), ..Default::default() })
 }
 
-/// A run of the state, with what keeps it and what it needs of people.
+/// A run in the state, with what it waits for and what it needs from people.
 pub fn answer(fleet: &Fleet, run: &Run, now: Timestamp) -> v1::GetRunResponse {
     let (fitted, left_out) = fit::fit(v1::Run::from(run));
     v1::GetRunResponse {
@@ -156,7 +156,7 @@ pub fn answer(fleet: &Fleet, run: &Run, now: Timestamp) -> v1::GetRunResponse {
     }
 }
 
-/// A run of the state, as it fits an answer.
+/// A run in the state, shortened to fit an answer.
 pub fn run_now(node: &Node, id: &RunId) -> Result<v1::Run, Status> {
     let run = node.replica.with_fleet(|fleet| fleet.runs.get(id).map(v1::Run::from));
     run.map(|run| fit::fit(run).0).ok_or_else(|| no_run(id))
@@ -186,10 +186,10 @@ pub async fn list_runs(
         let runs = fleet.runs.values().filter(wanted).map(|run| summary(fleet, run, now));
         (runs.collect::<Vec<_>>(), unknown)
     });
-    // Whatever left the state began before what its service still has there; others may be older than both.
+    // A retired run is older than its own service's runs in the state, but runs of other services may be older still.
     let retired = node.replica.retired_runs(service.as_ref(), limit).await;
     runs.extend(retired.map_err(|error| refusal::of_consensus(&error))?);
-    // One that was removed still has its history.
+    // A removed service still has its history.
     if let Some(service) = unknown.filter(|_| runs.is_empty()) {
         return Err(no_service(service));
     }

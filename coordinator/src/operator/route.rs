@@ -25,7 +25,7 @@ pub enum Route {
 /// A request, taken apart.
 pub struct Asked<T> {
     pub caller: Identity,
-    /// Another coordinator has passed it on: it goes no further.
+    /// Another coordinator passed the request on, so it is not passed on again.
     pub passed_on: bool,
     pub body: T,
 }
@@ -70,14 +70,14 @@ pub fn pass_on<T>(caller: &Identity, body: T) -> Request<T> {
     pass_on_within(caller, body, PASS_ON_MAX)
 }
 
-/// As [`pass_on`], for a question that takes longer to answer.
+/// Like [`pass_on`], for a request that takes longer to answer.
 pub fn pass_on_within<T>(caller: &Identity, body: T, within: Duration) -> Request<T> {
     let mut request = pass_on_stream(caller, body);
     request.set_timeout(within);
     request
 }
 
-/// As [`pass_on`], for an answer that may take as long as it likes.
+/// Like [`pass_on`], without a deadline.
 pub fn pass_on_stream<T>(caller: &Identity, body: T) -> Request<T> {
     let mut request = Request::new(body);
     identity::speak_for(&mut request, caller);

@@ -25,13 +25,13 @@ use super::reads;
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// An agent looks for at most 40 s, each part of it for less; this is that and the way.
+/// An agent's survey takes at most 40 s; this adds time for the network.
 const ANSWER_WITHIN: Duration = Duration::from_secs(45);
-/// What a passing coordinator and its client have to wait at least.
+/// The longest time that a survey takes. A forwarding coordinator and its client must wait at least this long.
 pub const SURVEY_MAX: Duration = Duration::from_secs(50);
 /// Agents that are asked in one survey.
 const ASKED_MAX: usize = 64;
-/// A region whose agents were there so lately is told of when nobody names the regions to look at.
+/// If a request names no regions, the answer also reports on regions whose agents were connected within this time.
 const LATELY: Duration = Duration::from_secs(600);
 /// Answers of this size together fit one message, of 4 MiB, with room.
 const ANSWERS_BYTES_MAX: usize = 3 * 1024 * 1024;
@@ -41,7 +41,7 @@ struct Ask {
     question: Question,
 }
 
-/// What is examined.
+/// The service that is examined.
 struct Subject {
     manifest: Manifest,
     active: RegionId,
@@ -51,7 +51,7 @@ struct Subject {
 
 struct Asks {
     asks: Vec<Ask>,
-    /// Regions that nobody can be asked about.
+    /// Regions that have no agent to ask.
     silent: Vec<RegionId>,
 }
 
@@ -63,7 +63,7 @@ pub async fn survey(node: &Node, caller: &Identity, request: v1::SurveyRequest) 
         About::Discover(regions) => discoveries(node, regions)?,
         About::Service(name) => {
             let id = reads::service_id(&name)?;
-            // Its names answer a shift, or with other TTLs, as they should.
+            // The watched manifest includes a current shift and changed TTLs, so these are not reported as wrong.
             let found = node.replica.with_fleet(|fleet| {
                 let service = fleet.services.get(&id)?;
                 Some((service.watched_manifest(), service.active.clone(), service.armed))
@@ -101,12 +101,13 @@ pub async fn survey(node: &Node, caller: &Identity, request: v1::SurveyRequest) 
     Ok(v1::SurveyResponse { agents })
 }
 
-/// Agents connect to whatever URL and database a draft names, from inside its network: that is for those who could apply it.
+/// Whether this role may have a draft probed. Agents connect from inside their network to any URL and database that a
+/// draft names, so only roles that could apply it may ask.
 fn may_probe(role: Role) -> bool {
     is_allowed(role, "/mesh.v1.Operator/ApplyManifest")
 }
 
-/// A service that is stored already may have moved.
+/// The active region and whether the service is armed. A stored service may have moved from its primary region.
 fn as_stored(node: &Node, manifest: &Manifest) -> Result<(RegionId, bool), Status> {
     let stored = node.replica.with_fleet(|fleet| {
         fleet.services.get(&manifest.service).map(|service| (service.active.clone(), service.armed))
@@ -140,8 +141,8 @@ fn discoveries(node: &Node, about: v1::SurveyRegions) -> Result<Asks, Status> {
     Ok(Asks { asks: asks.collect(), silent })
 }
 
-/// Every agent of the service's regions is asked about itself, one of each about the region. One of a region that is not
-/// active judges the names, too: that is where a failover is carried out from.
+/// Every agent of the service's regions examines itself, and one agent per region examines the region. An agent in a
+/// standby region also checks the names, because a failover is carried out from there.
 fn examinations(node: &Node, subject: &Subject) -> Asks {
     let Subject { manifest, active, armed, probe } = subject;
     let present = by_region(node);
@@ -172,7 +173,7 @@ fn examinations(node: &Node, subject: &Subject) -> Asks {
     Asks { asks, silent }
 }
 
-/// One agent counts for all: each reads the CloudWatch of every region.
+/// One agent is enough, because each can read CloudWatch in every region.
 fn measurement(node: &Node, measure: Measure) -> Asks {
     let present = by_region(node);
     let own = present.iter().find(|(region, _)| measure.manifest.regions.contains_key(region));
@@ -196,7 +197,7 @@ async fn ask(node: &Node, ask: Ask, deadline: Instant) -> v1::AgentSurvey {
     v1::AgentSurvey { region, agent, answer: Some(said) }
 }
 
-/// What an agent says is input: it is passed on only as what this version understands.
+/// An agent's answer is untrusted input, so only the parts that this version understands are passed on.
 fn checked(result: Option<Reported>, agent: &str) -> Said {
     match result {
         Some(Reported::Answer(answer)) => match Answer::try_from(answer) {

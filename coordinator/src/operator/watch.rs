@@ -37,7 +37,7 @@ pub async fn watch_run(
         }
         Route::There(mut leader) => {
             let run = leader.get_run(pass_on(&asked.caller, asked.body)).await?.into_inner();
-            // It may have left the state: nothing will change any more.
+            // An ended run will not change any more, and may already have left the state.
             if run.run.as_ref().is_some_and(|run| run.ended_at.is_some()) {
                 return Ok(once(run));
             }
@@ -69,7 +69,7 @@ async fn show(node: Arc<Node>, id: RunId, states: mpsc::Sender<Result<v1::GetRun
     let mut applied = node.replica.applied();
     let mut shown: Option<(Run, Vec<Wait>)> = None;
     loop {
-        // Room first, then the state: whatever is sent is the newest there is.
+        // Reserve queue space before reading the state, so that the newest state is sent.
         let Ok(room) = states.reserve().await else { return };
         applied.mark_unchanged();
         let now = node.now();
@@ -105,7 +105,7 @@ async fn show(node: Arc<Node>, id: RunId, states: mpsc::Sender<Result<v1::GetRun
     }
 }
 
-/// A node that knows no leader shows nothing new: better to end than to look as if nothing happened.
+/// Ends the watch if this node is cut off. It would get no updates, and the run would wrongly appear unchanged.
 async fn confirm(node: &Node) -> Result<(), Status> {
     let (leads, known) = {
         let leadership = node.replica.leadership();

@@ -1,4 +1,4 @@
-//! `Why` and `WhyNot`: the judgement that a run came of, and what the leader makes of a service now.
+//! `Why` returns the judgement that started a run, and `WhyNot` the leader's current judgement of a service.
 
 use mesh_core::access::Identity;
 use mesh_core::attention;
@@ -19,7 +19,7 @@ pub async fn why(node: &Node, _: &Identity, request: v1::WhyRequest) -> Result<v
     Ok(v1::WhyResponse { run, left_out, attention })
 }
 
-/// Judged anew for each question: what stands in memory may be a second old.
+/// Judges the service anew for each request, because the stored judgement may be a second old.
 pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> Result<v1::WhyNotResponse, Status> {
     let service = reads::service_id(&request.service)?;
     let to = match request.to.as_str() {
@@ -39,7 +39,7 @@ pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> R
     Ok(v1::WhyNotResponse { judgement: Some(judgement), passed_on: passed_on(node), attention })
 }
 
-/// Whom this node hears by way of another.
+/// The agents that this node hears via another coordinator, each with that coordinator.
 fn passed_on(node: &Node) -> std::collections::BTreeMap<String, String> {
     let live = node.sessions.live().into_iter();
     live.filter_map(|session| Some((session.agent.to_string(), session.via.clone()?))).collect()
@@ -55,7 +55,7 @@ fn known(node: &Node, service: &mesh_core::ids::ServiceId, to: Option<&RegionId>
     })
 }
 
-/// What was last made of a service, short enough for a status of all of them.
+/// The last judgement of a service, shortened for a status that lists all services.
 pub fn in_short(node: &Node, service: &mesh_core::ids::ServiceId) -> Option<v1::Judgement> {
     let judgement = node.judgements.of(service)?;
     let mut short = JudgementRecord::from(judgement.as_ref());

@@ -87,7 +87,7 @@ pub async fn retire_agent(
     Ok(v1::RetireAgentResponse {})
 }
 
-/// An agent whose data directory was lost comes back under its name.
+/// Lets an agent whose data directory was lost come back under its name.
 pub async fn replace_agent(
     node: &Node,
     caller: &Identity,
@@ -99,7 +99,7 @@ pub async fn replace_agent(
     Ok(v1::ReplaceAgentResponse {})
 }
 
-/// Has the agent been silent for so long that all its leases and promises have ended?
+/// Checks that the agent has been silent long enough for all its leases and promises to have ended.
 fn check_is_gone(node: &Node, agent: &AgentId) -> Result<(), Status> {
     let is_known = |fleet: &Fleet| fleet.agents.contains_key(agent) || fleet.retired.contains_key(agent);
     if !node.replica.with_fleet(is_known) {
@@ -121,7 +121,7 @@ fn check_is_gone(node: &Node, agent: &AgentId) -> Result<(), Status> {
     Ok(())
 }
 
-/// The core answered a command with another's reply: a mistake of ours.
+/// The error for a reply that does not match its command, which is a bug in the core.
 pub fn unexpected(reply: &Reply) -> Status {
     Status::internal(format!("unexpected reply: {reply:?}"))
 }

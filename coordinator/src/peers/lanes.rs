@@ -1,5 +1,5 @@
-//! Connections to the leader for agents' sessions that this node passes on, apart from all others: so many streams would
-//! hold up what people ask.
+//! Connections to the leader for the agents' sessions that this node passes on. They are separate from other
+//! connections, so that the many streams do not delay people's requests.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -28,11 +28,11 @@ pub struct Lanes {
 
 struct Lane {
     room: Arc<Semaphore>,
-    /// With the leader's address.
+    /// The channel, with the address of the leader that it leads to.
     channel: Mutex<Option<(String, Channel)>>,
 }
 
-/// One session's place; dropping it leaves it to another.
+/// One session's slot on a connection. Dropping it frees the slot.
 pub struct Place {
     pub channel: Channel,
     lane: Arc<Lane>,
@@ -40,7 +40,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// The connection is of no use: whoever comes next makes another.
+    /// Drops the connection as unusable. The next caller opens a new one.
     pub fn give_up(&self) {
         *self.lane.channel.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
@@ -66,14 +66,15 @@ impl Lanes {
         Ok(Place { channel: self.channel(lane, leader)?, lane: Arc::clone(lane), _room: room })
     }
 
-    /// Has a connection to `leader` made before a session needs it: agents whose leases run have no time for it.
+    /// Connects to `leader` before a session needs it, because agents whose leases are running out cannot wait for
+    /// that.
     pub async fn warm(&self, leader: &str) {
         let Some(lane) = self.lanes.first() else { return };
         let Ok(channel) = self.channel(lane, leader) else { return };
         let mut health = HealthClient::new(channel);
         let answer = timeout(WARM_WITHIN, health.check(HealthCheckRequest::default())).await;
         let reached = match answer {
-            // A refusal has come all the way, too.
+            // A refusal also proves that the leader was reached.
             Ok(answer) => answer.err().is_none_or(|status| status.code() != Code::Unavailable),
             Err(_) => false,
         };

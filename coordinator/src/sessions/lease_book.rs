@@ -7,7 +7,7 @@ use mesh_core::ledger::Ledger;
 use tokio::time::Instant;
 
 pub struct LeaseBook {
-    /// Before any election of this process.
+    /// The origin of the ledger's clock, earlier than any election in this process.
     started: Instant,
     of_term: Mutex<(u64, Ledger)>,
 }
@@ -19,8 +19,8 @@ impl Default for LeaseBook {
 }
 
 impl LeaseBook {
-    /// `None` for a term that is over. Whoever reads the state as well does so in here: then an answered lease is seen
-    /// by whoever sees its revocation.
+    /// Runs `look` on the ledger of `term`; returns `None` if that term is over. A caller that also reads the state
+    /// must do so inside `look`, so that any reader that sees a lease's revocation also sees the granted lease.
     pub fn with<T>(&self, term: u64, look: impl FnOnce(&mut Ledger, Mono) -> T) -> Option<T> {
         let mut of_term = self.of_term.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.started.elapsed();

@@ -7,7 +7,7 @@ use tracing::debug;
 
 use super::Session;
 
-/// Pings that may wait; further ones go unanswered, and their agents ask again in a second.
+/// Maximum number of waiting pings. Further pings get no answer, and their agents ping again a second later.
 pub(crate) const WAITING_MAX: usize = 2 * super::AGENTS_MAX;
 
 type Ping = (Arc<Session>, u64);
@@ -15,7 +15,7 @@ type Ping = (Arc<Session>, u64);
 pub struct Pongs {
     queue: mpsc::Sender<Ping>,
     waiting: Mutex<Option<mpsc::Receiver<Ping>>>,
-    /// The queue has a ping that the leader asked for.
+    /// Signalled when a ping that the leader asked for is queued.
     urgent: Notify,
 }
 

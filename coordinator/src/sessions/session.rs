@@ -1,4 +1,4 @@
-//! One agent's session: what can be said to it, and the answers that are awaited of it.
+//! One agent's session: the messages that can be sent to it, and the answers that it still owes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,11 +16,11 @@ use v1::to_agent::Message;
 
 /// Messages that an agent may leave unread before its session is closed: it gets a pong a second and a few offers.
 pub const OUTBOUND_MAX: usize = 256;
-/// An agent that was heard so lately lives: it says something every second.
+/// An agent that was heard within this time is alive: it sends a message every second.
 const LIVES_WITHIN: Duration = Duration::from_millis(2_500);
-/// Answers awaited of one agent at a time, of each kind.
+/// Maximum number of outstanding answers of each kind from one agent.
 const AWAITED_MAX: usize = 256;
-/// Surveys awaited of one agent at a time: each is hundreds of reads at the provider.
+/// Maximum number of outstanding surveys for one agent. Each makes hundreds of reads at the provider.
 const SURVEYS_MAX: usize = 4;
 
 pub type Outbound = mpsc::Sender<Result<v1::ToAgent, Status>>;
@@ -29,24 +29,24 @@ pub struct Session {
     pub agent: AgentId,
     pub region: RegionId,
     pub version: String,
-    /// The coordinator that passes it on.
+    /// The coordinator that passes this session on, if any.
     pub via: Option<String>,
     pub listens: Listens,
-    /// Random, for each start of the agent. 0: it has told none.
+    /// A random id that changes with each start of the agent. 0 if the agent reported no id.
     process: u64,
     outbound: Outbound,
     ended: CancellationToken,
     state: Mutex<State>,
 }
 
-/// The questions from outside that an agent answers.
+/// The kinds of external queries that an agent answers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Listens {
     pub names: bool,
     pub health_checks: bool,
 }
 
-/// Intents that make no progress, with the moment since when.
+/// Intents that make no progress, and when each stalled.
 pub type Stalls = BTreeMap<(ServiceId, IntentSeq), Stalled>;
 
 #[derive(Clone, Debug)]
@@ -60,19 +60,19 @@ struct State {
     heard: Instant,
     /// When permission was last given: the agent may start mutating calls until `PERMIT_FOR` after it.
     ponged: Option<Instant>,
-    /// Why it ended.
+    /// Why the session ended.
     ending: Option<&'static str>,
     offered: BTreeSet<(ServiceId, IntentSeq)>,
     withdrawn: BTreeSet<(ServiceId, IntentSeq)>,
-    /// None until it has reported: what an earlier session said may still hold.
+    /// `None` until the agent reports its stalls; until then the report of an earlier session may still be valid.
     stalls: Option<Stalls>,
-    /// When its certificate ends, if the renewal is overdue.
+    /// When the agent's certificate expires, if its renewal is overdue.
     overdue_until: Option<Timestamp>,
-    /// The names that it was last told to answer.
+    /// The names that the agent was last instructed to answer for.
     served: Option<v1::ServedNames>,
-    /// It was sent `PingNow`, and no pong since.
+    /// The agent was sent `PingNow` and has not been sent a pong since.
     is_nudged: bool,
-    /// Ended rights that it was told of.
+    /// The ended write rights that were already reported to the agent.
     told: BTreeSet<(ServiceId, Generation)>,
     halts: BTreeMap<RunId, Vec<oneshot::Sender<()>>>,
     checks: BTreeMap<u64, oneshot::Sender<v1::CheckReport>>,
@@ -137,13 +137,14 @@ impl Session {
         self
     }
 
-    /// Was it begun by another process, which was heard a moment ago? One that has ended is not heard any more.
+    /// Whether this session belongs to a different process than `newer`, and that process is still alive: the session
+    /// has not ended and was heard recently.
     pub fn is_of_another(&self, newer: &Self) -> bool {
         let known = self.process != 0 && newer.process != 0;
         known && self.process != newer.process && !self.has_ended() && self.heard().elapsed() < LIVES_WITHIN
     }
 
-    /// Queues a message. An agent that leaves too many unread loses its session; nothing waits for it.
+    /// Queues a message. An agent that leaves too many unread loses its session; the sender never blocks.
     pub fn send(&self, message: Message) -> bool {
         let sent = self.outbound.try_send(Ok(v1::ToAgent { message: Some(message) })).is_ok();
         if !sent {
@@ -152,13 +153,13 @@ impl Session {
         sent
     }
 
-    /// The last word of an ended session, if there is room for it.
+    /// Sends the final status of an ended session, if the queue has room.
     pub fn send_last(&self, status: Status) {
         // A full queue means a dead or stuck reader: it sees the stream end instead.
         let _ = self.outbound.try_send(Err(status));
     }
 
-    /// Whoever awaits a look of the agent learns at once that none comes from this session.
+    /// Ends the session. Callers that wait for a check or a survey from it fail at once.
     pub fn end(&self, reason: &'static str) {
         {
             let mut state = self.lock();
@@ -178,8 +179,8 @@ impl Session {
         self.lock().ending.unwrap_or("ended")
     }
 
-    /// False if the agent was silent for so long that its intents may be closed already: then it needs a new session, in
-    /// which it is offered what is still open.
+    /// Records that the agent was heard. Returns false if it was silent for `silence_max`, so that its intents may
+    /// already be closed. It then needs a new session, in which it is offered the intents that are still open.
     pub fn note_heard(&self, silence_max: Duration) -> bool {
         let mut state = self.lock();
         if state.ending.is_some() || state.heard.elapsed() >= silence_max {
@@ -189,8 +190,8 @@ impl Session {
         true
     }
 
-    /// Ends the session if the agent has been silent for so long: whatever it says from here on is not heard, and no
-    /// ping of it is answered. False if it was heard of after all.
+    /// Ends the session if the agent has been silent for `silence_max`; its later messages are ignored and its pings
+    /// get no answer. Returns false if the agent was heard in time.
     pub fn end_if_silent(&self, silence_max: Duration) -> bool {
         let silent = self.lock().heard.elapsed() >= silence_max;
         if silent {
@@ -203,15 +204,16 @@ impl Session {
         self.lock().heard
     }
 
-    /// A pong follows, made from the state that is read after this: so a pause that is committed later sees its time.
+    /// Records that a pong is about to be sent. Call this before reading the state for the pong, so that a pause
+    /// committed later sees the time of this permission.
     pub fn note_permission(&self) {
         let mut state = self.lock();
         state.ponged = Some(Instant::now());
         state.is_nudged = false;
     }
 
-    /// Asks the agent for a ping, once between two pongs: the agent remembers few pings, and a burst of changes must not
-    /// push out the one whose pong is on its way.
+    /// Asks the agent for a ping, at most once between two pongs: the agent remembers few pings, and a burst of changes
+    /// must not push out the one whose pong is on its way.
     pub fn nudge(&self) {
         let was_nudged = std::mem::replace(&mut self.lock().is_nudged, true);
         if !was_nudged {
@@ -219,7 +221,7 @@ impl Session {
         }
     }
 
-    /// As [`Session::nudge`], for a ping that the agent sends without being asked.
+    /// Like [`Session::nudge`], but sends nothing, because the agent will ping without being asked.
     pub fn expect_ping(&self) {
         self.lock().is_nudged = true;
     }
@@ -244,14 +246,14 @@ impl Session {
         self.lock().ponged
     }
 
-    /// True the first time it is asked for an intent. Forgets those that are not in `open`.
+    /// Returns true on the first call for an intent. Forgets intents that are not in `open`.
     pub fn first_offer(&self, intent: &(ServiceId, IntentSeq), open: &BTreeSet<(ServiceId, IntentSeq)>) -> bool {
         let mut state = self.lock();
         state.offered.retain(|offered| open.contains(offered));
         state.offered.insert(intent.clone())
     }
 
-    /// True the first time it is asked for an intent. Forgets those that are not in `open`.
+    /// Returns true on the first call for an intent. Forgets intents that are not in `open`.
     pub fn first_withdrawal(&self, intent: &(ServiceId, IntentSeq), open: &BTreeSet<(ServiceId, IntentSeq)>) -> bool {
         let mut state = self.lock();
         state.withdrawn.retain(|withdrawn| open.contains(withdrawn));
@@ -267,7 +269,7 @@ impl Session {
         self.lock().overdue_until
     }
 
-    /// True if another kind of intent stalls now, or none any more.
+    /// Stores the agent's stalls. Returns true if the set of stalled intents or the kind of a stall has changed.
     pub fn note_stalls(&self, stalls: Stalls) -> bool {
         let kinds = |stalls: &Stalls| stalls.iter().map(|(intent, one)| (intent.clone(), one.kind)).collect::<Vec<_>>();
         let mut state = self.lock();
@@ -280,7 +282,7 @@ impl Session {
         self.lock().stalls.clone()
     }
 
-    /// Those of `ended` that it was not told of in this session.
+    /// Returns the entries of `ended` that were not yet reported in this session, and marks them as reported.
     pub fn first_told(&self, ended: &BTreeSet<(ServiceId, Generation)>) -> Vec<(ServiceId, Generation)> {
         let mut state = self.lock();
         state.told.retain(|told| ended.contains(told));
@@ -307,7 +309,7 @@ impl Session {
     pub fn note_halted(&self, run: &RunId) {
         let waiting = self.lock().halts.remove(run);
         for one in waiting.into_iter().flatten() {
-            // Whoever asked has given up waiting.
+            // Sending fails only if the caller has stopped waiting.
             let _ = one.send(());
         }
     }
@@ -333,12 +335,12 @@ impl Session {
     pub fn note_checked(&self, report: v1::CheckReport) {
         let waiting = self.lock().checks.remove(&report.id);
         if let Some(waiting) = waiting {
-            // Whoever asked has given up waiting.
+            // Sending fails only if the caller has stopped waiting.
             let _ = waiting.send(report);
         }
     }
 
-    /// Has the agent look at the world, read-only. Beyond [`SURVEYS_MAX`] at a time nobody is asked.
+    /// Asks the agent for a read-only survey. If [`SURVEYS_MAX`] surveys are outstanding, the request is not sent.
     pub fn survey(&self, question: v1::SurveyQuestion) -> oneshot::Receiver<v1::SurveyReport> {
         let (report, reported) = oneshot::channel();
         let id = {
@@ -359,7 +361,7 @@ impl Session {
     pub fn note_surveyed(&self, report: v1::SurveyReport) {
         let waiting = self.lock().surveys.remove(&report.id);
         if let Some(waiting) = waiting {
-            // Whoever asked has given up waiting.
+            // Sending fails only if the caller has stopped waiting.
             let _ = waiting.send(report);
         }
     }

@@ -1,7 +1,7 @@
 //! The newest signal of each (observer, service, region, subject), dated by this node: soft state, in memory only.
 //!
-//! What an observer says of its own clock is an age at most. All times here are of this node's steady clock, which nobody
-//! sets, and become the mesh's time when they are read.
+//! An observer reports only ages, never times of its own clock. All times here come from this node's monotonic clock
+//! and are converted to the mesh's time when they are read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,21 +21,21 @@ mod shown;
 
 use ripening::Ripening;
 
-/// Signals kept of one agent: 64 services with 8 subjects.
+/// Maximum number of signals kept for one agent: 64 services with 8 subjects.
 pub const SIGNALS_PER_AGENT_MAX: usize = 512;
-/// Signals kept of all agents: 10,000 agents with 12 each.
+/// Maximum number of signals kept for all agents: 10,000 agents with 12 each.
 pub const SIGNALS_MAX: usize = 131_072;
 /// Longest reason and subject that is kept; the rest is cut off.
 pub const TEXT_MAX: usize = 256;
-/// When there is no room, what was not heard again for so long goes. Lags of an hour ago are still wanted.
+/// When the table is full, signals not repeated for this long are dropped. Lags from an hour ago are still needed.
 const KEEP: Duration = Duration::from_secs(2 * 3600);
-/// Shortest time between two such rounds: each looks at all.
+/// Minimum time between two sweeps for old signals, because each sweep reads all signals.
 const CLEAR_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Recorded {
     News,
-    /// Well as before: judging once a second is soon enough, however many say so.
+    /// Healthy, as before. Judging once a second is enough, however many observers report this.
     Again,
     NoRoom,
 }
@@ -44,7 +44,7 @@ pub struct Signals {
     origin: Instant,
     state: Mutex<State>,
     changes: watch::Sender<u64>,
-    /// Observers of whom one may complete a quorum.
+    /// Counts the reports that may complete a quorum.
     pub ripening: Ripening,
 }
 
@@ -52,7 +52,7 @@ type Subjects = BTreeMap<RegionId, BTreeMap<String, Subject>>;
 
 #[derive(Default)]
 struct State {
-    /// In the order in which they are judged: of a subject, all observers'.
+    /// Grouped in the order of judging: all observers' signals for one subject are together.
     services: BTreeMap<ServiceId, Subjects>,
     by_observer: BTreeMap<AgentId, Observed>,
     total: usize,
@@ -65,7 +65,7 @@ struct Subject {
     by_observer: BTreeMap<AgentId, Held>,
 }
 
-/// Where signals of one subject are.
+/// The key under which the signals of one subject are stored.
 struct Place {
     service: ServiceId,
     region: RegionId,
@@ -74,7 +74,7 @@ struct Place {
 
 #[derive(Default)]
 struct Observed {
-    /// Of what it has told.
+    /// The subjects that this observer has reported on.
     places: Vec<Arc<Place>>,
     report: Option<SelfReport>,
 }
@@ -87,7 +87,7 @@ impl Default for Signals {
 }
 
 impl Signals {
-    /// In the order in which the observer sent them.
+    /// Records a signal. Signals must be recorded in the order in which the observer sent them.
     pub fn record(&self, mut signal: Signal, age: Age, now: Instant) {
         shorten(&mut signal.subject);
         if let Reading::Failing { reason, .. } | Reading::Unknown { reason } = &mut signal.reading {
@@ -106,7 +106,7 @@ impl Signals {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// What an observer says of itself; it stands until the next.
+    /// Stores an observer's report about itself. It is valid until the next report.
     pub fn note_self(&self, observer: &AgentId, report: SelfReport) {
         let mut state = self.lock();
         match state.by_observer.get_mut(observer) {
@@ -115,7 +115,7 @@ impl Signals {
         }
     }
 
-    /// Of the observers that doubt themselves.
+    /// The observers that doubt their own observations, each with its reason.
     pub fn doubts(&self) -> BTreeMap<AgentId, Doubt> {
         let state = self.lock();
         let doubts = state.by_observer.iter().map(|(agent, of)| (agent, of.report.and_then(|report| report.doubt())));
@@ -127,7 +127,7 @@ impl Signals {
         self.changes.subscribe()
     }
 
-    /// Services of which there was such a signal since the last call.
+    /// Returns the services with a signal that may change a verdict since the last call.
     pub fn take_changed(&self) -> BTreeSet<ServiceId> {
         std::mem::take(&mut self.lock().changed)
     }
@@ -199,7 +199,7 @@ impl State {
         self.forget_empty(&place);
     }
 
-    /// An agent that makes up ever new subjects leaves none of them behind.
+    /// Removes empty entries, so that an agent that keeps inventing subjects does not leak memory.
     fn forget_empty(&mut self, place: &Place) {
         let Some(regions) = self.services.get_mut(&place.service) else { return };
         let Some(subjects) = regions.get_mut(&place.region) else { return };

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use mesh_proto::v1;
 use tokio::sync::watch;
 
-/// The newest watchlist. A commit that does not change it wakes no session: otherwise each would cost as many looks at
-/// the state as there are agents.
+/// The newest watchlist. A commit that does not change it wakes no session: otherwise every commit would cause one read
+/// of the state per agent.
 #[derive(Debug)]
 pub struct Watchlists {
-    /// None before the first look at the state.
+    /// `None` until the state is first read.
     newest: watch::Sender<Option<Arc<v1::Watchlist>>>,
 }
 

@@ -1,8 +1,9 @@
-//! The applied state on disk: entities by key, the history that is not sealed yet, and where it stands, in sled.
+//! The applied state on disk, in sled: the entities by key, the unsealed history, and the position in the log.
 //!
-//! sled's flush is no fsync, so nothing whose loss would break a promise may be here alone: all of it can be rebuilt
-//! from a snapshot and the log. What is found at start is used only if it is complete by its own account and agrees
-//! with the log; in every other case it is thrown away. For the same reason no commit waits for it (`later`).
+//! sled's flush is not an fsync, so sled must never hold the only copy of acknowledged data: everything here can be
+//! rebuilt from a snapshot and the log. At startup the stored state is used only if its own digest shows that it is
+//! complete and it agrees with the log; otherwise it is discarded. For the same reason no commit waits for sled
+//! (`later`).
 
 use std::path::Path;
 
@@ -20,17 +21,17 @@ use later::{Batch, Later};
 
 mod later;
 
-/// Keys begin with what they hold.
+/// Each key starts with a prefix that names the kind of its value.
 const ENTITY: &[u8] = b"e/";
 const AUDIT: &[u8] = b"a/";
-/// Runs that left the state: the index of the command, and the run.
+/// The prefix of retired runs, which are keyed by the index of the command and the run's id.
 const RETIRED: &[u8] = b"p/";
 /// The summary, and the digest of the entities that belong to it.
 const SUMMARY: &[u8] = b"summary";
 const DIGEST: &[u8] = b"digest";
 
 const CACHE_BYTES: u64 = 32 * 1024 * 1024;
-/// Entries of the history that are written or dropped at once.
+/// The number of history entries that are written or dropped in one batch.
 pub const HISTORY_BATCH: usize = 256;
 
 pub struct Applied {
@@ -40,7 +41,7 @@ pub struct Applied {
 }
 
 impl Applied {
-    /// sled panics on some damaged files; that is an error like any other here.
+    /// Opens the database. sled panics on some damaged files; such a panic is returned as an error.
     pub fn open(dir: &Path, fatal: Fatal) -> Result<Self, String> {
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES);
         let opened = contained(move || config.open().map_err(|error| error.to_string()))?;
@@ -49,30 +50,30 @@ impl Applied {
         Ok(Self { db: opened, later: Later::start(fatal.clone(), write)?, fatal })
     }
 
-    /// Where the history begins that it holds, by its own account.
+    /// The point at which the stored history begins, according to the stored header.
     pub fn base(&self) -> Result<Point, String> {
         let db = self.db.clone();
         contained(move || header(&db)?.map_or(Ok(Point::default()), |header| machine::base(&header)))
     }
 
-    /// Everything that it holds, if that is complete and unharmed; none if it holds nothing. The history before
-    /// `sealed` stands elsewhere.
+    /// Loads the stored state; fails if it is incomplete or damaged, and returns `None` if nothing is stored. The
+    /// history before `sealed` is in segments.
     pub fn load(&self, sealed: Point) -> Result<Option<Machine>, String> {
         let db = self.db.clone();
         contained(move || load(&db, sealed))
     }
 
-    /// Has a batch of changes written soon, whole or not at all. Whatever is read here afterwards has it.
+    /// Queues a batch of changes to be written atomically. Later reads from this store include it.
     pub fn write(&self, changes: Changes, summary: &Summary, base: Point, digest: Hash32) -> Result<(), StoreError> {
         self.later.add(Batch { changes, summary: summary.clone(), base, digest })
     }
 
-    /// Returns when everything that was to be written is.
+    /// Waits until all queued batches are written.
     pub fn settle(&self) {
         self.later.settle();
     }
 
-    /// History of a snapshot, ahead of the state that it leads to.
+    /// Writes a snapshot's history. This comes before the snapshot's state is written.
     pub fn write_history(&self, entries: &[Entry]) -> Result<(), StoreError> {
         let mut batch = sled::Batch::default();
         for Entry { audit, retired } in entries {
@@ -84,7 +85,8 @@ impl Applied {
         self.db.apply_batch(batch).map_err(|error| self.fatal.fail("write the audit", error))
     }
 
-    /// Makes the entities exactly those of `machine`, as one batch. Its history after `base` is there already.
+    /// Replaces the stored entities with those of `machine`, in one batch. Its history after `base` must already be
+    /// stored.
     pub fn replace(&self, machine: &Machine, base: Point) -> Result<(), StoreError> {
         self.later.settle();
         let mut changes = Changes::default();
@@ -136,7 +138,7 @@ impl Applied {
         v1::Run::decode(value.as_ref()).map_err(|error| self.fatal.fail("read a run of the history", error))
     }
 
-    /// Runs that left the state and are not sealed yet, those first that left last.
+    /// Retired runs that are not sealed yet, most recently retired first.
     pub fn retired(&self, service: Option<&ServiceId>, limit: usize) -> Result<Vec<v1::RunSummary>, StoreError> {
         self.later.settle();
         let mut found = Vec::new();
@@ -238,7 +240,7 @@ fn verify_audit(db: &sled::Db, sealed: Point, state_hash: &Hash32) -> Result<Cha
     }
 }
 
-/// Runs `work` where its panic ends nothing but itself.
+/// Runs `work` on its own thread, and turns a panic into an error.
 fn contained<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
     let thread = std::thread::Builder::new().name("applied-state".to_owned()).spawn(work);
     let thread = thread.map_err(|error| error.to_string())?;

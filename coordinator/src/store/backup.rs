@@ -1,8 +1,8 @@
 //! A backup: the whole state and the whole history in one file, and a new group that is founded from one.
 //!
 //! The file is a snapshot that holds everything (see [`super::snapshot`]), with the mesh's name and the time in its
-//! header. Whoever restores it knows nothing of what was committed after it; the first command of the new group says
-//! so ([`Command::Restored`]), and stands in the audit.
+//! header. A restore loses everything committed after the backup. The first command of the new group
+//! ([`Command::Restored`]) records that in the audit.
 
 use std::fs;
 use std::fs::File;
@@ -26,19 +26,19 @@ use super::snapshot::{self, Part, Reader, Snapshots};
 use super::wal::Wal;
 use super::{Store, StoreError, StoreOptions, View, entities, recover};
 
-/// There until every founder of the restored group has its place in it.
+/// A marker file that exists until every founder has joined the restored group.
 pub const FOUNDING: &str = "restored";
-/// Restored groups begin with a term that none of the old group's can reach in practice; ids differ in any case. An agent
-/// refuses a leader of a lower term than it has followed.
+/// A restored group skips this many terms, more than the old group can reach in practice; the ids differ in any case.
+/// An agent refuses a leader with a lower term than one that it has followed.
 const TERMS_SKIPPED: u64 = 1_000;
 
-/// What a backup says of itself, verified.
+/// The verified metadata of a backup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Contents {
     pub mesh: String,
     pub made_at: Timestamp,
     pub summary: Summary,
-    /// SHA-256 over all of the file before its last 32 bytes, which are it.
+    /// SHA-256 of the file without its last 32 bytes, which hold this checksum.
     pub checksum: Hash32,
     pub services: usize,
     pub runs: usize,
@@ -58,24 +58,24 @@ pub struct Restore<'a> {
     pub data_dir: &'a Path,
     pub mesh: &'a str,
     pub own: NewMember,
-    /// Ids of all that will be in the new group.
+    /// The ids of all members of the new group.
     pub founders: Vec<u64>,
-    /// Who did it, for the audit.
+    /// Who restored the backup, for the audit.
     pub by: String,
     pub now: Timestamp,
-    /// Since when the old group had no majority.
+    /// When the old group lost its majority.
     pub lost_at: Timestamp,
     pub options: StoreOptions,
 }
 
-/// What a backup must leave free on the disk that the log is on: a full disk ends the coordinator.
+/// The space that a backup must leave free on the log's disk, because a full disk ends the coordinator.
 const ROOM_LEFT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// At most, around one record of a snapshot file: lengths and kinds.
+/// Maximum overhead of one record in a snapshot file, for lengths and kinds.
 const FRAME_BYTES: usize = 32;
 
 impl Store {
-    /// Why a backup would not fit on this disk, if so.
+    /// Returns an error message if a backup would not fit on this disk.
     pub fn lacks_room(&self, view: &View) -> Result<Option<String>, StoreError> {
         let needed = self.backup_bytes(view)?.saturating_add(ROOM_LEFT_BYTES);
         let dir = self.history().dir();
@@ -134,7 +134,8 @@ pub fn read(
     let mut history = history;
     let corrupt = |reason: &str| StoreError::SnapshotCorrupt { path: path.to_owned(), reason: reason.to_owned() };
     let (machine, base) = snapshot::load(path, |entry| {
-        // The state's own are decoded anyway; these would be missed when somebody asks for them.
+        // Runs in the state are decoded anyway. Decode the retired runs too, or damage would show only when one is
+        // requested.
         for run in &entry.retired {
             Run::try_from(run.clone()).map_err(|error| corrupt(&error.to_string()))?;
         }
@@ -168,7 +169,7 @@ fn checksum(path: &Path) -> Result<Hash32, StoreError> {
     Ok(Hash32(bytes))
 }
 
-/// Makes `data_dir` the disk of the first coordinator of a new group. Nothing may be in it.
+/// Makes `data_dir` the disk of the first coordinator of a new group. The directory must be empty.
 pub fn restore(restore: &Restore<'_>) -> Result<Contents, StoreError> {
     let dir = restore.data_dir;
     files::private_dir(dir).map_err(|source| StoreError::io("make", dir, source))?;
@@ -194,13 +195,13 @@ pub fn restore(restore: &Restore<'_>) -> Result<Contents, StoreError> {
     snapshots.write(&machine.fleet, &machine.summary, base, tail)?;
     save_vote(dir, &machine)?;
     identity::write_file(&dir.join(FOUNDING), format!("{}\n", contents.checksum).as_bytes())?;
-    // Last: without it the directory is one that was never finished.
+    // The identity is written last: a directory without it is an unfinished restore.
     let own = DiskIdentity { mesh: restore.mesh.to_owned(), node: restore.own.id };
     identity::write(dir, &own, GroupId::random())?;
     Ok(contents)
 }
 
-/// The group's terms go on from where its state stands, not from the beginning.
+/// Saves a vote, so that the group's terms continue from the term of the restored state.
 fn save_vote(dir: &Path, machine: &Machine) -> Result<(), StoreError> {
     let Some(place) = machine.summary.applied else { return Ok(()) };
     let wal = Wal::open(&dir.join("log"), false, Fatal::new(|_| {}))?;
@@ -227,10 +228,11 @@ fn check(restore: &Restore<'_>, contents: &Contents) -> Result<(), StoreError> {
     }
 }
 
-/// The new group's membership, and the command that says what happened.
+/// Applies the new group's membership and the command that records the restore.
 fn first_commands(machine: &mut Machine, restore: &Restore<'_>, contents: &Contents) -> Result<Vec<Entry>, StoreError> {
     let last = contents.summary.applied.map_or(0, |place| place.index);
-    // The same backup may have been restored before. An election takes a second.
+    // The same backup may have been restored before, so skip one more term for each second since it was made. An
+    // election takes a second.
     let passed = restore.now.since(contents.made_at).as_secs();
     let term = contents.summary.applied.map_or(0, |place| place.term).saturating_add(TERMS_SKIPPED + passed);
     let own = &restore.own;
@@ -242,7 +244,7 @@ fn first_commands(machine: &mut Machine, restore: &Restore<'_>, contents: &Conte
     let command = Command::Restored {
         backup: contents.checksum,
         made_at: contents.made_at,
-        // By the clock of the state, where that is ahead of this host's: what is waited out is counted by it.
+        // Convert to the state's clock if that is ahead of this host's, because waiting times are measured by it.
         lost_at: restore.lost_at.plus(machine.fleet.now.since(restore.now)),
         by: restore.by.clone(),
     };
@@ -257,7 +259,7 @@ fn first_commands(machine: &mut Machine, restore: &Restore<'_>, contents: &Conte
     Ok(changes.audit.into_iter().map(|audit| Entry { audit, retired: Vec::new() }).collect())
 }
 
-/// Seals the history as it comes, and keeps the rest.
+/// Seals history entries into segments as they arrive, and keeps the remainder.
 struct Unsealed<'a> {
     history: &'a History,
     cut: Cut,

@@ -1,4 +1,4 @@
-//! The entities of the replicated state as they stand on disk: one key and one mesh.v1 message each.
+//! The entities of the replicated state as they are stored on disk: one key and one mesh.v1 message each.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ pub fn key(entity: &Entity) -> String {
     }
 }
 
-/// The entity's encoding; none if it is not there (any more).
+/// The entity's encoding; `None` if the entity does not exist.
 pub fn encode(fleet: &Fleet, entity: &Entity) -> Option<Vec<u8>> {
     match entity {
         Entity::Mesh => Some(mesh(fleet).encode_to_vec()),
@@ -44,7 +44,7 @@ pub fn encode(fleet: &Fleet, entity: &Entity) -> Option<Vec<u8>> {
     }
 }
 
-/// What replicas compare of an entity whose encoding is `value`: the same without its wording.
+/// The part of an entity that replicas compare: its encoding `value` without the wording.
 pub fn facts<'v>(fleet: &Fleet, entity: &Entity, value: &'v [u8]) -> Cow<'v, [u8]> {
     match entity {
         Entity::Run(id) => match fleet.runs.get(id) {
@@ -86,7 +86,7 @@ fn mesh(fleet: &Fleet) -> v1::MeshEntity {
     v1::MeshEntity { mesh, now, freeze, removed, level, coordinators, erased_records, erased_runs }
 }
 
-/// Every entity that is there, in the order of a snapshot.
+/// All existing entities, in the order of a snapshot.
 pub fn all(fleet: &Fleet) -> impl Iterator<Item = Entity> {
     let services = fleet.services.keys().cloned().map(Entity::Service);
     let runs = fleet.runs.keys().cloned().map(Entity::Run);

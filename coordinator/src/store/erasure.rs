@@ -1,7 +1,7 @@
-//! What two people had removed from the history ([`Erased`] in the state).
+//! Content that two people agreed to erase from the history ([`Erased`] in the state).
 //!
-//! Nobody reads it from then on, and no file that is written has it: no snapshot, segment or backup. Files of before have it
-//! until this coordinator starts again, which writes them anew.
+//! Erased content is no longer returned by reads, and is left out of every new snapshot, segment and backup. Existing
+//! files keep it until this coordinator restarts and rewrites them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -34,8 +34,8 @@ pub fn is_erased(runs: &BTreeSet<RunId>, id: &str) -> bool {
     runs.iter().any(|run| run.as_str() == id)
 }
 
-/// Takes what was erased off the disk, unless that was done before: out of the sealed history, the snapshots, the stored
-/// state and the log.
+/// Removes erased content from the sealed history, the snapshots, the stored state and the log, unless that was already
+/// done.
 pub fn scrub(
     state: &Path,
     wal: &Wal,
@@ -76,13 +76,13 @@ pub fn scrub(
     if last == purged {
         identity::write_file(&history.scrubbed(), mark.as_bytes())?;
     } else {
-        // They are not known to be committed, and the file that they stand in stays.
+        // The last entries are not known to be committed, so the file that holds them must stay.
         tracing::warn!("what was erased may still be in the log, beside its last entries; the next start tries again");
     }
     Ok(Recovered { machine, applied, snapshot: Some(snapshot) })
 }
 
-/// They were set aside for people to look at, and can hold anything.
+/// Removes damaged files that were set aside for inspection, because they may hold erased content.
 fn remove_damaged(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

@@ -1,8 +1,8 @@
 //! What happens when the disk or consensus fails: the process ends, and its supervisor starts it again.
 //!
-//! After a failed write or fsync nobody knows what the disk holds (the kernel may have dropped the dirty pages), so
-//! going on could acknowledge what is not there. A restart reads what is. Without its consensus task a coordinator would
-//! answer, and take no part in any decision.
+//! After a failed write or fsync the content of the disk is unknown (the kernel may have dropped the dirty pages), so
+//! continuing could acknowledge data that is lost. A restart reads what is really on disk. A coordinator without its
+//! consensus task would still answer requests, but take part in no decision.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub const EXIT_CODE: i32 = 74;
 /// EX_SOFTWARE of sysexits.h.
 pub const EXIT_CONSENSUS: i32 = 70;
 
-/// Called once something is lost that cannot be repaired in this process. Tests put their own in its place.
+/// The handler for failures that this process cannot repair. Tests substitute their own.
 #[derive(Clone)]
 pub struct Fatal(Arc<Hook>);
 
@@ -25,7 +25,7 @@ type Hook = dyn Fn(Lost, &str) + Send + Sync;
 pub enum Lost {
     Storage,
     Consensus,
-    /// This version cannot go on where another has led.
+    /// This version cannot apply what a newer version committed.
     Version,
 }
 
@@ -56,22 +56,22 @@ impl Fatal {
         }))
     }
 
-    /// The disk failed.
+    /// Reports that the disk failed.
     pub fn call(&self, reason: &str) {
         (self.0)(Lost::Storage, reason);
     }
 
-    /// This version cannot apply what the others have.
+    /// Reports that this version cannot apply what the other coordinators have applied.
     pub fn version(&self, error: &StoreError) {
         (self.0)(Lost::Version, &error.to_string());
     }
 
-    /// This node takes no part in consensus any more.
+    /// Reports that this node no longer takes part in consensus.
     pub fn consensus(&self, reason: &str) {
         (self.0)(Lost::Consensus, reason);
     }
 
-    /// Ends the process; where a hook of tests returns, the error that stands for it.
+    /// Ends the process. If a test's hook returns instead, returns the corresponding error.
     pub fn fail(&self, attempted: &str, error: impl fmt::Display) -> StoreError {
         let reason = format!("{attempted}: {error}");
         self.call(&reason);

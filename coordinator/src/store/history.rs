@@ -1,10 +1,10 @@
 //! The history that has left the state: sealed segments, `history/<number>.seg`.
 //!
 //! The audit chain and the ended runs grow for ever; the state, its snapshots and the time to start must not. So the
-//! chain is cut into segments by what is in it ([`Cut`]), never by when a node takes a snapshot: the same records make
+//! chain is cut into segments by its content ([`Cut`]), never by when a node takes a snapshot: the same records make
 //! the same files on every coordinator. A snapshot holds only what follows the last segment, and says where that is
-//! ([`Point`]). A node that lacks a segment, or finds one damaged, takes it from another coordinator: each segment's
-//! end is the beginning of the next, up to a point that the state vouches for.
+//! ([`Point`]). A node that lacks a segment, or finds one damaged, fetches it from another coordinator: each segment's
+//! end is the beginning of the next, up to a point that is recorded in the state.
 //!
 //! At start only the headers are read. A segment is verified as a whole each time it is read, and once in the
 //! background after a start; a damaged one is never served.
@@ -26,8 +26,8 @@ mod point;
 mod scrub;
 pub mod segment;
 
-/// Where a segment ends: with the command that fills it. Part of the format: all coordinators cut alike, also when their
-/// versions word texts and timelines differently.
+/// The limits of a segment, which ends with the command that reaches one of them. They are part of the format: all
+/// coordinators must cut at the same records, even if their versions word texts and timelines differently.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut {
     pub records: u64,
@@ -49,7 +49,7 @@ pub struct History {
     dir: PathBuf,
     cut: Cut,
     slots: RwLock<Vec<Slot>>,
-    /// The segment that was read last: an export asks for a page at a time.
+    /// Caches the segment that was read last, because an export reads one page at a time.
     read: Mutex<Option<Arc<Segment>>>,
 }
 
@@ -57,12 +57,12 @@ pub struct History {
 struct Slot {
     before: Option<Point>,
     after: Option<Point>,
-    /// Why it cannot be read; none for a good one.
+    /// Why the segment cannot be read; `None` if it is good.
     trouble: Option<String>,
 }
 
 impl History {
-    /// Reads the headers. What is missing between the files, and what does not fit, is in [`History::troubled`].
+    /// Reads the headers. Segments that are missing or do not fit their neighbours are listed by [`History::troubled`].
     pub fn open(dir: &Path, cut: Cut) -> Result<Self, StoreError> {
         let failed = |source| StoreError::io("open the history in", dir, source);
         let numbers = list(dir).map_err(failed)?;
@@ -78,7 +78,7 @@ impl History {
         Ok(Self { dir: dir.to_owned(), cut, slots: RwLock::new(slots), read: Mutex::default() })
     }
 
-    /// The state vouches for `point`: segments up to it exist somewhere, whether they are here or not.
+    /// Records that the state refers to `point`, so all segments up to it exist, though perhaps only on other nodes.
     pub fn expect(&self, point: Point) {
         let Some(last) = point.segments.checked_sub(1) else { return };
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
@@ -111,7 +111,8 @@ impl History {
         Ok(())
     }
 
-    /// Sets aside files at the end that nobody can say the end of: what they held follows the last point that is known.
+    /// Sets aside trailing segments whose end point is unknown. Their records are sealed again from the last known
+    /// point.
     pub fn forget_unknown_end(&self) -> Result<(), StoreError> {
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         while slots.last().is_some_and(|slot| slot.after.is_none()) {
@@ -155,7 +156,7 @@ impl History {
         &self.dir
     }
 
-    /// What the segments take on the disk.
+    /// The size of all segments on disk.
     pub fn bytes(&self) -> io::Result<u64> {
         fs::read_dir(&self.dir)?.try_fold(0, |bytes: u64, entry| Ok(bytes.saturating_add(entry?.metadata()?.len())))
     }
@@ -187,7 +188,7 @@ impl History {
         Ok(after)
     }
 
-    /// Takes a segment that came from another coordinator, if it is exactly the one that belongs there.
+    /// Installs a segment from another coordinator, if it is exactly the segment with that number.
     pub fn fill(&self, number: u64, part: &Path) -> Result<(), StoreError> {
         let segment = Segment::read(part)?;
         let wrong = |reason: &str| StoreError::SnapshotCorrupt { path: part.to_owned(), reason: reason.to_owned() };
@@ -199,7 +200,8 @@ impl History {
                 Some(previous) => slots.get(at(previous)).and_then(|slot| slot.after),
             };
             let next = slots.get(at(number) + 1).and_then(|slot| slot.before);
-            // The hash at its end covers all that comes before it, so the end alone decides where it is known.
+            // A segment's final hash covers everything before it, so if the end point is known, it alone identifies the
+            // segment.
             let joins = match (slot.after.or(next), previous.or(slot.before)) {
                 (Some(ends), _) => ends == segment.after,
                 (None, Some(begins)) => begins == segment.before,
@@ -209,7 +211,7 @@ impl History {
                 return Err(wrong("it does not join what is before and after it here"));
             }
         }
-        // Whoever gave it may still have what was erased.
+        // The sender may still have erased content, so the next start must scrub again.
         let _ = fs::remove_file(self.scrubbed());
         self.put(part, &path(&self.dir, number))?;
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
@@ -295,11 +297,11 @@ impl History {
         let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
         let next = slots.iter().skip(1).map(|slot| slot.before).chain([None]);
         let ends = slots.iter().zip(next).map(|(slot, next)| slot.after.or(next));
-        // One whose end nobody knows may hold them.
+        // A segment whose end is unknown may hold such records.
         ends.zip(0..).filter(|(end, _)| end.is_none_or(|end| end.index >= from)).map(|(_, number)| number).collect()
     }
 
-    /// Runs that are in segments, those first that were retired last.
+    /// The runs in sealed segments, most recently retired first.
     pub fn retired(&self, service: Option<&ServiceId>, limit: usize) -> Result<Vec<v1::RunSummary>, StoreError> {
         let mut found = Vec::new();
         for number in (0..self.count()).rev() {
@@ -320,7 +322,7 @@ impl History {
         for number in (0..self.count()).rev() {
             let held = match segment::header(&path(&self.dir, number)) {
                 Ok(header) => header.retired.iter().any(|run| run.run == id.as_str()),
-                // It may be in there.
+                // A segment with an unreadable header may hold the run.
                 Err(_) => true,
             };
             if held {
@@ -357,7 +359,7 @@ fn slot(path: &Path, number: u64, previous: Option<&Slot>) -> Result<Slot, Store
     })
 }
 
-/// Numbers of the files, in order. Removes what was never finished.
+/// Lists the segment numbers in order, and removes unfinished files.
 fn list(dir: &Path) -> io::Result<Vec<u64>> {
     fs::create_dir_all(dir)?;
     let mut numbers = Vec::new();

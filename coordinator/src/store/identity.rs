@@ -1,7 +1,7 @@
-//! Whose disk this is, and of which group.
+//! The identity file, which names the node and the group that a data directory belongs to.
 //!
-//! Written once a node may vote under its id; from then on a data directory without the log is a lost log, and a data
-//! directory without this file belongs to a node that has never voted, or to one that has lost everything.
+//! The file is written when a node is allowed to vote under its id. From then on, a missing log means that the log was
+//! lost. A data directory without this file belongs to a node that has never voted or has lost everything.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -62,7 +62,8 @@ pub struct DiskIdentity {
     pub node: u64,
 }
 
-/// The group that this data directory was admitted to, if any; refused if it is another node's than `expected`.
+/// The group that this data directory was admitted to, if any; fails if the directory belongs to a node other than
+/// `expected`.
 pub fn read(data_dir: &Path, expected: &DiskIdentity) -> Result<Option<GroupId>, StoreError> {
     let path = data_dir.join(FILE);
     let text = match fs::read_to_string(&path) {
@@ -82,12 +83,12 @@ pub fn read(data_dir: &Path, expected: &DiskIdentity) -> Result<Option<GroupId>,
     }
 }
 
-/// Durable when it returns.
+/// Writes the identity file. It is durable when this returns.
 pub fn write(data_dir: &Path, identity: &DiskIdentity, group: GroupId) -> Result<(), StoreError> {
     write_file(&data_dir.join(FILE), format!("{}{group}\n", render(identity)).as_bytes())
 }
 
-/// A small file, whole or not at all, durable when it returns.
+/// Writes a small file atomically. It is durable when this returns.
 pub fn write_file(path: &Path, contents: &[u8]) -> Result<(), StoreError> {
     let put = || {
         let part = path.with_extension("part");

@@ -1,10 +1,10 @@
 //! The applied state in memory, and what one entry does to it.
 //!
-//! `state_hash` after command i is SHA-256(hash before ‖ i ‖ hash of the command ‖ for each touched entity in order: key ‖
-//! facts or tombstone). Replicas at the same index hold the same hash (invariant ReplicaAgreement), also when their versions
-//! word things differently: the facts are the entity without its wording. The hash covers the history, so it cannot be
-//! computed from the entities alone; `digest`, the exclusive or of the hashes of all entities, can, and tells whether the
-//! entities that one node has stored are complete.
+//! `state_hash` after command i is SHA-256(hash before ‖ i ‖ hash of the command ‖ for each touched entity in order:
+//! key ‖ facts or tombstone). Replicas at the same index hold the same hash (invariant ReplicaAgreement), also when
+//! their versions word things differently: the facts are the entity without its wording. The hash covers the history,
+//! so it cannot be computed from the entities alone; `digest`, the exclusive or of the hashes of all entities, can be,
+//! and shows whether a node's stored entities are complete.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +22,7 @@ use super::entities;
 use super::history::Point;
 use super::position::{self, LogPosition};
 
-/// What is known of the applied state beside its entities.
+/// The metadata of the applied state: everything except its entities.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Summary {
     pub applied: Option<LogPosition>,
@@ -42,22 +42,22 @@ pub struct Machine {
     marks: VecDeque<Mark>,
 }
 
-/// What replicas compare: the same at the same index, or one of them is wrong.
+/// What replicas compare. If two marks for the same index differ, one replica is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Of the last command that is in it.
+    /// The index of the last command that this mark covers.
     pub index: u64,
     pub state_hash: Hash32,
     pub audit_head: Hash32,
 }
 
-/// Replicas compare themselves every few seconds, and a slow one is still told of what it has.
+/// Replicas compare marks every few seconds. Enough are kept to answer a slow replica, which asks for an older index.
 const MARKS_KEPT: usize = 4_096;
 
 /// What a batch of entries changed, to be written as one.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// The last value of each touched entity; none if it is gone.
+    /// The last value of each touched entity; `None` if it was removed.
     pub entities: BTreeMap<String, Option<Vec<u8>>>,
     pub audit: Vec<v1::AuditRecord>,
     /// Runs that left the state, each with the index of the command that made them leave.
@@ -111,7 +111,7 @@ impl Machine {
         self.apply_up_to(LEVEL, entry, changes)
     }
 
-    /// As [`Machine::apply`], in a version that supports the level `supported`.
+    /// Like [`Machine::apply`], for a version that supports the level `supported`.
     pub(super) fn apply_up_to(
         &mut self,
         supported: u32,
@@ -215,13 +215,13 @@ pub fn encode_command(at: Timestamp, command: &Command) -> Vec<u8> {
     mesh_proto::log_command(at, command).encode_to_vec()
 }
 
-/// Refuses what this version cannot apply as a newer one does. Coordinators write commands in one way only, so a longer
-/// encoding has a field that is unknown here.
+/// Decodes a command, and refuses one that this version would apply differently from a newer version. Coordinators
+/// encode commands in only one way, so a longer encoding contains a field that this version does not know.
 pub fn decode_command(bytes: &[u8]) -> Result<(Timestamp, Command), String> {
     decode_command_up_to(LEVEL, bytes)
 }
 
-/// As [`decode_command`], in a version that supports the level `supported`.
+/// Like [`decode_command`], for a version that supports the level `supported`.
 pub(crate) fn decode_command_up_to(supported: u32, bytes: &[u8]) -> Result<(Timestamp, Command), String> {
     let message = v1::LogCommand::decode(bytes).map_err(|error| error.to_string())?;
     if message.encoded_len() != bytes.len() {
@@ -240,7 +240,7 @@ pub(super) fn check_level(level: u32, supported: u32) -> Result<(), String> {
 }
 
 /// The header of a snapshot, which is also how the store of applied state keeps its summary. `base` is where the
-/// history begins that stands beside it.
+/// accompanying history begins.
 pub fn header(summary: &Summary, base: Point, records: u64) -> v1::SnapshotHeader {
     let meta = v1::RaftSnapshotMeta {
         last_log_id: summary.applied.map(Into::into),
@@ -259,10 +259,10 @@ pub fn header(summary: &Summary, base: Point, records: u64) -> v1::SnapshotHeade
     }
 }
 
-/// Of snapshot files and of the summary in the store.
+/// The format version of snapshot files and of the summary in the store.
 pub const FORMAT: u32 = 3;
 
-/// The summary that a header holds, but for the number of audit records and the index of the last.
+/// The summary that a header holds, except for the number of audit records and the index of the last.
 pub fn summary(header: &v1::SnapshotHeader) -> Result<Summary, String> {
     if header.format != FORMAT {
         return Err(format!("format {}, where {FORMAT} is known", header.format));
@@ -279,7 +279,7 @@ pub fn summary(header: &v1::SnapshotHeader) -> Result<Summary, String> {
     })
 }
 
-/// Where the history begins that stands beside a header.
+/// The point at which the history that accompanies a header begins.
 pub fn base(header: &v1::SnapshotHeader) -> Result<Point, String> {
     header.base.clone().map_or(Ok(Point::default()), Point::try_from)
 }

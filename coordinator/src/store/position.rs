@@ -1,8 +1,8 @@
-//! Places in the log and votes, in the order that Raft gives them.
+//! Log positions and votes, ordered as Raft orders them.
 
 use mesh_proto::v1;
 
-/// An entry's place: terms first, since only they say which of two logs is newer.
+/// An entry's position. Terms are compared first, because only they show which of two logs is newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     pub term: u64,
@@ -54,7 +54,7 @@ impl TryFrom<v1::RaftVote> for Ballot {
     }
 }
 
-/// The place of an entry as it stands on disk or came over the wire.
+/// The position of an entry that was read from disk or received over the network.
 pub fn of_entry(entry: &v1::RaftEntry) -> Result<LogPosition, Absent> {
     entry.log_id.ok_or(Absent("RaftEntry.log_id"))?.try_into()
 }

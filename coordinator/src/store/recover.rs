@@ -1,8 +1,8 @@
-//! How the applied state comes back at start.
+//! Recovers the applied state at startup.
 //!
-//! The stored state is taken if it is complete by its own account and agrees with the log: not ahead of it, not behind
-//! what the log still holds, and made by the very commands that the log holds. Else it is thrown away and built anew
-//! from the newest unharmed snapshot; the entries after it are applied again once they are known to be committed.
+//! The stored state is used if its digest shows that it is complete and it agrees with the log: it is not ahead of the
+//! log, not behind the log's first entry, and was produced by the same commands. Otherwise it is discarded and rebuilt
+//! from the newest intact snapshot; the later entries are applied again once they are known to be committed.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ use super::position::{self, LogPosition};
 use super::snapshot::{self, SnapshotFile, Snapshots};
 use super::wal::Wal;
 
-/// Entries of the log that are compared at once.
+/// The number of log entries that are compared in one batch.
 const COMPARE_BATCH: u64 = 256;
 const COMPARE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -60,7 +60,7 @@ pub fn recover(
     Ok(Recovered { machine, applied, snapshot })
 }
 
-/// The state of a snapshot that came over the network or was kept: into the store, entities last.
+/// Loads a received or local snapshot into the store: first the history, then the entities.
 pub fn restore(applied: &Applied, path: &Path) -> Result<Machine, StoreError> {
     let mut batch = Vec::new();
     let (machine, base) = snapshot::load(path, |entry| {
@@ -75,7 +75,7 @@ pub fn restore(applied: &Applied, path: &Path) -> Result<Machine, StoreError> {
     Ok(machine)
 }
 
-/// The stored state, or why it cannot be used. None if there is none.
+/// Loads the stored state; the error says why it cannot be used. Returns `None` if no state is stored.
 fn stored(
     dir: &Path,
     wal: &Wal,
@@ -106,7 +106,7 @@ fn stored(
     Ok(Some((machine, applied)))
 }
 
-/// Every command of the log up to `at` is the one that the audit says was applied there.
+/// Checks that every command in the log up to `at` matches the audit record at its index.
 fn compare(
     applied: &Applied,
     wal: &Wal,
@@ -114,7 +114,7 @@ fn compare(
     purged: Option<LogPosition>,
     at: LogPosition,
 ) -> Result<(), String> {
-    // What is sealed was compared when it was not.
+    // Sealed records were compared before they were sealed.
     let mut next = purged.map_or(0, |purged| purged.index + 1).max(after(sealed));
     let mut audit = applied.audit(next);
     while next <= at.index {
@@ -155,8 +155,8 @@ pub fn rebuild(dir: &Path, snapshot: Option<&SnapshotFile>, fatal: &Fatal) -> Re
     Ok((machine, applied))
 }
 
-/// Whatever is purged from the log must be in a snapshot file. If the one that held it was damaged, and the stored
-/// state is good, a new one is written before anything else.
+/// Ensures that a snapshot file covers everything purged from the log. If that snapshot was damaged and the stored
+/// state is good, writes a new one before anything else happens.
 fn cover_purged(
     machine: &Machine,
     applied: &Applied,

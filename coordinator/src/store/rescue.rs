@@ -1,7 +1,8 @@
-//! A backup from the disk of a coordinator that does not run, as when none of them can start any more.
+//! Makes a backup from the disk of a stopped coordinator, for example when no coordinator can start any more.
 //!
-//! It works on a copy, so that the disk stays as evidence. All of the log counts, also what stands after the last commit that this
-//! node knew of: others may have acknowledged it. If the log is damaged, the newest snapshot counts.
+//! It works on a copy, so that the disk is preserved as evidence. The whole log is applied, including entries after the
+//! last commit that this node knew of, because other nodes may have acknowledged them. If the log is damaged, only the
+//! newest snapshot is used.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -18,18 +19,18 @@ use super::position::LogPosition;
 use super::wal::{Wal, reach};
 use super::{Store, StoreError, StoreOptions};
 
-/// Of the log, at once.
+/// How much of the log is read at a time.
 const READ_BYTES: usize = 16 * 1024 * 1024;
-/// The files that the state can be made of; `state` is made of them.
+/// The directories that are copied. `state` is not, because it is rebuilt from them.
 const COPIED: [&str; 3] = ["log", "snapshots", "history"];
-/// Held by whoever has the log open.
+/// The lock file, held by the process that has the log open.
 const LOCK: &str = "LOCK";
 
 /// What was saved.
 #[derive(Debug)]
 pub struct Rescued {
     pub contents: Contents,
-    /// Why the log was left out, and with it what came after the newest snapshot.
+    /// Why the log was left out, if it was. The backup then lacks everything after the newest snapshot.
     pub without_log: Option<String>,
 }
 
@@ -53,7 +54,7 @@ pub fn rescue(data_dir: &Path, mesh: &str, to: &Path, options: StoreOptions) -> 
     if view.summary.applied.is_none() {
         return Err(StoreError::Failed(format!("{} holds no state: neither a snapshot nor a log", data_dir.display())));
     }
-    // What follows the last command is unknown, however much later this runs.
+    // Date the backup at the last command, not now: what happened after that command is unknown.
     let part = store.write_backup(&view, mesh, view.fleet.now)?;
     let written = files::with_suffix(to, ".part");
     let failed = |source| StoreError::io("finish", to, source);
@@ -92,7 +93,7 @@ fn open(dir: &Path, options: StoreOptions) -> Result<(Arc<Store>, Option<String>
     }
 }
 
-/// Fails while a coordinator has the log open; none can open it before this is dropped.
+/// Locks the log. Fails while a coordinator has it open; no coordinator can open it until the result is dropped.
 fn lock(log: &Path) -> Result<Option<File>, StoreError> {
     let path = log.join(LOCK);
     let file = match File::open(&path) {
@@ -109,7 +110,7 @@ fn lock(log: &Path) -> Result<Option<File>, StoreError> {
     }
 }
 
-/// For the copy, the state that is made of it, and the backup.
+/// Checks that there is disk space for the copy, the state built from it, and the backup.
 fn check_room(data_dir: &Path, work: &Path) -> Result<(), StoreError> {
     let mut bytes: u64 = 0;
     for name in COPIED {
@@ -132,7 +133,7 @@ fn check_room(data_dir: &Path, work: &Path) -> Result<(), StoreError> {
     )))
 }
 
-/// Its files; none if it is not there.
+/// The files in `dir`; empty if the directory does not exist.
 fn listed(dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
     let failed = |source| StoreError::io("list", dir, source);
     let entries = match fs::read_dir(dir) {
@@ -164,7 +165,7 @@ fn copy_file(from: &Path, to: &Path) -> Result<(), StoreError> {
     fs::copy(from, to).map(drop).map_err(|source| StoreError::io("copy", from, source))
 }
 
-/// A directory that is gone afterwards.
+/// A working directory that is removed when dropped.
 struct Work(PathBuf);
 
 impl Work {

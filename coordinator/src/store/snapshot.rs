@@ -1,8 +1,9 @@
 //! Snapshot files: `snapshots/<index>.snap`.
 //!
 //! A header, then records (entities, then the history after the last sealed segment), each a length-delimited mesh.v1
-//! message; last the SHA-256 of all that. A backup is the same with the whole history. Written beside, fsynced, renamed, directory fsynced: a file with the final name is whole, or
-//! the disk has damaged it, which the checksum tells. The log is purged only up to what such a file holds.
+//! message; last the SHA-256 of all that. A backup is the same with the whole history. A file is written under a
+//! temporary name, fsynced and renamed, and then the directory is fsynced. So a file with the final name is complete
+//! unless the disk damaged it, which the checksum detects. The log is purged only up to what such a file holds.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -23,9 +24,9 @@ pub use read::{Reader, read_first};
 
 mod read;
 
-/// The newest, and one to fall back on should the disk damage that.
+/// The newest snapshot is kept, and one more in case the disk damages the newest.
 pub const KEPT: usize = 2;
-/// Of a file that comes over the network.
+/// Maximum size of a snapshot that is received over the network.
 pub const BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 const CHECKSUM_BYTES: u64 = 32;
 
@@ -36,7 +37,7 @@ pub struct Snapshots {
     parts: AtomicU64,
 }
 
-/// A snapshot on disk whose checksum was right when it was looked at.
+/// A snapshot on disk whose checksum was correct when it was verified.
 #[derive(Clone, Debug)]
 pub struct SnapshotFile {
     pub path: PathBuf,
@@ -45,7 +46,7 @@ pub struct SnapshotFile {
     pub base: Point,
 }
 
-/// A file under a name that nothing reads, until it is put in its place. Removed when dropped before that.
+/// A file with a temporary name that nothing reads. It is removed if it is dropped before it gets its final name.
 #[derive(Debug)]
 pub struct Part {
     path: PathBuf,
@@ -54,7 +55,7 @@ pub struct Part {
 }
 
 impl Snapshots {
-    /// Removes what was never finished.
+    /// Opens the directory and removes unfinished files.
     pub fn open(dir: &Path, kept: usize) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         for entry in fs::read_dir(dir)? {
@@ -80,7 +81,7 @@ impl Snapshots {
         self.place(part, summary, base)
     }
 
-    /// As [`Snapshots::write`], into a file that is not put in its place. The header's number of records is set here.
+    /// Like [`Snapshots::write`], but the file keeps its temporary name. Sets the number of records in the header.
     pub fn write_part(
         &self,
         fleet: &Fleet,
@@ -125,7 +126,7 @@ impl Snapshots {
         Ok(Part { path, file: Some(file), bytes: 0 })
     }
 
-    /// Puts a finished file in its place, durably, and removes the oldest.
+    /// Durably renames a finished file to its final name, and removes the oldest snapshots.
     pub fn place(&self, mut part: Part, summary: &Summary, base: Point) -> Result<SnapshotFile, StoreError> {
         let failed = |source| StoreError::io("finish a snapshot in", &self.dir, source);
         part.sync().map_err(failed)?;
@@ -150,7 +151,7 @@ impl Snapshots {
         path.parent() == Some(&self.dir) && path.extension().is_some_and(|extension| extension == "snap")
     }
 
-    /// The newest file that is unharmed. Damaged ones are set aside under another name, for people to look at.
+    /// The newest file that is intact. Damaged ones are set aside under another name, for people to look at.
     pub fn newest(&self) -> Result<Option<SnapshotFile>, StoreError> {
         for path in self.files().map_err(|source| StoreError::io("list", &self.dir, source))? {
             match inspect(&path) {
@@ -166,7 +167,7 @@ impl Snapshots {
         Ok(None)
     }
 
-    /// Newest first.
+    /// The snapshot files, newest first.
     fn files(&self) -> io::Result<Vec<PathBuf>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
@@ -200,18 +201,19 @@ impl Part {
 }
 
 impl Drop for Part {
-    /// After `place` there is nothing under this name any more.
+    /// Removes the temporary file. After `place` it no longer exists.
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// Reads the whole file: its checksum, its records and its part of the chain.
+/// Reads the whole file and verifies its checksum, its records and its part of the audit chain.
 pub fn inspect(path: &Path) -> Result<(Summary, Point), StoreError> {
     load(path, |_| Ok(())).map(|(machine, base)| (machine.summary, base))
 }
 
-/// Reads the whole file into a state, and where its history begins; `history` takes that, in order.
+/// Reads the whole file. Returns the state and the point where its history begins, and passes each history entry to
+/// `history`, in order.
 ///
 /// The checksum is verified before anything is read out of the file.
 pub fn load(
@@ -251,7 +253,8 @@ pub fn load(
             },
             entity => {
                 entities::insert_record(&mut fleet, entity).map_err(|error| corrupt(error.to_string()))?;
-                // The entity with the level comes first: what follows it may be of a kind that is unknown here.
+                // The entity with the level comes first. Check it now, because later records may be of kinds that this
+                // version does not know.
                 level::check(fleet.level).map_err(StoreError::Unreadable)?;
             }
         }

@@ -1,15 +1,15 @@
 //! The log and the vote: one write-ahead log, one writer, one queue.
 //!
 //! raft-log hands every write to one thread, which appends to the open chunk, calls fdatasync and only then runs the
-//! callback; a new chunk's directory entry is fsynced before anything is written to it. Nothing here is acknowledged
-//! but from that callback. A write that fails ends the process. It syncs once for every flush that it is asked for,
-//! so what is written while a sync is under way is flushed together after it (`group`).
+//! callback; a new chunk's directory entry is fsynced before anything is written to it. Writes are acknowledged only
+//! from that callback. A write that fails ends the process. raft-log syncs once per requested flush, so writes made
+//! during a sync are flushed together after it (`group`).
 //!
 //! After a crash the kernel may still hold what was written and never synced. It would be read back as if it were on
 //! disk, acted upon, and lost in a power cut later; so everything is synced once before it is read.
 //!
-//! A simulation has a [`Disk`] of its own, which says when a sync happens: then no thread but raft-log's is needed, and
-//! that one is waited for.
+//! A simulation supplies its own [`Disk`], which decides when a sync happens. Then raft-log's thread is the only one
+//! needed, and the caller waits for it.
 
 use std::fs::{self, File};
 use std::io;
@@ -41,12 +41,12 @@ mod torn;
 const CHUNK_BYTES_MAX: usize = 16 * 1024 * 1024;
 const CHUNK_RECORDS_MAX: usize = 64 * 1024;
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
-/// What has not been written yet waits in memory, and beyond this the writer waits.
+/// Pending writes are queued in memory. Beyond this size the writer blocks.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CACHE_ENTRIES_MAX: usize = 20_000;
 
-/// The open chunk is looked up once in so many writes, to reserve its blocks.
+/// The open chunk is looked up once in this many writes, to reserve its blocks.
 const WRITES_PER_LOOK: u64 = 64;
 
 /// Called after fdatasync, and not at all when that failed.
@@ -54,10 +54,10 @@ pub type Synced = Box<dyn FnOnce() + Send>;
 
 /// Decides when what was written to the log is synced.
 pub trait Disk: Send + Sync {
-    /// The log has been opened, and all that stands in it is synced.
+    /// Called when the log has been opened and all its content is synced.
     fn opened(&self);
 
-    /// The log was written to. `sync`, once called, syncs what stands in it and tells the writers.
+    /// Called after a write to the log. Calling `sync` syncs the log and notifies the writers.
     fn written(&self, sync: Box<dyn FnOnce() + Send>);
 }
 
@@ -71,9 +71,9 @@ struct Shared {
     log: Mutex<RaftLog<MeshLog>>,
     group: Arc<Group>,
     reserved: Mutex<Reserved>,
-    /// Dropped after the log, whose last writes it notes.
+    /// Dropped after the log, so that it records the log's last writes.
     reached: Reached,
-    /// In place of the threads that sync.
+    /// Replaces the threads that sync, in simulations.
     disk: Option<Arc<dyn Disk>>,
     fatal: Fatal,
 }
@@ -113,7 +113,7 @@ impl Types for MeshLog {
     }
 }
 
-/// One sync, and everyone whose write it covers.
+/// One sync, and the callbacks of all writes that it covers.
 struct Flushed {
     synced: Vec<Synced>,
     group: Arc<Group>,
@@ -146,13 +146,13 @@ impl Drop for Flushed {
 impl Wal {
     /// Opens the log, or begins one. With `must_exist` an empty directory is a lost log, which is refused.
     ///
-    /// The end of a write that was never acknowledged is cut off; any other damage is refused, and so is a log that ends
-    /// before what it is known to have reached.
+    /// An incomplete write at the end, which was never acknowledged, is cut off. Any other damage is an error, and so
+    /// is a log that ends before the position that it is known to have reached.
     pub fn open(dir: &Path, must_exist: bool, fatal: Fatal) -> Result<Self, StoreError> {
         Self::open_on(dir, must_exist, fatal, None)
     }
 
-    /// As [`Wal::open`], synced when `disk` says so.
+    /// Like [`Wal::open`], but `disk` decides when the log is synced.
     pub fn open_on(
         dir: &Path,
         must_exist: bool,
@@ -211,7 +211,7 @@ impl Wal {
         }
     }
 
-    /// Entries of `from..to` that are there, in order; stops after the one with which `bytes_max` is reached.
+    /// The existing entries in `from..to`, in order. Stops after the entry that reaches `bytes_max`.
     pub fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<v1::RaftEntry>, StoreError> {
         let log = self.shared.lock()?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -260,8 +260,8 @@ impl Wal {
         self.write("purge the log", synced, |log| log.purge(upto).map(drop))
     }
 
-    /// Takes every entry up to `upto` off the disk, now. A chunk is removed as a whole once it is closed, so the open one is
-    /// filled with records that say nothing.
+    /// Removes every entry up to `upto` from the disk immediately. Only a closed chunk can be removed, so the open
+    /// chunk is filled with empty records.
     pub fn forget(&self, upto: LogPosition) -> Result<(), StoreError> {
         let failed = |error: &dyn std::fmt::Display| self.shared.fatal.fail("take entries off the disk", error);
         let mut log = self.shared.lock()?;
@@ -273,8 +273,9 @@ impl Wal {
         log.wait_worker_idle().map_err(|error| failed(&error))
     }
 
-    /// A note of what is committed, to apply it at once after a restart. It reaches the disk with the next write, and
-    /// needs to no sooner: without it the entries are applied as soon as a leader says again that they are committed.
+    /// Records the commit position, so that a restart can apply up to it at once. The record reaches the disk with the
+    /// next write. That is soon enough: without it, the entries are applied when a leader reports them as committed
+    /// again.
     pub fn note_committed(&self, committed: LogPosition) -> Result<(), StoreError> {
         let mut log = self.shared.lock()?;
         let state = log.log_state();
@@ -315,11 +316,11 @@ impl Wal {
 }
 
 impl Drop for Wal {
-    /// What was written is synced, and its writers are told.
+    /// Syncs what was written and notifies the writers.
     fn drop(&mut self) {
         self.shared.group.close();
         if let Some(follower) = self.follower.take() {
-            // Its panic has ended the process, or is the failing test's.
+            // A panic of that thread has already ended the process, or belongs to a failing test.
             let _ = follower.join();
         }
     }
@@ -330,14 +331,14 @@ impl Shared {
         self.log.lock().map_err(|_| self.fatal.fail("use the log", "a thread panicked while it wrote"))
     }
 
-    /// Has everything that was written so far synced.
+    /// Requests a sync of everything written so far.
     fn sync(&self, log: &mut RaftLog<MeshLog>, synced: Vec<Synced>) -> io::Result<()> {
         let reaching = self.reached.reaching(reach_of(log));
         let flushed = Flushed { synced, group: Arc::clone(&self.group), reaching, fatal: self.fatal.clone() };
         log.flush(true, Some(flushed))
     }
 
-    /// Has everything that was written so far synced, and waits for it.
+    /// Syncs everything written so far, and waits until that is done.
     fn sync_within(&self, log: &mut RaftLog<MeshLog>) -> Result<(), StoreError> {
         let (tell, told) = std::sync::mpsc::channel::<()>();
         let synced: Synced = Box::new(move || tell.send(()).unwrap_or_default());
@@ -346,7 +347,7 @@ impl Shared {
         told.recv().map_err(|error| failed(&error))
     }
 
-    /// Lets `disk` say when it is synced. What is written until it has ended is covered by the next sync.
+    /// Lets `disk` decide when to sync. Writes made before that sync ends are covered by the next one.
     fn sync_by(self: &Arc<Self>, disk: &Arc<dyn Disk>, synced: Vec<Synced>) {
         let (shared, again) = (Arc::clone(self), Arc::clone(disk));
         disk.written(Box::new(move || {
@@ -363,7 +364,8 @@ impl Shared {
         }));
     }
 
-    /// Whoever waits has written under the log's lock: the sync that is asked for under the same lock covers it.
+    /// Requests a sync whenever writers are waiting. They wrote under the log's lock, so a sync requested under the
+    /// same lock covers their writes.
     fn follow(&self) {
         while self.group.wait() {
             let Ok(mut log) = self.lock() else { return };
@@ -409,7 +411,7 @@ fn allocate(chunk: &Path) -> io::Result<()> {
     Ok(rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, CHUNK_BYTES_MAX as u64)?)
 }
 
-/// Not a lock held by another process, or a disk that refuses.
+/// Whether the error means damaged data, rather than a lock held by another process or a failing disk.
 fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, Other, UnexpectedEof};
     matches!(error.kind(), InvalidData | UnexpectedEof | Other)
@@ -428,7 +430,7 @@ fn config(dir: &Path) -> raft_log::Config {
     config
 }
 
-/// Syncs every file of the log and the directory, makes the latter if it is not there, and counts the chunks.
+/// Syncs every file of the log and the directory, creates the directory if it is missing, and counts the chunks.
 fn sync_all(dir: &Path) -> io::Result<usize> {
     fs::create_dir_all(dir)?;
     let mut chunks = 0;
@@ -451,7 +453,7 @@ fn reach_of(log: &RaftLog<MeshLog>) -> Reach {
     Reach { vote: state.vote().copied(), last: state.last().copied() }
 }
 
-/// Whatever was synced once is there.
+/// Checks that the log still holds everything that is known to have been synced.
 fn reaches(log: &RaftLog<MeshLog>, reach: &Reach) -> Result<(), String> {
     let found = reach_of(log);
     match found.last < reach.last || found.vote < reach.vote {
@@ -460,7 +462,7 @@ fn reaches(log: &RaftLog<MeshLog>, reach: &Reach) -> Result<(), String> {
     }
 }
 
-/// The entries follow one another from what is purged to the last, and each is what its place says.
+/// Checks that the entries are contiguous from the purged position to the last, and that each matches its position.
 fn check(log: &RaftLog<MeshLog>) -> Result<(), String> {
     let state = log.log_state();
     let mut last = state.purged().copied();

@@ -23,14 +23,14 @@ use crate::node::Node;
 use crate::operator::reads::{no_service, run_id, service_id};
 use crate::sign_in;
 
-/// Runs that the first page follows; each is read on its own.
+/// Maximum number of active runs on the first page; each needs its own read.
 const GOING_MAX: usize = 4;
 const RUNS_SHORT: u32 = 6;
 const RUNS_LONG: u32 = 100;
 /// Indexes that one page of the audit covers.
 const AUDIT_SPAN: u64 = 100;
 
-/// The script asks for `<main>` alone with this.
+/// The header with which the script requests only `<main>`.
 const PART: HeaderName = HeaderName::from_static("mesh-part");
 /// The time of what is shown, as the page's footer has it.
 const NOW: HeaderName = HeaderName::from_static("mesh-now");
@@ -72,7 +72,7 @@ impl Asked {
         move |status| Refused(mesh.clone(), status)
     }
 
-    /// The whole page; for its script `<main>` alone, and nothing if that is what it has.
+    /// Returns the whole page. The script gets only `<main>`, or no content if its copy is current.
     fn answer(&self, seen: &Seen, title: &str, tab: Tab, body: &Markup) -> Response {
         let (node, now) = (self.reader.node(), seen.view.now);
         let around = Around {
@@ -129,7 +129,7 @@ pub async fn service(asked: Asked, Path(service): Path<String>) -> Page {
     let seen = asked.reader.status().await.map_err(&refused)?;
     let service = seen.view.services.get(&id).ok_or_else(|| refused(no_service(&id)))?;
     let judged = asked.reader.why_not(&seen, &id, "").await.map_err(&refused)?;
-    // Without it the page still has what is in the status.
+    // Without the judgement the page still shows the data from the status.
     let judged: Option<JudgementRecord> = judged.and_then(|judged| present(judged.judgement, "judgement").ok());
     let going = asked.going(&seen, &[service]).await.map_err(&refused)?;
     let runs = asked.reader.runs(&seen, Some(&id), RUNS_SHORT).await.map_err(&refused)?;
@@ -181,7 +181,7 @@ pub async fn missing(asked: Asked) -> Response {
     asked.refused()(Status::not_found("There is no such page.")).into_response()
 }
 
-/// For somebody who is not let in: a page, or for the API a value.
+/// The response for a visitor who is not admitted: a page, or JSON for the API.
 pub fn refuse(node: &Node, path: &str, status: StatusCode, reason: &str) -> Response {
     if path.starts_with("/api/") {
         return api::refusal(status, reason);

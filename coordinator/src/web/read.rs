@@ -1,4 +1,4 @@
-//! What the page shows, from the leader; without a quorum, what this node knows.
+//! Reads the data for the page from the leader, or from this node's own state if there is no quorum.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,16 +29,18 @@ use crate::operator::route::{self, Route, pass_on_stream, pass_on_within};
 use crate::operator::{reads, why};
 use crate::refusal;
 
-/// All who look share one read of the status in this time.
+/// All viewers share one read of the status for this long.
 const SHARED_FOR: Duration = Duration::from_millis(900);
-/// The leader may be on another continent. Longer, and a person waits for an empty page.
+/// Long enough for a leader on another continent, but short enough that a person does not wait long for the page.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// What the agents see is read this often though nobody looks: it is what can be shown once the quorum is lost.
+/// The agents' signals are read this often even if nobody views the page, so that they can still be shown after the
+/// quorum is lost.
 const KEEP_EVERY: Duration = Duration::from_secs(15);
-/// Earlier runs by which the usual times of steps are known, and those among which they are looked for.
+/// Maximum number of earlier runs from which the usual durations of steps are computed.
 const FORMER_MAX: usize = 8;
 const RUNS_LOOKED_AT: usize = 50;
-/// Runs for which these times are kept, so that no look at a page reads the history again. A wave has four.
+/// Maximum number of runs whose step durations are cached, so that a page view does not read the history again. A wave
+/// has four runs.
 const PACES_MAX: usize = 32;
 
 /// The status as it was read last.
@@ -48,7 +50,7 @@ pub struct Seen {
     /// When a majority last confirmed what the agents see.
     pub confirmed_at: Option<Timestamp>,
     read: Instant,
-    /// The leader has been lost since: something beside the status is this node's own state.
+    /// The leader was lost after the status was read, so some other data comes from this node's own state.
     is_lost: AtomicBool,
 }
 
@@ -73,7 +75,7 @@ impl Seen {
 
 pub struct Reader {
     node: Arc<Node>,
-    /// In this coordinator's own name the leader is asked. The person who looks at the page was admitted before.
+    /// The identity with which the leader is asked: this coordinator's own. The viewer was already authorized.
     name: Identity,
     last: Mutex<Option<Arc<Seen>>>,
     /// For each run and its target.
@@ -106,7 +108,7 @@ macro_rules! ask {
     }};
 }
 
-/// Would a coordinator with a quorum have answered?
+/// Whether the error means that no leader could answer.
 fn is_lost(status: &Status) -> bool {
     may_try_another(status) || matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
@@ -131,7 +133,7 @@ impl Reader {
         &self.node
     }
 
-    /// Keeps something to show for the moment at which the quorum is lost.
+    /// Refreshes the status periodically, so that there is something to show when the quorum is lost.
     pub async fn keep(&self) {
         loop {
             if let Err(status) = self.status().await {
@@ -251,7 +253,7 @@ impl Reader {
         former
     }
 
-    /// What the leader makes of the service now. None without a leader.
+    /// The leader's current judgement of the service. `None` if there is no leader.
     pub async fn why_not(
         &self,
         seen: &Seen,

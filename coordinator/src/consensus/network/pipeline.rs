@@ -1,8 +1,7 @@
 //! Replication to one node as one stream: requests go out while earlier ones are still unanswered, and are answered in
 //! their order.
 //!
-//! The stream of answers drives the requests too, so when openraft drops it, nothing is left that would take further
-//! entries from the log.
+//! The stream of answers drives the requests too, so when openraft drops it, no further entries are read from the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,12 +27,12 @@ use super::{Peer, Peers, garbled, unreachable};
 const UNANSWERED_MAX: usize = 32;
 /// Shortest wait for an answer: a follower's slow disk is no reason to send everything again.
 const ANSWER_WITHIN_MIN: Duration = Duration::from_secs(1);
-/// The next stream finds the connection of then, before a server would end this one for its age.
+/// A stream is replaced at this age, on the then current connection, before a server would close it for its age.
 const AGE_MAX: Duration = Duration::from_secs(300);
 
 type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
-/// What each unanswered request holds: the entry before its first, and its last.
+/// For each unanswered request: the id of the entry before its first entry, and the id of its last entry.
 type Unanswered = VecDeque<(Option<LogId>, Option<LogId>)>;
 
 struct Pipeline<S> {
@@ -48,7 +47,7 @@ struct Pipeline<S> {
     progressed: Instant,
 }
 
-/// Opens the stream, once there is something to send; the status says why it could not be.
+/// Opens the stream as soon as there is a request to send.
 pub async fn open<'s, S>(peer: &Peer, requests: S, option: &RPCOption) -> Result<BoxStream<'s, Answer>, Status>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
@@ -59,9 +58,10 @@ where
     let aged = tokio::time::sleep(AGE_MAX);
     let mut requests = Box::pin(requests.take_until(Box::pin(aged)));
     let mut unanswered = VecDeque::new();
-    // After a failure openraft holds the first request back for a while: whoever opened without it would try a peer
-    // that refuses connections again and again. And it goes out with the opening: a heartbeat is a stream of one request
-    // and must be answered within its interval, and at 150 ms two round trips would be too long.
+    // Wait for the first request before opening the stream. After a failure openraft delays that request, and opening
+    // without it would retry a peer that refuses connections without a pause. The request is also sent together with
+    // the opening: a heartbeat is a stream of one request and must be answered within its interval, and at 150 ms two
+    // round trips would take too long.
     let Some(first) = requests.next().await else {
         return Ok(Box::pin(futures::stream::empty()));
     };
@@ -97,12 +97,12 @@ fn send(
     let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     unanswered.push_back((request.prev_log_id, last));
     let message = peers.append(request);
-    // There is room for every unanswered request. A stream that is gone says so where its answer is due.
+    // The channel has room for every unanswered request. A closed stream is detected when its answer is read.
     let _ = sender.try_send(message);
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
-    /// The next answer; none when everything that was to be sent is answered.
+    /// Returns the next answer, or `None` when all requests have been sent and answered.
     async fn next(&mut self) -> Option<Answer> {
         loop {
             if self.requests.is_none() && self.unanswered.is_empty() {

@@ -6,7 +6,7 @@ use mesh_core::fleet::{Fleet, Freeze, Service};
 use mesh_core::ids::{Generation, RegionId, RunId, ServiceId};
 use mesh_core::time::Timestamp;
 
-/// Whatever a judgement reads of a service, signals apart.
+/// Everything that a judgement reads from a service, except signals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Edition {
     version: u64,
@@ -23,7 +23,7 @@ struct Edition {
 pub struct Editions {
     known: BTreeMap<ServiceId, Edition>,
     freeze: Option<Freeze>,
-    /// Runs that are going: their number bounds what may move beside them.
+    /// The number of active runs, which limits how many other services may move.
     going: usize,
 }
 
@@ -67,7 +67,7 @@ fn edition(service: &Service) -> Edition {
     }
 }
 
-/// Without copying: this is asked of every service with every commit.
+/// Compares without copying, because this runs for every service on every commit.
 fn is_of(known: &Edition, service: &Service) -> bool {
     let Edition { version, generation, active, current_run, armed, automatic_at, acknowledged_at, freeze } = known;
     *version == service.version

@@ -1,4 +1,4 @@
-//! What the leader does with its services, as metrics. What holds at a time is in `watched.rs`.
+//! Metrics of the leader's judging. Gauges of the current state are in `watched.rs`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -18,7 +18,7 @@ struct Meters {
     pass: Histogram<f64>,
 }
 
-/// From a service or two to a thousand, in seconds.
+/// Histogram bounds in seconds, covering passes over one to a thousand services.
 const PASS_BOUNDS: [f64; 7] = [0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0];
 
 /// Made when a leader first judges, which is after the exporter was set up.

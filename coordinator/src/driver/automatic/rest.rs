@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// News that come so close together are judged together.
+/// Signals that arrive within this time are judged in one pass.
 const REST_MIN: Duration = Duration::from_millis(20);
-/// Judging takes at most one part in so many of one core.
+/// The rest lasts this many times as long as the pass, which limits judging to a tenth of one core.
 const REST_FACTOR: u32 = 9;
-/// The least rest where a quorum may be complete.
+/// The minimum rest when a quorum may be complete.
 const SHORT_MIN: Duration = Duration::from_millis(2);
-/// Beyond one part in ten, so much of judging may be done early at a time: passes of a few seconds of an outage. What is
-/// saved while all is well is spent when it matters.
+/// The maximum budget for early passes, beyond the tenth of a core: enough for a few seconds of an outage. The budget
+/// builds up while all is well.
 const EARLY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct Rest {
-    /// What early passes may still cost.
+    /// The remaining budget for early passes.
     left: Duration,
-    /// Of the last pass.
+    /// When the last pass ended.
     ended: Option<Instant>,
 }
 
@@ -29,7 +29,8 @@ impl Default for Rest {
 }
 
 impl Rest {
-    /// After a pass that has taken so long and ends `now`: the whole rest, and the part of it that no quorum ends.
+    /// For a pass that lasted `took` and ends `now`, returns the full rest, and the minimum rest if a quorum may be
+    /// complete.
     pub fn after(&mut self, took: Duration, now: Instant) -> (Duration, Duration) {
         let whole = took.saturating_mul(REST_FACTOR).max(REST_MIN);
         let passed = self.ended.map_or(Duration::ZERO, |ended| now.saturating_duration_since(ended));

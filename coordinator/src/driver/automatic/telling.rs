@@ -1,4 +1,4 @@
-//! Changes of verdicts and of what is concluded from them, in the log, each once.
+//! Logs each change of a verdict or a conclusion once.
 
 use mesh_core::decide::{Conclusion, Judgement, RuleState};
 use mesh_core::detect::{RegionVerdict, Verdict};
@@ -24,7 +24,7 @@ pub fn tell(before: Option<&Judgement>, node: &Node, service: &ServiceId) {
     }
 }
 
-/// The first word of a new leader is news only where something is not well.
+/// Whether to log a verdict. A new leader's first verdict is logged only if it is not healthy.
 fn is_news(former: Option<&RegionVerdict>, now: &RegionVerdict) -> bool {
     match former {
         Some(former) => (former.verdict, former.pattern) != (now.verdict, now.pattern),
@@ -47,7 +47,7 @@ fn tell_verdict(judged: &Judgement, region: &RegionId, former: Option<&RegionVer
     }
 }
 
-/// What of a conclusion does not change from look to look.
+/// The part of a conclusion that stays the same from one pass to the next.
 #[derive(Debug, PartialEq, Eq)]
 struct Gist {
     kind: &'static str,

@@ -1,4 +1,4 @@
-//! What an agent's look at one step says about a standby, while nothing is wrong.
+//! Interprets an agent's check of one step as the condition of a standby, outside an incident.
 //!
 //! A failover is more lenient: it waits for a replica that is being changed, and promotes one whose replication broke, since the
 //! loss of its primary looks the same.
@@ -12,7 +12,7 @@ pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
     let is_replica = look.looks_at_replica();
     match verdict {
         CheckVerdict::Satisfied => trouble(look, &detail).map_or(Seen::Well, Seen::Stops),
-        // It is being changed. A node group that is goes on serving.
+        // The replica is being modified. A node group that is being modified keeps serving.
         CheckVerdict::Ready if is_replica => Seen::Stops(detail),
         CheckVerdict::Ready => Seen::Well,
         CheckVerdict::Blocked => Seen::Stops(detail),
@@ -20,7 +20,7 @@ pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
     }
 }
 
-/// Why a target that a failover would accept gets no more writes of the present writer.
+/// Returns why a target that a failover would accept no longer receives the current writer's writes.
 fn trouble(look: &Action, read_back: &str) -> Option<String> {
     let Findings { standalone: is_alone, replication_broken: broken, .. } = Findings::read(read_back);
     if let Action::Rds(RdsStep::CheckReplica { source_instance, .. }) = look {

@@ -1,4 +1,4 @@
-//! `Freeze`, `Unfreeze`, `Acknowledge`: what people tell the mesh about acting by itself.
+//! `Freeze`, `Unfreeze` and `Acknowledge`: the requests with which people control the mesh's automatic actions.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::operator::control::{self, Halted};
 use crate::operator::reads;
 use crate::refusal;
 
-/// A freeze is for an incident or a release; what is to last longer belongs into the manifest (`automatic: off`).
+/// A freeze is for an incident or a release; anything longer belongs in the manifest (`automatic: off`).
 const LASTING_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 const REASON_LEN_MAX: usize = 1024;
 
-/// Commits it, then waits for the agents of runs that are going: they stand still until the freeze is over.
+/// Commits the freeze, then waits for the agents of active runs to stop. Those runs are halted until the freeze ends.
 pub async fn freeze(node: &Node, caller: &Identity, request: v1::FreezeRequest) -> Result<v1::FreezeResponse, Status> {
     let service = optional_service(&request.service)?;
     let lasting = Duration::from_millis(request.lasting_ms);
@@ -64,7 +64,7 @@ pub async fn acknowledge(
     Ok(v1::AcknowledgeResponse {})
 }
 
-/// An empty name stands for all of them.
+/// An empty name means all services.
 fn optional_service(given: &str) -> Result<Option<ServiceId>, Status> {
     if given.is_empty() { Ok(None) } else { reads::service_id(given).map(Some) }
 }

@@ -1,8 +1,8 @@
-//! Which telling may complete a quorum. Passes of judging rest for long when there are many observers; this one is not to
-//! wait: each pass says how many observers more must have seen a region fail for the whole of the time, and they are counted
-//! here as they tell it.
+//! Detects the report that may complete a quorum. With many observers, judging rests a long time between passes, and
+//! this report must not wait. So each pass states how many more observers must see a region fail for the required time,
+//! and their reports are counted here as they arrive.
 //!
-//! It only says when to look. That an observer is counted twice, or one whose vote does not count, costs a look.
+//! The count only triggers a pass. Counting an observer twice, or one whose vote does not count, costs one extra pass.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::signal::{Reading, Signal};
 use tokio::sync::Notify;
 
-/// Regions that fail and are not down yet; few, and no more than the services have.
+/// The regions that are failing but not yet down. Bounded by the number of the services' regions.
 #[derive(Default)]
 pub struct Ripening {
     waiting: Mutex<BTreeMap<ServiceId, BTreeMap<RegionId, Wait>>>,
@@ -24,12 +24,12 @@ pub struct Ripening {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wait {
     pub sustained: Duration,
-    /// Observers that are missing.
+    /// The number of observers still needed for a quorum.
     pub short: usize,
 }
 
 impl Ripening {
-    /// What the newest judgement waits for; nothing for a service where all is well or decided.
+    /// Sets what the newest judgement waits for. `regions` is empty for a service that is healthy or already decided.
     pub fn expect(&self, service: &ServiceId, regions: BTreeMap<RegionId, Wait>) {
         let mut waiting = self.lock();
         if regions.is_empty() {
@@ -43,7 +43,7 @@ impl Ripening {
         self.lock().clear();
     }
 
-    /// Resolves when as many have told as were missing, once for each time.
+    /// Resolves once each time that all missing observers have reported.
     pub async fn complete(&self) {
         self.complete.notified().await;
     }

@@ -1,5 +1,5 @@
-//! What people are shown of the signals when there are too many of them for one answer: of each subject equally many, and
-//! those first that are not well.
+//! Selects the signals to show when there are too many for one answer: the same number for each subject, unhealthy ones
+//! first.
 
 use mesh_core::detect::held::Held;
 use mesh_core::signal::{Reading, Signal};
@@ -12,7 +12,7 @@ struct Views<'a> {
 }
 
 impl Signals {
-    /// At most `max`, and how many there are beside them.
+    /// Returns at most `max` signals, and the number of signals left out.
     pub fn shown(&self, max: usize) -> (Vec<Signal>, usize) {
         let state = self.lock();
         if state.total <= max {

@@ -1,7 +1,7 @@
-//! Writes to sled behind the commits.
+//! Writes to sled in the background, after the commits.
 //!
-//! Nothing that was acknowledged depends on sled, so nobody waits for it: what was applied is gathered here, and written
-//! as one batch a moment later. A crash loses at most that moment of it, and the log has it.
+//! No acknowledged write depends on sled, so commits do not wait for it. Applied changes are collected here and written
+//! as one batch shortly afterwards. A crash loses at most those changes, and the log still has them.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -14,12 +14,12 @@ use super::super::fatal::Fatal;
 use super::super::history::Point;
 use super::super::machine::{Changes, Summary};
 
-/// What is gathered for so long is written at once. A write costs sled the same few system calls for one command or
-/// a hundred.
+/// Changes are collected for this long and then written together. A write costs sled the same few system calls for one
+/// command or a hundred.
 const LINGER: Duration = Duration::from_millis(20);
-/// Beyond this, applying waits for the disk.
+/// When more than this is pending, applying waits for the disk.
 const PENDING_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// A record beside its command.
+/// The estimated size of an audit record without its command.
 const RECORD_BYTES: usize = 512;
 
 /// The changes up to a summary.
@@ -35,7 +35,7 @@ impl Batch {
         self.changes.audit.iter().map(|record| record.command.len() + RECORD_BYTES).sum()
     }
 
-    /// One batch that does what `self` and then `next` do.
+    /// Merges two batches into one with the effect of `self` followed by `next`.
     fn then(mut self, next: Self) -> Self {
         self.changes.entities.extend(next.changes.entities);
         self.changes.audit.extend(next.changes.audit);
@@ -62,7 +62,7 @@ struct State {
     /// Batches that were added, and how many of them are written.
     added: u64,
     written: u64,
-    /// Somebody waits for everything to be written.
+    /// The number of callers that are waiting for all batches to be written.
     hurried: usize,
     closed: bool,
     ended: bool,
@@ -108,12 +108,12 @@ impl Later {
 }
 
 impl Drop for Later {
-    /// What was added is written.
+    /// Writes the remaining batches before it returns.
     fn drop(&mut self) {
         self.shared.lock().closed = true;
         self.shared.changed.notify_all();
         if let Some(writer) = self.writer.take() {
-            // Its panic has been told already.
+            // A panic of the writer has already been reported.
             let _ = writer.join();
         }
     }
@@ -143,7 +143,7 @@ impl Shared {
             state.bytes = 0;
             let upto = state.added;
             drop(state);
-            // It has ended the process, or told the test.
+            // A failed write has already ended the process, or called the test's hook.
             if write(&batch).is_err() {
                 return;
             }
@@ -153,7 +153,7 @@ impl Shared {
     }
 }
 
-/// Whoever waits for a writer that has ended waits no longer.
+/// Wakes all waiting callers when the writer ends.
 struct Ending(Arc<Shared>);
 
 impl Drop for Ending {

@@ -5,11 +5,11 @@ use mesh_proto::{ChainHead, v1};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Point {
-    /// Whole segments before it.
+    /// The number of segments before this point.
     pub segments: u64,
-    /// Audit records in them.
+    /// The number of audit records in those segments.
     pub records: u64,
-    /// Of the last of these; 0 without any.
+    /// The index of the last audit record before this point; 0 if there is no record.
     pub index: u64,
     pub hash: Hash32,
 }
@@ -27,7 +27,7 @@ impl Point {
         ChainHead { records: self.records, index: self.index, hash: self.hash }
     }
 
-    /// After one more segment, which ends with `head`.
+    /// The point after the next segment, which ends with `head`.
     pub fn next(&self, head: &ChainHead) -> Self {
         let ChainHead { records, index, hash } = *head;
         Self { segments: self.segments + 1, records, index, hash }

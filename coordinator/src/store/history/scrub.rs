@@ -1,4 +1,4 @@
-//! Taking out of the sealed history what was erased.
+//! Removes erased content from the sealed history.
 
 use std::path::PathBuf;
 
@@ -10,19 +10,19 @@ use super::super::erasure::is_erased;
 use super::{Entry, History, segment};
 
 impl History {
-    /// Says how many erased records are gone from this disk.
+    /// The path of the file that records how many erased records were removed from this disk.
     pub fn scrubbed(&self) -> PathBuf {
         self.dir.join("scrubbed")
     }
 
-    /// Writes each segment anew that has erased content. Its ends stay: they are hashes.
+    /// Rewrites each segment that has erased content. Its start and end points do not change, because they are hashes.
     pub fn scrub(&self, erased: &Erased) -> Result<(), StoreError> {
         for number in 0..self.count() {
             let path = self.path(number);
             if !segment::header(&path).is_ok_and(|header| may_hold(&header, erased)) {
                 continue;
             }
-            // A damaged one is taken from another coordinator.
+            // A damaged segment is fetched from another coordinator instead.
             let Ok(segment) = self.segment(number) else { continue };
             let entries: Vec<Entry> = segment.entries.iter().cloned().map(|entry| entry.without(erased)).collect();
             if entries != segment.entries {

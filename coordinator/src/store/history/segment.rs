@@ -20,7 +20,7 @@ pub struct Segment {
     pub entries: Vec<Entry>,
 }
 
-/// Writes `entries` to `path`, durably but for the directory.
+/// Writes `entries` to `path` and syncs the file, but not its directory.
 pub fn write(path: &Path, before: Point, entries: &[Entry]) -> Result<Point, StoreError> {
     let failed = |source| StoreError::io("write a segment of the history to", path, source);
     let mut head = before.head();
@@ -46,7 +46,7 @@ pub fn write(path: &Path, before: Point, entries: &[Entry]) -> Result<Point, Sto
     Ok(after)
 }
 
-/// The header alone, verified by itself.
+/// Reads only the header, and verifies it against its own checksum.
 pub fn header(path: &Path) -> Result<v1::SegmentHeader, StoreError> {
     let header: v1::SegmentHeader = read_first(path)?;
     check(path, header)
@@ -99,7 +99,7 @@ impl Segment {
     }
 }
 
-/// A run in a line, from its whole.
+/// Summarizes a run for listings.
 pub fn summary(run: &v1::Run) -> v1::RunSummary {
     let plan = run.plan.as_ref();
     let name = |name: Option<&String>| name.cloned().unwrap_or_default();

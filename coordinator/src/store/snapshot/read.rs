@@ -10,9 +10,9 @@ use sha2::{Digest, Sha256};
 use super::super::StoreError;
 use super::CHECKSUM_BYTES;
 
-/// Of one record: an entity with its whole history, or an audit record with its command. The largest run that the core
-/// can hold (64 steps in two directions, 64 intents each, with documents and details of 72 KiB) must be readable. The
-/// checksum comes first, so nothing is allocated on a damaged file's word.
+/// Maximum size of one record: an entity with its whole history, or an audit record with its command. The largest run
+/// that the core can hold (64 steps in two directions, 64 intents each, with documents and details of 72 KiB) must be
+/// readable. The checksum is verified first, so a damaged length never causes an allocation.
 const RECORD_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 const BLOCK_BYTES: usize = 256 * 1024;
 
@@ -73,7 +73,7 @@ impl Reader {
     }
 }
 
-/// The first message alone. Nothing vouches for it but what it holds itself.
+/// Reads only the first message, without verifying the file's checksum.
 pub fn read_first<M: Message + Default>(path: &Path) -> Result<M, StoreError> {
     let failed = |source| StoreError::io("read", path, source);
     let file = File::open(path).map_err(failed)?;

@@ -1,9 +1,9 @@
-//! How mesh.v1 messages stand inside raft-log's records.
+//! How mesh.v1 messages are framed inside raft-log's records.
 //!
-//! raft-log checks a checksum at the end of each record, but finds that end by the lengths inside; and it takes a
-//! record that runs past the end of the file for one that a crash cut short. A damaged length in an acknowledged
-//! record would so be forgiven as a torn write. Hence the frame: a mark of the kind, and the length twice, so that
-//! damage is told from truncation before a length is believed.
+//! raft-log verifies a checksum at the end of each record, but finds that end from the lengths inside the record, and
+//! treats a record that runs past the end of the file as cut short by a crash. A damaged length in an acknowledged
+//! record would thus pass as a torn write. So each frame has a mark of its kind and the length twice, which
+//! distinguishes damage from truncation before the length is trusted.
 
 use std::io::{self, Read, Write};
 
@@ -14,7 +14,7 @@ use raft_log::codeq::{Decode, Encode};
 
 use super::super::position::{Ballot, LogPosition};
 
-/// Larger than any entry that `propose` lets in, small enough to allocate on a damaged file's word.
+/// Larger than any entry that `propose` accepts, and small enough to allocate even if the length is damaged.
 pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 const MARK_POSITION: u8 = 0xA1;

@@ -1,8 +1,8 @@
 //! Group commit: one sync at a time, and the next covers everything that was written meanwhile.
 //!
-//! A write that finds no sync under way asks for one itself, so a single writer waits for nobody. The end of a sync
-//! is told on raft-log's own thread, which must not wait for the log's lock: its holder may wait for that thread to
-//! make room. So a thread of ours asks for the next sync.
+//! If no sync is in progress, a write requests one itself, so a single writer never waits for others. The end of a sync
+//! is reported on raft-log's own thread. That thread must not wait for the log's lock, because the lock's holder may be
+//! waiting for it to make room. So a separate thread requests the next sync.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -16,21 +16,21 @@ pub struct Group {
 
 #[derive(Default)]
 struct State {
-    /// Written, and covered by no sync that was asked for.
+    /// Writes that no requested sync covers yet.
     waiting: Vec<Synced>,
     under_way: bool,
     closed: bool,
 }
 
 pub enum Turn {
-    /// Ask for a sync now, in the name of these.
+    /// The caller must request a sync now, for these writes.
     Sync(Vec<Synced>),
-    /// The next sync covers it.
+    /// The next sync covers the write.
     Wait,
 }
 
 impl Group {
-    /// For a writer that holds the log's lock.
+    /// Adds a write to the next sync. The caller must hold the log's lock.
     pub fn join(&self, synced: Synced) -> Turn {
         let mut state = self.lock();
         if state.under_way {
@@ -57,7 +57,7 @@ impl Group {
         self.changed.notify_one();
     }
 
-    /// Waits until a sync is due; false when there will be none any more.
+    /// Waits until a sync is due. Returns false when the group is closed and no write is waiting.
     pub fn wait(&self) -> bool {
         let due = |state: &mut State| match state.closed {
             true => false,
@@ -67,8 +67,8 @@ impl Group {
         !(state.closed && state.waiting.is_empty())
     }
 
-    /// Everyone who waits, for a sync that is asked for under the log's lock, which the caller holds. Nobody, if
-    /// another writer took them along meanwhile.
+    /// Takes all waiting writes for a sync that the caller requests while holding the log's lock. Empty if another
+    /// writer has taken them meanwhile.
     pub fn take(&self) -> Vec<Synced> {
         let mut state = self.lock();
         let all = std::mem::take(&mut state.waiting);

@@ -1,10 +1,10 @@
 //! How far the log is known to have reached, in a file of its own.
 //!
-//! A log that was cut short looks like one whose last write a crash has interrupted: its end is dropped, which harms
-//! nobody, unless it had been acknowledged. Only a second file can tell. It says, at most [`EVERY`] later, what had been
-//! synced; a log that ends before that has lost what it promised, and is refused.
+//! A truncated log looks like one whose last write was interrupted by a crash. Dropping its end is harmless unless that
+//! end was acknowledged, and only a second file can show this. The file records what was synced, at most [`EVERY`]
+//! later. A log that ends before that position has lost acknowledged data and is refused.
 //!
-//! Two slots are written in turn, each with a checksum: one that a power cut has torn leaves the other.
+//! Two slots are written in turn, each with a checksum: if a power cut tears one, the other remains.
 
 use std::fs::File;
 use std::io;
@@ -21,37 +21,38 @@ use sha2::{Digest, Sha256};
 use super::super::fatal::Fatal;
 use super::super::position::{Ballot, LogPosition};
 
-/// Beside every commit it would be a second fsync; so late it costs nothing, and what it misses is a second's commits.
+/// Writing the file on every commit would add a second fsync. At this interval it costs almost nothing, and misses at
+/// most one second of commits.
 const EVERY: Duration = Duration::from_secs(1);
-/// A sector, so that a slot is written as a whole or damages no other.
+/// One sector, so that a torn write of one slot cannot damage the other.
 const SLOT_BYTES: usize = 512;
 const SLOTS: u64 = 2;
 const CHECKSUM_BYTES: usize = 32;
 const NUMBER_BYTES: usize = 8;
 
-/// What was synced: everything up to these.
+/// The vote and the last entry up to which the log was synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
     pub vote: Option<Ballot>,
     pub last: Option<LogPosition>,
 }
 
-/// When it is noted how far the log was synced.
+/// When the synced position is written to the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Noting {
-    /// A moment later, on a thread.
+    /// Shortly afterwards, on a background thread.
     Later,
-    /// By whoever tells of it.
+    /// Immediately, by the thread that reports the sync.
     AtOnce,
 }
 
-/// Keeps the file; notes what is new once more when dropped.
+/// Maintains the file, and writes the latest position when dropped.
 pub struct Reached {
     shared: Arc<Shared>,
     writer: Option<JoinHandle<()>>,
 }
 
-/// Passed along with a write, to say when that is synced.
+/// Accompanies a write, to report when that write is synced.
 #[derive(Clone)]
 pub struct Reaching {
     shared: Arc<Shared>,
@@ -74,7 +75,7 @@ struct Slots {
 }
 
 struct State {
-    /// One more with every truncation: what was written before that no longer counts.
+    /// Incremented by every truncation, so that syncs of earlier writes are ignored.
     epoch: u64,
     synced: Reach,
     noted: Reach,
@@ -82,7 +83,7 @@ struct State {
 }
 
 impl Reached {
-    /// Opens the file or makes it. Returns what the log had reached, by its account.
+    /// Opens or creates the file. Returns the position that the file says the log had reached.
     pub fn open(path: &Path, fatal: Fatal) -> io::Result<(Self, Reach)> {
         Self::open_noting(path, fatal, Noting::Later)
     }
@@ -117,7 +118,7 @@ impl Reached {
         Reaching { epoch: self.shared.state().epoch, shared: Arc::clone(&self.shared), reach }
     }
 
-    /// The log is about to be truncated to `reach`: durable when this returns.
+    /// Lowers the recorded position to `reach` before the log is truncated. Durable when this returns.
     pub fn lower(&self, reach: Reach) -> io::Result<()> {
         let mut slots = self.shared.slots();
         {
@@ -134,7 +135,7 @@ impl Drop for Reached {
         self.shared.state().ends = true;
         self.shared.changed.notify_all();
         if let Some(writer) = self.writer.take() {
-            // A writer that panicked has nothing more to say.
+            // A panic of the writer needs no further handling.
             let _ = writer.join();
         }
     }
@@ -210,7 +211,8 @@ impl Slots {
     }
 }
 
-/// Checksum, number, vote, last: two length-delimited mesh.v1 messages, each left empty where there is none.
+/// Encodes a slot: checksum, number, vote and last entry. The last two are length-delimited mesh.v1 messages, empty if
+/// absent.
 fn encode(number: u64, reach: &Reach) -> io::Result<Vec<u8>> {
     let mut body = number.to_be_bytes().to_vec();
     reach.vote.map(v1::RaftVote::from).unwrap_or_default().encode_length_delimited(&mut body)?;
@@ -233,7 +235,7 @@ fn decode(slot: &[u8]) -> Option<(u64, Reach)> {
     Some((number, Reach { vote: vote.try_into().ok(), last: last.try_into().ok() }))
 }
 
-/// The newer of the good slots. A file that never held one is new; one that holds no good one any more is damaged.
+/// Reads the newer of the valid slots. A file that never held a valid slot is new; one that has lost both is damaged.
 fn read(file: &File) -> io::Result<(u64, Reach)> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut io::Read::take(file, (SLOT_BYTES as u64) * SLOTS), &mut bytes)?;
@@ -245,7 +247,7 @@ fn read(file: &File) -> io::Result<(u64, Reach)> {
     }
 }
 
-/// Where it lies: beside the directory of the log.
+/// The path of the file, next to the log's directory.
 pub fn path(log: &Path) -> PathBuf {
     log.with_extension("reached")
 }

@@ -1,8 +1,8 @@
 //! A write that a power cut has torn.
 //!
-//! The file may have its new length before all of its data has reached the disk: what is missing reads as zeros, within the
-//! last records or at their end. raft-log forgives a record that is missing from its first byte on, or that runs past the
-//! end; this finds the others. Whether anything was cut off that had been acknowledged is for `log.reached` to say.
+//! The file may have its new length before all of its data has reached the disk: what is missing reads as zeros, within
+//! the last records or at their end. raft-log tolerates a record that is missing from its first byte on, or that runs
+//! past the end; this module finds the other cases. `log.reached` shows whether any acknowledged data was cut off.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
@@ -13,20 +13,20 @@ use raft_log::codeq::Decode;
 
 use super::{MeshLog, READ_BUFFER_BYTES};
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
-/// Of a record's type, with which it begins: no type is zero.
+/// The size of the type field that begins a record. No type is zero.
 const TYPE_BYTES: usize = 4;
-/// Of a record's checksum, which is its end.
+/// The size of the checksum that ends a record.
 const CHECKSUM_BYTES: usize = 8;
 
-/// Cuts a torn write off the newest chunk of the log in `dir`. False if there is none.
+/// Cuts a torn write off the newest chunk of the log in `dir`. Returns false if no write is torn.
 pub fn cut(dir: &Path) -> io::Result<bool> {
     let Some(chunk) = newest(dir)? else { return Ok(false) };
     let Some(start) = first_unreadable(&chunk)? else { return Ok(false) };
     let bytes = fs::read(&chunk)?;
     let tail = usize::try_from(start).ok().and_then(|start| bytes.get(start..)).unwrap_or_default();
-    // Sectors are those of the file, not of the record.
+    // Sectors are aligned to the file, not to the record.
     let first_whole = usize::try_from(start.next_multiple_of(SECTOR_BYTES as u64) - start).unwrap_or(usize::MAX);
     let (first, others) = tail.split_at(first_whole.min(tail.len()));
     // In a sector that was written before, only what is new is missing.
@@ -50,7 +50,7 @@ fn newest(dir: &Path) -> io::Result<Option<PathBuf>> {
     Ok(paths.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "wal")).max())
 }
 
-/// Where the first record begins that cannot be read.
+/// The offset of the first record that cannot be read.
 fn first_unreadable(chunk: &Path) -> io::Result<Option<u64>> {
     let mut reader = Counted { inner: BufReader::with_capacity(READ_BUFFER_BYTES, File::open(chunk)?), read: 0 };
     loop {
