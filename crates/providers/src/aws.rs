@@ -1,5 +1,5 @@
-//! AWS, one service a file; what leaves these files is plain values. RDS, Route 53, DynamoDB and SNS are called with AWS's
-//! SDKs, each named in its own file alone, and all other services with [`plain::Plain`].
+//! AWS clients, one file per service; they return plain values. RDS, Route 53, DynamoDB and SNS are called with AWS's
+//! SDKs, each used only in its own file, and all other services with [`plain::Plain`].
 
 pub(crate) mod apigateway;
 pub(crate) mod bearer;

@@ -1,7 +1,7 @@
 //! `aws SERVICE OPERATION --option value` without an installed AWS command line, for the commands of manifests.
 //!
-//! The options, the output and the exit codes are those of the AWS command line, version 2. What is not supported is refused
-//! when a step is checked, by [`refusal`]. docs/steps.md lists it.
+//! The options, the output and the exit codes are those of the AWS command line, version 2. Anything unsupported is
+//! refused when a step is checked, by [`refusal`]. docs/steps.md lists it.
 
 use std::io::Write;
 
@@ -38,7 +38,7 @@ enum Failed {
 }
 
 impl Failed {
-    /// As the AWS command line ends.
+    /// The same exit codes as the AWS command line.
     fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 252,
@@ -61,7 +61,7 @@ impl Failed {
 
 /// Why `aws` with these arguments cannot run here. They may have `${NAME}` for the output of an earlier step.
 pub fn refusal(arguments: &[String]) -> Option<String> {
-    // A digit is a text, a number and JSON.
+    // A digit is a safe placeholder: it is valid as text, as a number and as JSON.
     let filled: Result<Vec<_>, _> = arguments.iter().map(|word| words::fill(word, |_| Some("0".to_owned()))).collect();
     let reason = Command::read(&filled.ok()?, Files::Unread).err()?;
     Some(format!("{}; an installed AWS command line may have it: set `path` in `[programs.aws]`", reason.reason()))
@@ -71,7 +71,7 @@ pub fn refusal(arguments: &[String]) -> Option<String> {
 pub async fn run(arguments: &[String]) -> u8 {
     match carried_out(arguments).await {
         Ok(printed) => {
-            // Whoever does not want the output has closed the pipe.
+            // A write error only means that the reader has closed the pipe.
             let _ = std::io::stdout().lock().write_all(printed.as_bytes());
             0
         }

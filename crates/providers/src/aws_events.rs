@@ -19,11 +19,11 @@ use crate::aws::error::ReadError;
 use crate::aws::sqs::Sqs;
 use crate::config::ProvidersConfig;
 
-/// What is not taken from the queue within this time comes again.
+/// A received message that is not deleted within this time is delivered again.
 const HIDDEN: Duration = Duration::from_secs(120);
-/// A table that is throttled keeps no event waiting for longer.
+/// The time limit for a call to the table, so that a throttled table does not delay an event for longer.
 const TABLE_MAX: Duration = Duration::from_secs(2);
-/// As the runbook's table has it: DynamoDB removes an item a while after this.
+/// The lifetime of an item, the same as in the runbook's table. DynamoDB removes the item some time after that.
 const ITEM_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 const KEY: &str = "communicationId";
 const WRITTEN_AT: &str = "timestamp";
@@ -46,25 +46,27 @@ pub struct AwsEventsConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
     pub receipt: String,
-    /// The event's `communicationId` and what AWS says of it; or why this is none.
+    /// The event's `communicationId` and its details, or why the message is not a valid event.
     pub event: Result<(String, AwsFacts), String>,
-    /// Since AWS published the event, by this host's clock. None: the event has no time, or one in the future.
+    /// The time since AWS published the event, by this host's clock. `None` if the event has no time, or one in the
+    /// future.
     pub age: Option<Duration>,
 }
 
-/// What an agent asks of the outside about these events. Errors are for people.
+/// The external calls that an agent makes for these events. Errors are messages for people.
 #[async_trait]
 pub trait Inbox: Send + Sync {
     /// Waits for up to 20 s.
     async fn receive(&self) -> Result<Vec<Received>, String>;
     async fn delete(&self, receipt: &str) -> Result<(), String>;
-    /// Who notified people without the mesh, by the table.
+    /// Looks up in the table who notified people without the mesh.
     async fn known(&self, id: &str) -> Result<Known, String>;
-    /// Enters an event that the mesh has, unless it is there.
+    /// Adds an event that the mesh has committed to the table, unless it is already there.
     async fn enter(&self, id: &str) -> Result<(), String>;
-    /// Enters it for an agent that is about to notify people without the mesh. False: it was there.
+    /// Adds the event for an agent that is about to notify people without the mesh. Returns false if it was already
+    /// there.
     async fn claim(&self, id: &str, agent: &str) -> Result<bool, String>;
-    /// The agent has notified people.
+    /// Records that the agent has notified people.
     async fn confirm(&self, id: &str, agent: &str) -> Result<(), String>;
     /// Removes the agent's claim: it could notify nobody.
     async fn take_back(&self, id: &str, agent: &str) -> Result<(), String>;
@@ -99,7 +101,7 @@ impl AwsInbox {
         self.url.get_or_try_init(|| self.sqs.url(&self.config.queue)).await.map(String::as_str)
     }
 
-    /// Writes the event's entry. `new`: only if there is none. False: there was one.
+    /// Writes the event's entry. With `new`, writes only if no entry exists, and returns false if one does.
     async fn put(&self, id: &str, by: Option<(&str, &str)>, new: bool) -> Result<bool, String> {
         let Some(table) = &self.config.table else { return Ok(true) };
         let now = since_1970();
@@ -195,12 +197,13 @@ fn read(body: &str) -> Result<(String, AwsFacts), String> {
     }
     let detail = event.get("detail").ok_or("it has no detail")?;
     let word = |key: &str| clip(&of(detail, key), WORD_LEN_MAX, |c| c.is_ascii_graphic() || c == ' ');
-    // AWS splits an event with many resources. The pages differ in those alone, and in the number that ends their ids.
+    // AWS splits an event with many resources into pages. They differ only in the resources and in the number that ends
+    // their ids.
     let page = of(detail, "page");
     if !matches!(page.as_str(), "" | "1") {
         return Err(format!("it is page {page} of an event that its first page reports"));
     }
-    // Events of before 2023 have none: their ARN is the same in both regions.
+    // Events from before 2023 have no `communicationId`. Their ARN is the same in both regions, so it is used instead.
     let id = Some(word("communicationId")).filter(|id| !id.is_empty()).unwrap_or_else(|| word("eventArn"));
     if id.is_empty() || id.contains(' ') {
         return Err("it has no communicationId".to_owned());
@@ -222,7 +225,7 @@ fn read(body: &str) -> Result<(String, AwsFacts), String> {
     ))
 }
 
-/// At most so many bytes, of whole characters.
+/// Truncates to at most `bytes_max` bytes, at a character boundary.
 fn clip(text: &str, bytes_max: usize, allowed: impl Fn(char) -> bool) -> String {
     let text: String = text.chars().filter(|c| allowed(*c)).collect();
     text.get(..text.floor_char_boundary(bytes_max)).unwrap_or_default().to_owned()

@@ -1,7 +1,9 @@
-//! Who still reaches the load balancers of a region that a service has left, by the requests that CloudWatch counts.
+//! Measures how much traffic still reaches the load balancers of a region that a service has left, from CloudWatch's
+//! metrics.
 //!
-//! An Application Load Balancer publishes requests, a Network Load Balancer open flows; neither publishes anything while there are
-//! none. Both are up to three minutes late. So a region counts as left after four quiet minutes, not after one.
+//! An Application Load Balancer publishes requests, a Network Load Balancer open flows; neither publishes anything
+//! while there is no traffic. Both metrics are up to three minutes late. So a region counts as left after four quiet
+//! minutes, not after one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,13 +18,13 @@ use crate::aws::cloudwatch::{CloudWatch, Point, Series};
 use crate::aws::error::ReadError;
 
 const MINUTE: Duration = Duration::from_secs(60);
-/// What the service had before is the busiest minute of this time.
+/// The service's earlier traffic is taken from the busiest minute of this period.
 const BEFORE: Duration = Duration::from_secs(3600);
 /// The publisher's delay, and one whole minute.
 const QUIET: Duration = Duration::from_secs(240);
 const DIMENSION: &str = "LoadBalancer";
 
-/// What one kind of load balancer publishes.
+/// The metric that one kind of load balancer publishes.
 struct Published {
     namespace: &'static str,
     metric: &'static str,
@@ -60,7 +62,7 @@ pub(crate) async fn observe(
     for balancer in balancers {
         let Some(metrics) = metrics_of(balancer) else { continue };
         let published = published_of(metrics);
-        // The minute that has not ended looks like less load.
+        // The current minute is incomplete and would understate the load.
         let until = whole_minute(now);
         match read(cloudwatch, metrics, published, until.minus(BEFORE), until).await {
             Ok(points) => all.push((published.noun, left(&points, now))),
@@ -74,7 +76,7 @@ pub(crate) async fn observe(
     judge(&all, from, percent)
 }
 
-/// What came to a load balancer between two whole minutes: its requests, or what else it counts.
+/// A load balancer's traffic between two whole minutes: its requests, or whatever its metric counts.
 pub(crate) async fn counted(
     cloudwatch: &CloudWatch,
     balancer: &str,

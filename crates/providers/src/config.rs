@@ -1,4 +1,4 @@
-//! What the providers are told about the world they look at.
+//! The configuration of the providers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,7 +38,7 @@ pub struct ProvidersConfig {
     /// The name servers of zones that agents answer, by the zone's name.
     #[serde(default)]
     pub name_servers: BTreeMap<String, BTreeMap<String, SocketAddr>>,
-    /// Where the files lie that manifests name: passwords, tokens, authorities.
+    /// The directory of the files that manifests name: passwords, tokens, authorities.
     #[serde(default)]
     pub credentials_dir: Option<PathBuf>,
     #[serde(default)]
@@ -52,7 +52,8 @@ pub struct ProvidersConfig {
     /// By name.
     #[serde(default)]
     pub programs: BTreeMap<String, ProgramConfig>,
-    /// Starts a program so that it ends with this process: `FILE run-program PROGRAM ARGUMENTS`. None: nothing sees to it.
+    /// Starts a program so that it ends with this process: `FILE run-program PROGRAM ARGUMENTS`. With `None` a program
+    /// may outlive this process.
     #[serde(skip)]
     pub supervisor: Option<PathBuf>,
 }
@@ -63,10 +64,10 @@ pub struct ProvidersConfig {
 pub struct AwsConfig {
     /// One endpoint for all services: the double, moto.
     pub endpoint_url: Option<String>,
-    /// Both or none.
+    /// Set both the key id and the secret, or neither.
     pub access_key_id: Option<String>,
     pub secret_access_key: Option<String>,
-    /// Taken for calls to Route 53 alone, where the zones are in another account.
+    /// The role that is assumed only for calls to Route 53, if the zones are in another account.
     pub route53_role_arn: Option<String>,
     /// Bound on one call; set from `[timing]`.
     #[serde(skip)]

@@ -8,12 +8,12 @@ use mesh_core::manifest::PostgresInstance;
 
 use crate::Providers;
 
-/// Numbers that differ may differ by what is on its way.
+/// The pause before counting again. Counts may differ only because writes are still being replicated.
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
-/// What took longer is not counted twice in a row.
+/// A count that took longer than this is not repeated immediately.
 const AGAIN_WITHIN: Duration = Duration::from_secs(5);
 
-/// What is counted: here, and in the region that is active.
+/// The things to count, in this region and in the active region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Count {
     /// A resource of a kind that has items.
@@ -23,7 +23,8 @@ pub enum Count {
 }
 
 impl Providers {
-    /// Items there, and here. Where they differ it is looked once more, after what was on its way has arrived.
+    /// Counts the items in the active region and here. If the counts differ, counts once more after replication has had
+    /// time to catch up.
     pub async fn count(&self, count: &Count) -> Result<(u64, u64), String> {
         let began = Instant::now();
         let (there, here) = self.count_once(count).await?;

@@ -28,12 +28,12 @@ const CNAMES_MAX: usize = 8;
 const ADDRESSES_MAX: usize = 16;
 /// As many as resolv.conf(5) has.
 const NAMESERVERS_MAX: usize = 3;
-/// A resolver that is well answers within it, and the next one is spared.
+/// The delay before the next resolver is asked. A healthy resolver answers within it.
 const STAGGER: Duration = Duration::from_millis(200);
-/// Lookups of the system that are under way at once: each holds a thread, for long where no resolver answers.
+/// Maximum number of concurrent system lookups. Each holds a thread, for a long time if no resolver answers.
 const SYSTEM_LOOKUPS_MAX: usize = 32;
 
-/// Looks names up at the given servers, or as the system does when there are none.
+/// Resolves names at the given servers, or with the system's resolver if no server is given.
 #[derive(Clone, Debug)]
 pub struct Resolver {
     nameservers: Arc<[SocketAddr]>,
@@ -45,7 +45,8 @@ impl Resolver {
         Self { nameservers: nameservers.into(), by_system: Arc::new(Semaphore::new(SYSTEM_LOOKUPS_MAX)) }
     }
 
-    /// The addresses of `host` now; at least one. That there is none is the target's trouble; that nobody answers is not.
+    /// The current addresses of `host`; at least one. A host without an address counts against the target; a resolver
+    /// that does not answer does not.
     pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, Trouble> {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         if let Ok(ip) = bare.parse::<IpAddr>() {
@@ -61,7 +62,7 @@ impl Resolver {
             self.of_any(|server| by_server(server, host)).await
         };
         found.map_err(|trouble| match trouble {
-            // Whoever answered is a resolver, not the host.
+            // The answer came from a resolver, not from the host.
             Trouble::Target(reason) | Trouble::Answered(reason) => {
                 Trouble::Target(format!("{host} does not resolve: {reason}"))
             }
@@ -91,13 +92,14 @@ impl Resolver {
         Ok(self.with_servers().await?.nameservers.iter().copied().take(NAMESERVERS_MAX).collect())
     }
 
-    /// The system's own lookup answers with addresses alone; its servers say more.
+    /// A resolver with explicit servers. The system's lookup returns only addresses, so other queries go to its servers
+    /// directly.
     async fn with_servers(&self) -> Result<Self, Trouble> {
         let configured = if self.nameservers.is_empty() { system::nameservers().await? } else { Vec::new() };
         Ok(if configured.is_empty() { self.clone() } else { Self::new(configured) })
     }
 
-    /// Each server a little after the one before it; the first that knows counts.
+    /// Asks each server shortly after the previous one, and returns the first successful answer.
     async fn of_any<T, F>(&self, ask: impl Fn(SocketAddr) -> F) -> Result<T, Trouble>
     where
         F: Future<Output = Result<T, Trouble>>,
@@ -128,12 +130,14 @@ impl Resolver {
     }
 }
 
-/// The values of `name` as `server` itself has them, without any where there are none. Names without the final dot.
+/// The values of `name` according to `server`; empty if it has no such record. Names are returned without the final
+/// dot.
 pub(crate) async fn values(server: SocketAddr, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
     ask(server, &parsed(name)?, kind, true).await.map(|response| answer::values(&response, kind))
 }
 
-/// The values of the TXT record `name` as `server` answers, each with its strings joined; empty if there is none.
+/// The values of the TXT record `name` as `server` answers, each with its strings joined; empty if there is no such
+/// record.
 pub(crate) async fn txt(server: SocketAddr, name: &str) -> Result<Vec<String>, String> {
     let response = ask(server, &parsed(name)?, RecordType::TXT, false).await?;
     Ok(answer::texts(&response))
@@ -163,7 +167,7 @@ async fn follow(server: SocketAddr, host: &str, kind: RecordType) -> Result<Vec<
     Err(Trouble::Target(format!("more than {CNAMES_MAX} CNAMEs")))
 }
 
-/// What a server does not answer counts against that server.
+/// Queries one server. A missing answer counts against that server.
 async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -> Result<Message, Trouble> {
     let mut query = Message::query();
     query.metadata.recursion_desired = recurse;
@@ -176,7 +180,7 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -
     }
 }
 
-/// A name as people write it. One that a server gave is asked for as it came: its text may not be one.
+/// Parses a name that a person wrote. A name from a server is queried as received, because its text may not parse.
 pub(crate) fn parsed(name: &str) -> Result<Name, Trouble> {
     let mut parsed = Name::from_ascii(name).map_err(|error| Trouble::Own(format!("{name} is no DNS name: {error}")))?;
     parsed.set_fqdn(true);

@@ -1,4 +1,5 @@
-//! One HTTP request over a fresh connection. It tells apart what was certainly not delivered from what may have been.
+//! One HTTP request over a fresh connection. Errors distinguish a request that was certainly not delivered from one
+//! that may have been.
 
 use std::net::SocketAddr;
 
@@ -18,7 +19,7 @@ pub(crate) struct Answer {
     pub address: SocketAddr,
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// Empty if it is longer than was asked for, or did not come.
+    /// Empty if the body exceeded the limit or did not arrive.
     pub body: Bytes,
 }
 
@@ -28,7 +29,7 @@ pub(crate) enum Failed {
     Unknown(String),
 }
 
-/// To whom `url` leads. `ca_file`: authorities beside the system's.
+/// Connects to the host of `url`. `ca_file` names authorities in addition to the system's.
 pub(crate) async fn dial(
     dialer: &Dialer,
     url: &Url,
@@ -62,7 +63,7 @@ pub(crate) fn port(url: &Url) -> u16 {
     url.port().unwrap_or(default)
 }
 
-/// What a `Host` header has.
+/// The value of the `Host` header.
 pub(crate) fn authority(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
     url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
@@ -82,7 +83,7 @@ pub(crate) async fn exchange(
     let (mut sender, connection) = handshake.await.map_err(|error| Failed::NotSent(said(error)))?;
     let mut driving = JoinSet::new();
     driving.spawn(async move {
-        // What ends the connection early ends the request, too, and is reported there.
+        // An error that ends the connection also fails the request, and is reported there.
         let _ = connection.await;
     });
     let late = |millis| Failed::Unknown(format!("no answer from {address} within {millis} ms"));

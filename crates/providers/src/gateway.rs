@@ -1,9 +1,9 @@
-//! Stages of HTTP APIs: closed by limits of 0, opened with what they had. One UpdateStage does it all, and writes or
-//! takes away a note of the former limits with it, so that a lost reply leaves nothing half done and another run, weeks
-//! later, knows what to put back.
+//! Stages of HTTP APIs. A stage is closed by setting its limits to 0, and opened by restoring them. A single
+//! UpdateStage changes the limits and writes or removes a note of the former ones. So a lost reply leaves nothing half
+//! done, and another run can restore the limits weeks later.
 //!
-//! AWS keeps limits "on a best-effort basis" ("Throttle requests to your HTTP APIs"), so what is read back is what was
-//! asked for, and no proof that nothing comes through.
+//! AWS enforces limits "on a best-effort basis" ("Throttle requests to your HTTP APIs"), so the read-back shows the
+//! requested limits, and does not prove that no request gets through.
 
 use std::collections::BTreeMap;
 
@@ -89,13 +89,13 @@ fn decide(job: &Job, found: &Stage) -> Observation {
     closed(found, note, generation)
 }
 
-/// Every limit is 0, and the note of what they were is of this generation, if there is one.
+/// The stage is closed when every limit is 0 and the note of the former limits, if any, belongs to this generation.
 fn closed(found: &Stage, note: Option<Note>, generation: u64) -> Observation {
     let all_closed = found.default.is_closed() && found.routes.values().all(Limits::is_closed);
     if all_closed && note.as_ref().is_none_or(|note| note.generation == generation) {
         return Observation::Satisfied { read_back: read_back(found, note.as_ref()) };
     }
-    // What somebody set since an earlier close is newer than what that one noted.
+    // Limits that someone set after an earlier close are newer than those that the close recorded.
     let mut noted = note.unwrap_or_default();
     noted.generation = generation;
     if !found.default.is_closed() {
@@ -112,7 +112,7 @@ fn closed(found: &Stage, note: Option<Note>, generation: u64) -> Observation {
     }
 }
 
-/// What the close noted is in force where it was still 0, and the note is gone.
+/// The stage is open when the recorded limits have replaced those that were still 0, and the note is removed.
 fn opened(found: &Stage, note: Option<&Note>, open: Throttle) -> Observation {
     if note.is_none() && !found.default.is_stopped() {
         return Observation::Satisfied { read_back: read_back(found, None) };
@@ -125,12 +125,12 @@ fn opened(found: &Stage, note: Option<&Note>, open: Throttle) -> Observation {
     let noted = note.and_then(|note| note.default);
     let default = match found.default.is_stopped() {
         true => found.default.with(noted).or(declared),
-        // Somebody has opened it since: that is theirs.
+        // Someone has opened the stage since, so their limits are kept.
         false => found.default,
     };
     let former = |key: &String, limits: &Limits| match note.and_then(|note| note.routes.get(key)) {
         Some(former) if limits.is_closed() => limits.with(Some(*former)).or(default).or(declared),
-        // Closed before the fence was, or changed since.
+        // The route was already closed before the fence, or has been changed since.
         Some(_) | None => *limits,
     };
     let routes = found.routes.iter().map(|(key, limits)| (key.clone(), former(key, limits))).collect();
@@ -158,12 +158,12 @@ impl Limits {
         self.rate == Some(0.0) && self.burst == Some(0)
     }
 
-    /// Nothing, or nothing more after a first burst.
+    /// Whether the limits admit no requests, or no more after a first burst.
     fn is_stopped(&self) -> bool {
         self.rate == Some(0.0) || self.burst == Some(0)
     }
 
-    /// These former limits instead; none where nothing was noted.
+    /// Replaces the limits with the former ones. A limit that was not recorded is unset.
     fn with(self, former: Option<Self>) -> Self {
         Self {
             rate: former.and_then(|former| former.rate),
@@ -172,7 +172,7 @@ impl Limits {
         }
     }
 
-    /// A limit cannot be taken away again, only set: where there was none, that of `other`.
+    /// Fills unset limits from `other`, because a limit can only be changed, not removed.
     fn or(self, other: Self) -> Self {
         Self { rate: self.rate.or(other.rate), burst: self.burst.or(other.burst), metrics: self.metrics }
     }

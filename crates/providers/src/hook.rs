@@ -1,9 +1,9 @@
-//! The operator's own commands on the agent's host. A manifest names one; what it is stands in the agent's configuration
-//! alone, as a program and its arguments: nothing of a manifest is ever part of a command line.
+//! The operator's own commands on the agent's host. A manifest only names a hook. Its program and arguments are defined
+//! in the agent's configuration, so no text from a manifest is ever part of a command line.
 //!
-//! A command sees a bare environment that says what is wanted: `MESH_SERVICE`, `MESH_REGION`, `MESH_GENERATION`, `MESH_RUN`,
-//! `MESH_KEY` (the same for every attempt), `MESH_STEP` and `MESH_HOOK`. It is to refuse a generation that is older than what it did
-//! last, and to end in its time: then it is killed, with all that it started.
+//! A command sees a minimal environment that describes the request: `MESH_SERVICE`, `MESH_REGION`, `MESH_GENERATION`,
+//! `MESH_RUN`, `MESH_KEY` (the same for every attempt), `MESH_STEP` and `MESH_HOOK`. It must refuse a generation older
+//! than the last one that it handled. If it exceeds its timeout, it is killed with all its child processes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::process::{self, Ended, Failed, PATH, exit};
 const HOOKS_MAX: usize = 32;
 const WORDS_MAX: usize = 64;
 const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=50_000;
-/// Of the check.
+/// Exit codes of the check command.
 const CLOSED: i32 = 0;
 const OPEN: i32 = 1;
 
@@ -33,9 +33,9 @@ pub struct HookConfig {
     pub fence: Vec<String>,
     /// Opens it again.
     pub unfence: Vec<String>,
-    /// Changes nothing: 0 it is closed, 1 it is open, anything else that it cannot be told.
+    /// A read-only command. Exit code 0 means closed, 1 means open, and any other code means unknown.
     pub check: Vec<String>,
-    /// Milliseconds for each.
+    /// The timeout of each command, in milliseconds.
     #[serde(default = "timeout_default")]
     pub timeout: u64,
 }
@@ -44,7 +44,7 @@ const fn timeout_default() -> u64 {
     5_000
 }
 
-/// What is wrong with the tables, if anything.
+/// Validates the hooks' configuration, and returns the first problem.
 pub fn fault(hooks: &BTreeMap<String, HookConfig>) -> Option<String> {
     if hooks.len() > HOOKS_MAX {
         return Some(format!("at most {HOOKS_MAX} hooks"));
@@ -90,7 +90,7 @@ impl Hooks {
         let command = if closing { &hook.fence } else { &hook.unfence };
         match run(command, job, name, hook.timeout).await {
             Ok(ended) if ended.code() == Some(0) => CallResult::Accepted { reference: job.key.clone() },
-            // It may have done all of it or nothing: the check tells.
+            // A failed command may have done everything or nothing; the check finds out.
             Ok(ended) => CallResult::Unknown { reason: format!("{name} {}{}", exit(ended.code()), ended.said) },
             Err(Failed::NotStarted(reason)) => CallResult::NotApplied { reason: format!("{name}: {reason}") },
             Err(failed) => CallResult::Unknown { reason: format!("{name}: {failed}") },

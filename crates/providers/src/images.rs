@@ -1,4 +1,4 @@
-//! A standby that pulls its images from the region which is lost starts nothing.
+//! Warns about images from another region's registry. If that region is lost, the standby cannot start anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ pub(crate) fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<Str
     images.filter_map(ecr::region_of).map(str::to_owned).collect()
 }
 
-/// `of`: what runs in `here`, each with the regions of its images. What helps stands after the semicolon.
+/// Warns about images from other regions. `of` lists the workloads in `here`, each with the regions of its images. The
+/// remedy follows the semicolon.
 pub(crate) fn from_elsewhere<'a>(
     of: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>,
     here: &RegionId,

@@ -20,7 +20,7 @@ use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
 use crate::probe::AwsResource;
 
-/// What a module does for its resource.
+/// The operations that a module implements for its kind of resource.
 trait Provided: Declares + Sized {
     const CODES: Codes = Codes::NONE;
 
@@ -32,13 +32,13 @@ trait Provided: Declares + Sized {
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError>;
 
-    /// `before`: what the look that asked for the call left. A kind whose steps change nothing has no call.
+    /// `before` comes from the observation that asked for the call. A kind whose steps change nothing has no call.
     async fn call(_: &Aws, job: &Job, _: &Deed<Self, Self::Does>, _before: &str) -> CallResult {
         CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", job.action.name()) }
     }
 
-    /// What is in this region, for `meshctl import`. A kind whose draft needs more than its keys has a list of its own in
-    /// the inventory, and returns nothing.
+    /// Lists the resources in this region, for `meshctl import`. A kind whose draft needs more than its keys has a list
+    /// of its own in the inventory, and returns nothing.
     async fn discover(_: &Aws) -> Result<Listed<Thing>, ReadError> {
         Ok(Listed { items: Vec::new(), more: false })
     }
@@ -53,18 +53,18 @@ trait Provided: Declares + Sized {
         Err(ReadError::NotFound(format!("{} has no items", Self::KEY)))
     }
 
-    /// What a check of kind `aws-status` asks about in a region.
+    /// The resource that a check of kind `aws-status` asks about in a region.
     fn status(&self, _: &RegionId) -> Option<AwsResource> {
         None
     }
 
-    /// What `meshctl doctor` adds to a look that succeeded.
+    /// Extra advice that `meshctl doctor` gives after a successful check.
     fn advice(_: &Deed<Self, Self::Does>, _subject: &str, _read_back: &str) -> Option<Finding> {
         None
     }
 }
 
-/// What the clients of all kinds are made from.
+/// The settings from which the clients of all kinds are built.
 pub(crate) struct Aws {
     config: SdkConfig,
     region: RegionId,
@@ -151,7 +151,7 @@ impl Aws {
         Self { config: config.clone(), region: region.clone(), call_timeout, metric_period_s, kubernetes }
     }
 
-    /// For clients of this region; of another one, which may be the dead one, with short deadlines.
+    /// The configuration for clients of `region`. Another region may be down, so it gets short deadlines.
     fn config(&self, region: &RegionId) -> SdkConfig {
         if *region == self.region { self.config.clone() } else { elsewhere(&self.config, region, self.call_timeout) }
     }
@@ -160,28 +160,29 @@ impl Aws {
         CloudWatch::new(&self.config(region), self.metric_period_s)
     }
 
-    /// Of metrics that AWS itself publishes.
+    /// The period of the metrics that AWS itself publishes.
     fn metric_period(&self) -> Duration {
         Duration::from_secs(u64::from(self.metric_period_s))
     }
 }
 
-/// What a step read back.
+/// Parses the read-back of a step.
 fn recorded<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>) -> Option<T> {
     serde_json::from_str(job.evidence.get(step?)?).ok()
 }
 
-/// The look that recorded what an undo restores, for messages.
+/// The name of the check that recorded the state that an undo restores, for messages.
 fn as_of<R, D>(deed: &Deed<R, D>) -> &str {
     deed.as_of.as_ref().map_or("the look", StepId::as_str)
 }
 
-/// The manifest names nothing for a step in a region. No plan has such a step.
+/// The error if the manifest names no resource for a step's region. No valid plan has such a step.
 fn unnamed(what: &str, region: &RegionId) -> ReadError {
     ReadError::NotFound(format!("the manifest names no {what} in {region}"))
 }
 
-/// In step `own`, or while it is taken back: what the step `other` of the same resource read back. Ids are `<name>-<resource>`.
+/// The read-back of step `other` for the same resource, as seen from step `own` or its undo. Step ids are
+/// `<name>-<resource>`.
 fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, own: &str, other: &str) -> Option<T> {
     let resource = job.step.as_str().strip_prefix(own)?;
     recorded(job, StepId::new(format!("{other}{resource}")).ok().as_ref())

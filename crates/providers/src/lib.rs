@@ -1,7 +1,7 @@
-//! What is asked of the outside, each thing behind [`Provider`]. Nothing here decides: it looks and it calls.
+//! All access to external systems, behind [`Provider`]. This crate makes no decisions: it observes and it calls.
 //!
-//! `aws/` speaks to AWS, one service a file, and hands out plain values. Beside it, one module for each
-//! kind of resource turns those values into an [`Observation`] and a job into one call.
+//! `aws/` speaks to AWS, one file per service, and hands out plain values. Beside it, one module for each kind of
+//! resource turns those values into an [`Observation`] and a job into one call.
 
 #![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
 

@@ -1,7 +1,7 @@
-//! Names that agents answer themselves. Nothing is called: the committed intent changes what each agent answers, and the step is done
-//! when all name servers of the zone that answer at all show it.
+//! Names that agents answer themselves. No call is made: the committed intent changes what each agent answers, and the
+//! step is done when every reachable name server of the zone shows it.
 //!
-//! `TXT _mesh.NAME` shows a mark of the records, since weighted answers do not tell one mixture from another.
+//! `TXT _mesh.NAME` shows a mark of the records, since weighted answers do not reveal which weights are in force.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,13 +25,13 @@ const MARK_BYTES: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub struct Zones(pub BTreeMap<String, BTreeMap<String, SocketAddr>>);
 
-/// What is wrong with the zones of a configuration, if anything.
+/// Validates the configured zones, and returns the first problem.
 pub fn fault(zones: &BTreeMap<String, BTreeMap<String, SocketAddr>>) -> Option<String> {
     let (zone, _) = zones.iter().find(|(_, servers)| !(1..=SERVERS_MAX).contains(&servers.len()))?;
     Some(format!("zone {zone} must name 1 to {SERVERS_MAX} name servers"))
 }
 
-/// The same for the same records, whatever their order and spelling.
+/// A hash of the records that does not depend on their order and spelling.
 pub fn mark(sets: &[RecordSet]) -> String {
     let mut sets: Vec<String> = sets.iter().map(|set| describe(&normal_set(set))).collect();
     sets.sort_unstable();
@@ -39,7 +39,7 @@ pub fn mark(sets: &[RecordSet]) -> String {
     digest.iter().take(MARK_BYTES).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What the name servers of a zone show of one name.
+/// The answers of a zone's name servers for one name.
 struct Shown {
     marks: BTreeMap<String, Option<String>>,
     silent: Vec<String>,

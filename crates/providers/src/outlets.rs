@@ -1,5 +1,5 @@
-//! Notices by webhook and e-mail. Each is one request. A receiver that knows alerts by a key is sent a notice again when
-//! nobody knows whether it arrived; of all others the outcome is "unknown", and the notice is not repeated.
+//! Notices by webhook and e-mail, one request each. If it is unknown whether a notice arrived, it is sent again only to
+//! a receiver that deduplicates alerts by key. For all others the outcome is "unknown", and the notice is not repeated.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -23,9 +23,9 @@ mod webhook;
 
 use target::Target;
 
-/// A receiver that asks for a longer pause than this is asked again after it.
+/// The longest pause that is honoured. A receiver that asks for more is tried again after this time.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Channels of all manifests that asked for a pause.
+/// Maximum number of paused channels, across all manifests.
 const PAUSED_MAX: usize = 1024;
 
 pub(crate) struct Outlets {
@@ -103,7 +103,7 @@ impl Outlets {
         result
     }
 
-    /// Is everything there that this agent needs? In words that hold no secret.
+    /// Checks that this agent has the secret and reaches the receiver. The messages contain no secret.
     pub(crate) async fn check(&self, outlet: &Outlet) -> Result<String, Obstacle> {
         let target = self.target(outlet).await.map_err(Obstacle::Secret)?;
         let deadline = Deadline::after(self.timeout);

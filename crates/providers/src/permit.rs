@@ -1,9 +1,9 @@
-//! Permission to call, asked once more when a request is signed.
+//! The permission to call, which is checked again when a request is signed.
 //!
-//! A provider accepts a signed request for minutes, and those minutes are waited out from the moment at which whoever
-//! gave the permission may take it as ended. So nothing may be signed after that moment; but between an executor's
-//! decision to call and the signature lie a credentials' renewal, a busy machine, a stopped process. A request that is
-//! signed while permission holds, and leaves late, is no later than its signature's end.
+//! A provider accepts a signed request for several minutes. The mesh waits out those minutes, starting when the issuer
+//! of the permission may consider it ended. So nothing may be signed after that moment. But a renewal of credentials, a
+//! busy machine or a stopped process can delay the signature long after the executor decided to call. A request that is
+//! signed in time and sent late still expires with its signature.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! PostgreSQL servers: what is observed of one, for each action on it, and the calls.
 //!
-//! Whatever changes a server runs in a session named after its intent, which first ends the sessions of older intents
-//! and then proves by the server's own notes (`mesh.fence`) or timeline that nothing newer was there. A statement whose
-//! client is gone is lost with its session, so nothing older is carried out after something newer.
+//! Every change to a server runs in a session named after its intent. That session first ends the sessions of older
+//! intents, then proves from the server's notes (`mesh.fence`) or timeline that no newer intent has acted. A statement
+//! whose client is gone ends with its session, so an older change never runs after a newer one.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -45,16 +45,16 @@ use connect::{ConnectError, Sessions};
 use prospect::Prospect;
 use state::State;
 
-/// A replica in the agent's own region answers sooner, or is not well.
+/// A healthy replica in the agent's own region answers within this time.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
 
 /// The agent's `[postgresql]` table.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PostgresConfig {
-    /// Where pg_rewind, pg_basebackup and pg_ctl are. With `data_directories` it turns rejoining on.
+    /// The directory of pg_rewind, pg_basebackup and pg_ctl. Setting it and `data_directories` enables rejoining.
     pub bin_dir: Option<PathBuf>,
-    /// What may be rebuilt: a manifest's `data-directory` that is not among these is refused.
+    /// The directories that may be rebuilt. A manifest's `data-directory` that is not listed here is refused.
     pub data_directories: Vec<PathBuf>,
 }
 
@@ -179,7 +179,7 @@ impl Servers {
     }
 }
 
-/// Close enough behind its source?
+/// Observes whether the replica's lag is at most `lag_max`.
 fn near(behind: Result<Option<Duration>, String>, lag_max: Duration) -> Observation {
     match behind {
         Ok(Some(lag)) if lag <= lag_max => {
@@ -193,7 +193,7 @@ fn near(behind: Result<Option<Duration>, String>, lag_max: Duration) -> Observat
     }
 }
 
-/// What the look at the replica says to the promotion.
+/// The part of the replica check's read-back that the promotion uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 struct Looked {
     in_recovery: bool,
@@ -201,7 +201,7 @@ struct Looked {
     system_identifier: String,
 }
 
-/// What the fence's read-back says to those who wait for its last WAL.
+/// The part of the fence's read-back that is used by steps that wait for its last WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 struct Fenced {
     timeline: u32,
@@ -216,7 +216,7 @@ fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
     serde_json::from_str(job.evidence.get(&step)?).ok()
 }
 
-/// As PostgreSQL writes it: `16/B374D848`.
+/// Formats a WAL position as PostgreSQL does: `16/B374D848`.
 fn lsn(position: u64) -> String {
     mesh_core::findings::Lsn(position).to_string()
 }

@@ -1,4 +1,4 @@
-//! One health question about one region, asked once. Who asks how often, and what follows, is not decided here.
+//! Runs one health probe against one region. Scheduling and conclusions are decided elsewhere.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub(crate) fn is_url(url: &str) -> bool {
     http::Place::of(url).is_ok()
 }
 
-/// What is asked about one region.
+/// A probe of one region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
     Http(HttpQuestion),
@@ -82,7 +82,7 @@ impl Asker {
         &self.dialer
     }
 
-    /// Of a region that may be dead.
+    /// The CloudWatch client for a region that may be down.
     pub(crate) fn cloudwatch_of(&self, region: &RegionId) -> CloudWatch {
         self.elsewhere.of(region).cloudwatch.clone()
     }
@@ -114,7 +114,7 @@ impl Asker {
     }
 }
 
-/// Whoever asks: the providers in production, a script in tests.
+/// Runs probes. The providers implement it in production, a script in tests.
 #[async_trait]
 pub trait Asks: Send + Sync {
     async fn ask(&self, question: &Question, about: &RegionId, timeout: Duration) -> Answer;

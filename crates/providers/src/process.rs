@@ -10,9 +10,9 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What of its complaint is kept.
+/// Maximum length kept of a program's stderr.
 const SAID_MAX: usize = 512;
-/// What a program that has ended may have left in its pipes.
+/// How long to keep reading a program's pipes after it has ended.
 const LAST_WORDS: Duration = Duration::from_millis(20);
 
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(crate) enum Failed {
 
 pub(crate) struct Ended {
     status: ExitStatus,
-    /// The beginning of what it complained of, after a colon.
+    /// The beginning of the program's stderr, prefixed with a colon.
     pub said: String,
     pub printed: Printed,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Ended {
 #[derive(Default)]
 pub(crate) struct Printed {
     kept: Vec<u8>,
-    /// Of all of it.
+    /// The size of the whole output.
     pub bytes: usize,
 }
 
@@ -62,14 +62,15 @@ pub(crate) fn exit(code: Option<i32>) -> String {
     code.map_or_else(|| "was killed".to_owned(), |code| format!("ended with exit code {code}"))
 }
 
-/// Says what is wanted, and by which generation: the program is to refuse one that is older than what it did last.
+/// Sets the environment that describes the job. The program must refuse a generation older than the last one that it
+/// handled.
 pub(crate) fn describe(command: &mut Command, job: &Job) {
     command.env("MESH_SERVICE", job.service.as_str()).env("MESH_REGION", job.region.as_str());
     command.env("MESH_GENERATION", job.token.generation.0.to_string()).env("MESH_RUN", job.run.as_str());
     command.env("MESH_KEY", &job.key).env("MESH_STEP", job.step.as_str());
 }
 
-/// Keeps `keep` bytes of what it prints. What it started ends with it, however this future ends.
+/// Runs a command and keeps `keep` bytes of its output. Its child processes are killed however this future ends.
 pub(crate) async fn run(mut command: Command, within: Duration, keep: usize) -> Result<Ended, Failed> {
     command.process_group(0).kill_on_drop(true).stderr(Stdio::piped());
     command.stdout(if keep > 0 { Stdio::piped() } else { Stdio::null() });
@@ -91,7 +92,7 @@ async fn ended(child: &mut Child, keep: usize) -> std::io::Result<Ended> {
             more = listen(&mut stdout, &mut printed, keep), if stdout.is_some() => if !more { stdout = None },
         }
     };
-    // Somebody that it started may keep a pipe open: that is not waited for.
+    // A child process may keep a pipe open, so do not wait for the pipes to close.
     while said.has_room(SAID_MAX) && timeout(LAST_WORDS, listen(&mut stderr, &mut said, SAID_MAX)).await == Ok(true) {}
     while printed.has_room(keep) && timeout(LAST_WORDS, listen(&mut stdout, &mut printed, keep)).await == Ok(true) {}
     let text = said.text().replace(['\n', '\t'], " ");
@@ -99,7 +100,8 @@ async fn ended(child: &mut Child, keep: usize) -> std::io::Result<Ended> {
     Ok(Ended { status, said, printed })
 }
 
-/// False at its end. All is read, so that it is never stopped by a full pipe; the beginning is kept.
+/// Reads from a pipe; returns false at its end. Everything is read, so that a full pipe never blocks the program, but
+/// only the beginning is kept.
 async fn listen<P: AsyncRead + Unpin>(pipe: &mut Option<P>, to: &mut Printed, keep: usize) -> bool {
     let mut some = [0; 4096];
     let Some(pipe) = pipe else { return false };
@@ -115,7 +117,7 @@ struct Group(Option<Pid>);
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // Usually it is empty by now.
+            // The process group is usually empty by now.
             let _ = kill_process_group(leader, Signal::KILL);
         }
     }

@@ -1,8 +1,8 @@
 //! Commands of the team's own. A manifest writes them; the agent's configuration says which of them may run here, and
 //! nothing runs that it does not allow.
 //!
-//! What an observation concludes rests on three questions: does the check say that it is done, can an earlier run still be
-//! going on, and may the command be run twice? Without an answer a person decides.
+//! An observation depends on three questions: does the check say that it is done, can an earlier run still be going on,
+//! and may the command be run twice? Without an answer a person decides.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -23,20 +23,21 @@ use crate::aws_command;
 use crate::config::{AwsConfig, ProvidersConfig};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
-/// The program that the agent brings itself.
+/// The program that is built into the agent.
 const OWN: &str = "aws";
 /// Programs of one agent, patterns of one program, and its variables.
 const PROGRAMS_MAX: usize = 32;
 const PATTERNS_MAX: usize = 64;
-/// A check is one look: the agent gives up a look after a minute.
+/// A check is one observation, which the agent abandons after a minute.
 const CHECK_MAX: Duration = Duration::from_secs(50);
-/// Checks of rehearsals and surveys: they ask about all steps at once, and one AWS command line takes 60 MB.
+/// Maximum number of concurrent checks for rehearsals and surveys. They check all steps at once, and one AWS command
+/// line takes 60 MB.
 const CHECKS_AT_ONCE: usize = 2;
-/// What is kept of an output, as evidence.
+/// Maximum size of the output that is kept as evidence.
 const EVIDENCE_MAX: usize = 4 * 1024;
-/// What a later step can use of an output.
+/// Maximum size of the output that a later step can use.
 const SAVED_MAX: usize = 1024;
-/// Where the agent's own credentials come from, if its configuration has none: the standard places of AWS.
+/// The standard AWS variables from which the agent gets credentials if its configuration sets no keys.
 const CREDENTIALS: &[&str] = &[
     "AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY",
@@ -60,7 +61,7 @@ const CREDENTIALS: &[&str] = &[
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProgramConfig {
-    /// The file that is started. `aws` needs none: the agent has its own.
+    /// The executable. `aws` needs no path, because it is built into the agent.
     #[serde(default)]
     pub path: Option<PathBuf>,
     /// The arguments that it may get, word by word: `*` stands for any text in a word, and as the last word for all that
@@ -72,7 +73,7 @@ pub struct ProgramConfig {
     pub environment: BTreeMap<String, String>,
 }
 
-/// What is wrong with the tables, if anything.
+/// Validates the programs' configuration, and returns the first problem.
 pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
     if programs.len() > PROGRAMS_MAX {
         return Some(format!("at most {PROGRAMS_MAX} programs"));
@@ -97,16 +98,16 @@ pub(crate) struct Programs {
     region: RegionId,
     aws: AwsConfig,
     supervisor: Option<PathBuf>,
-    /// Turns of checks that no run waits for. Their jobs do not know the mesh's time.
+    /// Limits the checks that no run waits for. Their jobs are recognized by having no mesh time.
     turns: Semaphore,
 }
 
-/// What a check says.
+/// The result of a check command.
 enum Answer {
     Done(String),
     /// It answered, and it is not done.
     NotDone(String),
-    /// It failed. Before anything was run that is as good as "not done"; later it says nothing.
+    /// The check failed. Before the command has run, this counts as "not done"; afterwards it proves nothing.
     Failed(String),
 }
 
@@ -134,7 +135,7 @@ impl Programs {
         if check.is_empty() {
             return self.without_check(job, program, accepted);
         }
-        // A run's own checks wait for nobody.
+        // The checks of a run are not limited.
         let _turn = if job.mesh_time.is_none() { self.turns.acquire().await.ok() } else { None };
         let answer = match self.run(&check, job, CHECK_MAX, EVIDENCE_MAX).await {
             Ok(ended) => answer(program, &ended),
@@ -152,7 +153,7 @@ impl Programs {
     }
 
     pub(crate) async fn call(&self, job: &Job, program: &Program) -> CallResult {
-        // Without its check nobody could tell afterwards that the command is done, and it would run again and again.
+        // Require the check too. Without it the command could never be seen to be done, and would run again and again.
         let words = match filled(&program.check, job, program).and_then(|_| filled(&program.run, job, program)) {
             Ok(words) => words,
             Err(reason) => return CallResult::Rejected { reason: format!("needs {reason}") },
@@ -161,7 +162,7 @@ impl Programs {
             return CallResult::Rejected { reason };
         }
         let keep = if program.saves { SAVED_MAX + 1 } else { 0 };
-        // One that failed may have done a part. Only what may be repeated is tried again without a person.
+        // A failed command may have done part of its work. Only a repeatable command is retried without a person.
         let failed = |reason: String| match program.repeatable {
             true => CallResult::NotApplied { reason },
             false => CallResult::Rejected { reason },
@@ -220,7 +221,7 @@ impl Programs {
         process::run(command, within, keep).await
     }
 
-    /// What AWS's own programs need to act as this agent does, and to ask nobody anything.
+    /// The environment that makes AWS tools use this agent's credentials and never prompt.
     fn environment(&self) -> Vec<(&'static str, OsString)> {
         let region = OsString::from(self.region.as_str());
         let mut variables: Vec<(&str, OsString)> = vec![
@@ -235,7 +236,7 @@ impl Programs {
         ];
         variables.extend(CREDENTIALS.iter().filter_map(|name| Some((*name, std::env::var_os(name)?))));
         if let (Some(id), Some(secret)) = (&self.aws.access_key_id, &self.aws.secret_access_key) {
-            // Whatever the environment has of another identity would win over these.
+            // Remove variables of another identity, which would override these credentials.
             variables.retain(|(name, _)| !name.starts_with("AWS_SESSION") && *name != "AWS_PROFILE");
             variables.extend([("AWS_ACCESS_KEY_ID", id.into()), ("AWS_SECRET_ACCESS_KEY", secret.into())]);
         }
@@ -269,7 +270,7 @@ pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, words: &[Strin
     })
 }
 
-/// With the saved outputs of earlier steps. `Err`: which one is not there.
+/// Substitutes the saved outputs of earlier steps. The error names the output that is missing.
 fn filled(given: &[String], job: &Job, program: &Program) -> Result<Vec<String>, String> {
     let saved = |name: &str| {
         let evidence = job.evidence.get(program.inputs.get(name)?)?;
@@ -330,7 +331,7 @@ fn ready(shown: &str) -> Observation {
 fn done(job: &Job, program: &Program, accepted: Option<&str>, answer: Answer) -> Observation {
     match answer {
         Answer::Done(printed) => satisfied(&printed),
-        // It only waits, or its command has ended well and the effect takes its time.
+        // The step only waits, or its command succeeded and the effect takes time.
         Answer::NotDone(shown) | Answer::Failed(shown) if program.run.is_empty() || accepted.is_some() => {
             Observation::Pending { note: shown }
         }
@@ -342,7 +343,7 @@ fn done(job: &Job, program: &Program, accepted: Option<&str>, answer: Answer) ->
     }
 }
 
-/// An undo is run at least once: what is "not done" now may still be on its way.
+/// An undo runs at least once, because an effect that is "not done" now may still arrive.
 fn taken_back(job: &Job, program: &Program, accepted: Option<&str>, answer: Answer) -> Observation {
     match (answer, accepted) {
         (Answer::Done(shown), Some(_)) => {
@@ -360,7 +361,7 @@ fn taken_back(job: &Job, program: &Program, accepted: Option<&str>, answer: Answ
     }
 }
 
-/// The agent that ran it before was lost. Has it certainly ended what it had started?
+/// Whether a command that a lost agent had started has certainly ended.
 fn earlier_has_ended(job: &Job) -> bool {
     let since = job.maybe_sent_since.zip(job.mesh_time);
     since.is_some_and(|(lost, now)| now >= lost.plus(PROGRAM_LIFETIME))

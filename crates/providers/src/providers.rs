@@ -1,4 +1,4 @@
-//! The one provider that an agent holds: it hands each action to whoever knows it.
+//! The one provider that an agent holds: it dispatches each action to the module that implements it.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -94,13 +94,13 @@ impl Providers {
         self.sts.caller().await.map_err(aws::error::ReadError::reason)
     }
 
-    /// The replication lag of a read replica of this region, as last published, and the time it is of. `None`:
-    /// nothing was published in the last ten minutes, or it does not replicate.
+    /// The replication lag of a read replica of this region, as last published, and the time of that measurement.
+    /// `None`: nothing was published in the last ten minutes, or it does not replicate.
     pub async fn rds_lag(&self, instance: &str) -> Result<Option<(Duration, Timestamp)>, String> {
         self.databases.lag(instance, unix_now()).await.map_err(aws::error::ReadError::reason)
     }
 
-    /// How far the copy of a resource in `region` is behind, as last published here, and the time that is of.
+    /// How far the copy of a resource in `region` is behind, as last published here, and the time of that measurement.
     pub async fn declared_lag(
         &self,
         resource: &Declared,
@@ -109,7 +109,7 @@ impl Providers {
         self.kinds.lag(resource, region, unix_now()).await.map_err(aws::error::ReadError::reason)
     }
 
-    /// What a name answers instead of what the manifest says for the active region, if so.
+    /// Describes the mismatch, if a name does not answer what the manifest says for the active region.
     pub async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
         match traffic.steer {
             Steer::Route53Records | Steer::Route53Health => {
@@ -120,7 +120,7 @@ impl Providers {
         }
     }
 
-    /// How far a PostgreSQL replica is behind its primary, which may be dead. `None`: it cannot be told now.
+    /// How far a PostgreSQL replica is behind its primary, which may be dead. `None` if that cannot be determined now.
     pub async fn postgres_lag(
         &self,
         replica: &PostgresInstance,
@@ -130,7 +130,7 @@ impl Providers {
         self.servers.behind(replica, primary, timeout).await
     }
 
-    /// What a PostgreSQL server of any region shows of itself now.
+    /// The current state of a PostgreSQL server in any region.
     pub async fn postgres_look(&self, instance: &PostgresInstance, timeout: Duration) -> Result<ServerSeen, Trouble> {
         self.servers.seen(instance, timeout).await
     }

@@ -27,7 +27,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-/// What the loss is told from must not keep the service waiting.
+/// Limits reads that only serve to measure the loss, so that they do not keep the service waiting.
 const LAG_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Databases {
@@ -41,13 +41,13 @@ impl Databases {
         Self { rds, cloudwatch, origins: Origins::default() }
     }
 
-    /// The lag of a replica of this region as last published, and the time it is of.
+    /// The last published lag of a replica in this region, and the time of that measurement.
     pub(crate) async fn lag(&self, instance: &str, now: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
         let (points, ()) = tokio::join!(self.cloudwatch.replica_lag(instance, now), self.look_for_origin(instance));
         Ok(points?.last().map(|point| (point.lag, point.at)))
     }
 
-    /// While it still replicates: afterwards nobody can tell.
+    /// Records the replica's source while it still replicates. After a promotion RDS no longer reports it.
     async fn look_for_origin(&self, instance: &str) {
         if !self.origins.wants_a_look(instance) {
             return;
@@ -71,7 +71,8 @@ impl Databases {
                 {
                     return Ok(replica);
                 }
-                // In this order: what happens from here on is not among them, and happened after the fence was seen.
+                // List the events after observing the instance: any event that is not in this list happened after the
+                // fence was seen.
                 let known = match purpose {
                     SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary
                         if security_groups::hold(&found, security_groups) =>
@@ -89,7 +90,7 @@ impl Databases {
                 let Some(fence) = evidence::<Fenced>(job, RdsStep::FENCE) else {
                     return Ok(waits_for("the read-back of the fence"));
                 };
-                // While it restarts they decide nothing.
+                // The events are irrelevant while the instance restarts.
                 let events = match readiness(&found) {
                     Readiness::Ready => self.rds.events(instance, fence.provider_time_ms).await?,
                     Readiness::Passing | Readiness::Stuck => Vec::new(),
@@ -128,7 +129,7 @@ impl Databases {
             }
             RdsStep::SetBackupRetention { instance, days } => {
                 let observed = retention::observe(&self.rds.describe(instance).await?, *days, accepted);
-                // A replica that is created from nothing takes them over.
+                // Record the settings, because a replica that replaces no older instance copies them.
                 match evidence::<serde_json::Value>(job, RdsStep::CHECK_FORMER) {
                     Some(_) => Ok(retention::with_settings(observed, self.rds.settings(instance).await?.as_ref())),
                     None => Ok(observed),
@@ -183,7 +184,7 @@ impl Databases {
         Ok((self.find(&former.instance).await?, self.find(&former.aside).await?))
     }
 
-    /// `None`: there is no instance of this name.
+    /// Returns `None` if there is no instance with this name.
     async fn find(&self, instance: &str) -> Result<Option<Instance>, ReadError> {
         match self.rds.describe(instance).await {
             Ok(found) => Ok(Some(found)),
@@ -192,7 +193,7 @@ impl Databases {
         }
     }
 
-    /// The settings are read again: the look that recorded them may be hours old.
+    /// The settings are read again: the check that recorded them may be hours old.
     async fn create_replica(&self, job: &Job, former: &FormerInstance) -> CallResult {
         let of_source = || {
             let primary = evidence::<retention::Primary>(job, RdsStep::BACKUP_RETENTION);
@@ -243,14 +244,14 @@ impl Databases {
 }
 
 impl Databases {
-    /// For the loss alone, which nobody waits for.
+    /// The recent lag, or an empty list if it is not available quickly. It only serves to measure the loss.
     async fn lag_before(&self, instance: &str, now: Timestamp) -> Vec<LagPoint> {
         let points = tokio::time::timeout(LAG_WITHIN, self.cloudwatch.replica_lag(instance, now)).await;
         points.ok().and_then(Result::ok).unwrap_or_default()
     }
 }
 
-/// Nothing can be lost by its promotion.
+/// Whether the replica had caught up, so that its promotion loses nothing.
 fn had_caught_up(job: &Job) -> bool {
     #[derive(Deserialize)]
     struct CaughtUp {
@@ -260,21 +261,21 @@ fn had_caught_up(job: &Job) -> bool {
     evidence::<CaughtUp>(job, RdsStep::AWAIT_CAUGHT_UP).is_some_and(|found| !found.standalone)
 }
 
-/// What the fence's read-back says to the reboot.
+/// The part of the fence's read-back that the reboot uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 struct Fenced {
     security_groups: std::collections::BTreeSet<String>,
     provider_time_ms: Timestamp,
-    /// Times of the restart's events that RDS listed right after the fence was seen, from that second on. An agent of an
-    /// older version did not ask.
+    /// The times of the restart events that RDS listed right after the fence was seen, from that second on. `None` if
+    /// an agent of an older version made the fence.
     #[serde(default)]
     known_events_ms: Option<Vec<Timestamp>>,
-    /// It is a replica, which accepts no writes: nothing was closed.
+    /// Set if the instance is a replica. It accepts no writes, so nothing was closed.
     #[serde(default)]
     replica_of: Option<String>,
 }
 
-/// What the reboot's read-back says to the wait for the replica.
+/// The part of the reboot's read-back that the wait for the replica uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 struct Rebooted {
     restarted_at_ms: Timestamp,
@@ -292,9 +293,9 @@ fn waits_for(what: &str) -> Observation {
     Observation::Pending { note: format!("waits for {what}") }
 }
 
-/// What the status of an instance means to whoever wants to change it.
+/// Whether an instance can be changed, according to its status.
 enum Readiness {
-    /// It serves, and RDS takes a change; one that it refuses for now is sent again.
+    /// The instance serves, and RDS accepts changes. A change that is refused temporarily is sent again.
     Ready,
     Passing,
     /// It will not become available without a person.
@@ -319,8 +320,7 @@ fn passing(instance: &Instance) -> Observation {
     Observation::Pending { note: format!("the instance is {}", instance.status) }
 }
 
-/// Ready, unless a call of this intent was accepted: then its effect is on the way and a second call would be one too
-/// many.
+/// Ready, unless a call of this intent was accepted: then its effect is pending, and the call must not be repeated.
 fn ready(before: &serde_json::Value, accepted: bool) -> Observation {
     match accepted {
         true => Observation::Pending { note: "accepted, and not to be seen yet".to_owned() },

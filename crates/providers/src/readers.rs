@@ -1,4 +1,4 @@
-//! Readers of texts that others wrote, for `tests/fuzz` alone: inside, each is called where it stands.
+//! Exposes the parsers of external text to `tests/fuzz`. Code in this crate calls them directly.
 
 /// A name as Route 53 spells it, without case, escapes and final dot.
 pub fn route53_name(name: &str) -> String {

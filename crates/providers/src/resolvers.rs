@@ -1,4 +1,4 @@
-//! Do the resolvers of this region lead to the new one yet? Applications here ask the same resolvers.
+//! Checks whether this region's resolvers, which its applications also use, point to the new region yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::probe::Trouble;
 use crate::route53::name::normal_set;
 use crate::route53::steer::{asked_for, wire_kind};
 
-/// A resolver that does not answer is only named: clients ask the next one.
+/// A resolver that does not answer is only reported, because clients ask the next one.
 pub(crate) async fn observe(resolver: &Resolver, names: &BTreeMap<String, Vec<RecordSet>>) -> Observation {
     let servers = match resolver.servers().await {
         Ok(servers) => servers,

@@ -1,8 +1,8 @@
 //! Names in zones that are not in Route 53: the zone's own server (BIND, Knot DNS, PowerDNS) takes one update (RFC 2136) that is
 //! signed with a key (TSIG, RFC 8945).
 //!
-//! An update carries as its prerequisites what was observed, the fencing token of [`route53`](crate::route53) first. The server
-//! refuses it whole when any of that has changed, so an update that arrives late changes nothing.
+//! An update's prerequisites are the observed records, the fencing token of [`route53`](crate::route53) first. The
+//! server refuses it whole when any of that has changed, so an update that arrives late changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ mod key;
 mod link;
 mod update;
 
-/// Records that lead browsers beside the address, and those beside which there can be no CNAME.
+/// Record types that direct browsers besides the address, and types that cannot coexist with a CNAME.
 const OTHERS: [RecordType; 4] = [RecordType::HTTPS, RecordType::SVCB, RecordType::TXT, RecordType::MX];
 /// Servers of one zone that are tried.
 const SERVERS_MAX: usize = 8;
@@ -46,7 +46,7 @@ pub struct ZoneConfig {
     pub key_file: String,
 }
 
-/// What is wrong with the zones of a configuration, if anything.
+/// Validates the configured zones, and returns the first problem.
 pub fn fault(zones: &BTreeMap<String, ZoneConfig>) -> Option<String> {
     let wrong = |config: &ZoneConfig| !(1..=SERVERS_MAX).contains(&config.servers.len());
     let (zone, _) = zones.iter().find(|(_, config)| wrong(config))?;
@@ -56,7 +56,7 @@ pub fn fault(zones: &BTreeMap<String, ZoneConfig>) -> Option<String> {
 /// Why a zone could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A person has to change the configuration, here or at the server. What helps stands after the semicolon.
+    /// A person has to change the configuration, here or at the server. The remedy follows the semicolon.
     Refused(String),
     Silent(String),
 }
@@ -112,7 +112,7 @@ impl Zones {
         };
         Ok(match decision {
             Decision::Now(observation) => observation,
-            // What this server accepted it answers at once.
+            // This server serves an accepted update immediately.
             Decision::OnceInSync { token } => {
                 let server = link.server.to_string();
                 let read_back = json!({ "token": token.to_string(), "sets": listing.sets, "answered_by": server });
@@ -164,13 +164,13 @@ impl Zones {
         }
     }
 
-    /// What the name answers instead of what the manifest says for the active region, if so.
+    /// Describes the mismatch, if the name does not answer what the manifest says for the active region.
     pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, Fault> {
         let mut link = self.link(&traffic.zone_id).await?;
         Ok(astray::astray(traffic, active, &listing(&mut link, &traffic.record).await?))
     }
 
-    /// What the name has now, once the server has taken an update that changes nothing.
+    /// Lists the name's records, and checks that the server accepts an update that changes nothing.
     pub(crate) async fn survey(&self, traffic: &TrafficRecord) -> Result<Listing, Fault> {
         let (zone, record) = (&traffic.zone_id, &traffic.record);
         let mut link = self.link(zone).await?;
@@ -222,7 +222,8 @@ fn judge(job: &Job, zone: &str, record: &str, wanted: &[RecordSet], listing: &Li
     check::observe(job.token, record, wanted, &seen, job.retried_by_person)
 }
 
-/// An update that adds what is there already: it changes nothing, and is refused as the real one would be.
+/// Sends an update that adds the existing records again. It changes nothing, but is refused whenever a real update
+/// would be.
 async fn try_update(link: &mut Link, zone: &str, record: &str, listing: &Listing) -> Result<(), Fault> {
     let message = update::repeating(zone, record, listing).map_err(Fault::Refused)?;
     match link.send(message).await {
@@ -239,7 +240,7 @@ async fn try_update(link: &mut Link, zone: &str, record: &str, listing: &Listing
 async fn listing(link: &mut Link, record: &str) -> Result<Listing, Fault> {
     let tokens = token(link, record).await?;
     let mut found: BTreeMap<RecordKind, (u32, Vec<String>)> = BTreeMap::new();
-    // An alias is the answer to any question.
+    // A CNAME is returned for a query of any type.
     let questions: [(RecordType, &[RecordType]); 2] =
         [(RecordType::A, &[RecordType::A, RecordType::CNAME]), (RecordType::AAAA, &[RecordType::AAAA])];
     for (asked, kinds) in questions {

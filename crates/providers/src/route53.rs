@@ -1,7 +1,7 @@
 //! The records of a public name, moved by one batch that carries a fencing token.
 //!
 //! `TXT _mesh.<name>` holds `generation.intent` of the last mutation. A batch deletes exactly what was observed, token
-//! first; Route 53 refuses it whole when any of that is there no more. So whoever wakes late changes nothing.
+//! first; Route 53 refuses the whole batch if any of that no longer exists. So a delayed call changes nothing.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -39,17 +39,18 @@ mod tests;
 mod watch;
 pub(crate) mod zones;
 
-/// TTL of the token: it is asked of Route 53's own name servers only, so nothing waits for it.
+/// The token's TTL. The token is read from Route 53's own name servers, so nothing waits for it to expire.
 pub(crate) const TOKEN_TTL_S: u32 = 60;
 
 /// The action that looks at a name before it is changed.
 const LOOK: &str = "route53-check";
 
-/// A failover waits no longer to learn which other zones answer for a name.
+/// How long a failover waits to learn which other zones answer for a name.
 const OTHER_ZONES_WITHIN: Duration = Duration::from_secs(3);
-/// Pages in which the owner of a name that went back is looked for. A run may need the same five requests a second.
+/// Maximum number of pages searched for the owner of a name that was changed back. A run may need the same five
+/// requests per second.
 const OWNER_PAGES_MAX: usize = 2;
-/// Half of the time that the probe of a name has.
+/// Half of the time limit of a name's probe.
 const OWNER_WITHIN: Duration = Duration::from_secs(5);
 
 /// What a zone holds for one name.
@@ -59,7 +60,7 @@ pub(crate) struct Listing {
     pub sets: Vec<RecordSet>,
     /// Record sets of the name that a manifest cannot express, in words.
     pub foreign: Vec<String>,
-    /// Types of the name's other records: they lead no client, or lead it by other means (HTTPS, SVCB).
+    /// Types of the name's other records. They direct no clients, or direct them by other means (HTTPS, SVCB).
     pub others: BTreeSet<String>,
     /// Type and name of the HTTPS and SVCB records for the name that may have a target or an address of their own.
     pub bindings: BTreeSet<(String, String)>,
@@ -91,7 +92,7 @@ pub(crate) struct Before {
 
 pub(crate) struct Records {
     route53: Route53,
-    /// Asked instead of the zone's own, when there are any.
+    /// If not empty, these name servers are queried instead of the zone's own.
     name_servers: Vec<SocketAddr>,
     resolver: Resolver,
     watches: Watches,
@@ -111,7 +112,7 @@ impl Records {
         }
     }
 
-    /// Does this agent answer the health checks of Route 53?
+    /// Sets whether this agent answers Route 53's health checks.
     pub(crate) fn answering_checks(self, answers_checks: bool) -> Self {
         Self { answers_checks, ..self }
     }
@@ -185,7 +186,7 @@ impl Records {
             Decision::OnceInSync { token } => token,
         };
         let shown = match accepted {
-            // A change id proves the change it names, and that one wrote our token.
+            // An INSYNC change id is proof only for that change, and that change wrote our token.
             Some(id) if token == job.token => InSync::Yes { proof: format!("{id} INSYNC") },
             _ => self.shown_by_all(zone_id, record, token).await?,
         };
@@ -203,8 +204,8 @@ impl Records {
         })
     }
 
-    /// While the change is on its way there is nothing else to see, and Route 53 counts every request: until its name
-    /// servers show the token, it is asked now and then; once they do, at once.
+    /// Lists the records once the change is in sync. Route 53 limits requests, so it is polled slowly until its name
+    /// servers show the token, and asked at once when they do.
     async fn list_once_in_sync(
         &self,
         zone_id: &str,
@@ -251,8 +252,8 @@ impl Records {
     }
 }
 
-/// Has a person seen that the name has no token, and let this step, or the look before it, go on? `look`: the name of that
-/// look's action.
+/// Whether a person has seen that the name has no token and retried this step or the check before it. `look` is the
+/// name of that check's action.
 pub(crate) fn adopts(job: &Job, look: &str) -> bool {
     let look = || {
         let resource = job.step.as_str().strip_prefix(job.action.name())?;

@@ -1,5 +1,6 @@
-//! Notices, once. SNS cannot be asked whether a message went out: a FIFO topic drops a repeat within five minutes,
-//! a standard topic does not. So an unknown publication is repeated on the one, soon, and on the other never.
+//! Publishes notices without duplicates. SNS cannot be asked whether a message was sent. A FIFO topic drops a repeat
+//! within five minutes, and a standard topic does not. So a publication with an unknown outcome is repeated soon on a
+//! FIFO topic, and never on a standard one.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,10 +21,12 @@ use crate::aws::sns::{Publication, Sns};
 
 /// Publications that are remembered. Those that SNS has confirmed make room for new ones.
 const SENT_MAX: usize = 1024;
-/// From here on the executor has long been told the outcome, and a successor judges by `maybe_sent_since`.
+/// How long a sent message is remembered. By then the executor knows the outcome, and a successor decides by
+/// `maybe_sent_since`.
 const SENT_KEPT: Duration = Duration::from_secs(3600);
-/// For so long after a topic took a message, events of AWS Health are published to it without a look. The look keeps a notice from
-/// being in doubt while SNS is down; an event that is in doubt is sent again.
+/// For this long after a topic accepted a message, AWS Health events are published to it without checking the topic
+/// first. The check keeps a notice from having an unknown outcome while SNS is down; an event with an unknown outcome
+/// is simply sent again.
 const WORKS_FOR: Duration = Duration::from_secs(5);
 /// SNS, "Publish": a subject has at most 100 ASCII characters.
 const SUBJECT_MAX: usize = 100;
@@ -38,7 +41,7 @@ pub(crate) struct Notices {
     working: Mutex<BTreeMap<String, Instant>>,
 }
 
-/// When the first publication with a key was sent, unless it certainly came to nothing.
+/// When the first publication with a key was sent, unless it certainly failed.
 #[derive(Default)]
 struct Sent(BTreeMap<String, FirstSent>);
 
@@ -63,7 +66,7 @@ impl Notices {
         if let Some(reason) = self.misplaced(topic_arn) {
             return Observation::Blocked { reason };
         }
-        // A notice that says that it may be a repeat is sent whatever earlier intents of this process did.
+        // A notice that is marked as a possible repeat is sent regardless of this process's earlier intents.
         let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !message.contains(REPEATED));
         match may_publish(is_fifo(topic_arn), job, sent_ago, now) {
             Ok(repeat) => match self.check_topic(job, topic_arn).await {
@@ -155,7 +158,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// `Ok`: is it a repeat? `Err`: why it must not be sent.
+/// Returns whether the publication is a repeat, or why it must not be sent.
 fn may_publish(fifo: bool, job: &Job, sent_ago: Option<Duration>, now: Timestamp) -> Result<bool, String> {
     if !fifo && (sent_ago.is_some() || job.maybe_sent_since.is_some()) {
         return Err("the notice may have been published, and a standard topic would deliver it twice".to_owned());
@@ -164,7 +167,7 @@ fn may_publish(fifo: bool, job: &Job, sent_ago: Option<Duration>, now: Timestamp
         .map_err(|why| format!("the notice may have been published, {why}, and SNS drops a repeat for 300 s only"))
 }
 
-/// What the mesh knows of it, as lines of the message.
+/// The known data loss, as lines of the message.
 fn loss(job: &Job) -> String {
     let told = job.evidence.iter().find(|(name, _)| name.as_str() == NOTICE_LOSS);
     told.map(|(_, text)| format!("\n{text}\n")).unwrap_or_default()

@@ -1,5 +1,5 @@
-//! What an agent sees of its region when it is asked. Every call here reads; nothing is kept between two surveys, so an
-//! agent that is never asked holds no clients for it.
+//! Surveys an agent's region on request. Every call here is read-only; nothing is kept between two surveys, so an agent
+//! that is never asked holds no clients for it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,13 +30,13 @@ mod shares;
 mod topics;
 mod unlisted;
 
-/// Each part of a survey: what takes longer is reported as not looked at, and the rest is still answered.
+/// The time limit for each part of a survey. A slower part is reported as not checked, and the rest is still answered.
 const PART_MAX: Duration = Duration::from_secs(30);
 /// A survey is hundreds of reads; a second one waits its turn.
 const AT_ONCE: usize = 1;
 const TURN_MAX: Duration = Duration::from_secs(35);
 
-/// Whoever answers surveys: the providers in production, a script in tests.
+/// Answers surveys. The providers implement it in production, a script in tests.
 #[async_trait]
 pub trait Surveys: Send + Sync {
     /// `Err`: why there is no answer at all.
@@ -95,7 +95,8 @@ impl Surveys for Surveyor {
     }
 }
 
-/// As many as fit an answer. What is well is left out first, and the last finding says if more than that is missing.
+/// Limits the findings to what fits in an answer. Good findings are dropped first; if others are dropped too, the last
+/// finding says so.
 fn fitted(region: &RegionId, mut findings: Vec<Finding>) -> Vec<Finding> {
     if findings.len() > FINDINGS_MAX {
         findings.retain(|finding| finding.level != Level::Ok);
@@ -117,7 +118,7 @@ async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Find
     })
 }
 
-/// What a failed read means to the one who set this up.
+/// Turns a failed read into a finding for the operator.
 fn failed(subject: &str, error: ReadError) -> Finding {
     match error {
         ReadError::NotFound(reason) => {

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use crate::probe::{Dialer, HttpQuestion, Met};
 
-/// Between passes of one observation. Each resolves and connects anew, which takes far longer outside of a test: the
-/// pause only keeps a service that answers at once from being asked without any.
+/// The pause between passes of one observation. It only prevents a tight loop when the service answers at once; outside
+/// tests, resolving and connecting take far longer.
 const SPACING: Duration = Duration::from_millis(10);
 /// Answers that the read-back lists.
 const ANSWERS_MAX: usize = 16;

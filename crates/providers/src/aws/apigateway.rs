@@ -16,25 +16,25 @@ pub(super) const CODES: Codes = Codes { not_now: &["ConflictException"], ..Codes
 #[derive(Clone, Debug)]
 pub(crate) struct ApiGateway(Plain);
 
-/// What GetApi and GetStage show.
+/// A stage as GetApi and GetStage describe it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Stage {
     /// `HTTP` or `WEBSOCKET`.
     pub protocol: String,
     pub default: Limits,
-    /// Of the routes that have settings of their own, by route key.
+    /// The limits of the routes that have their own settings, by route key.
     pub routes: BTreeMap<String, Limits>,
     pub variables: BTreeMap<String, String>,
 }
 
-/// A limit that is not set is that of the account.
+/// Throttling limits. If a limit is not set, the account's limit applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Limits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub burst: Option<i32>,
-    /// Sent back as it was: AWS does not say whether settings that are left out stay.
+    /// Sent back unchanged, because AWS does not document whether omitted settings are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<bool>,
 }

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 use super::error::ReadError;
 
-/// Names the cluster, so that a token for one is no token for another.
+/// Names the cluster, so that a token for one cluster is not valid for another.
 const CLUSTER_HEADER: &str = "x-k8s-aws-id";
 const PREFIX: &str = "k8s-aws-v1.";
 const VALID_FOR: Duration = Duration::from_secs(60);
@@ -83,7 +83,7 @@ fn presigned(credentials: &Credentials, region: &RegionId, cluster: &str, now: S
     Ok(request.uri().to_string())
 }
 
-/// A cluster takes tokens of its own partition's STS alone.
+/// The STS host. A cluster accepts only tokens for the STS of its own partition.
 fn host(region: &RegionId) -> String {
     format!("sts.{region}.{}", partition::of_region(region.as_str()).dns_suffix)
 }

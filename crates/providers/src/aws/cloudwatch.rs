@@ -36,12 +36,12 @@ pub(crate) struct LagPoint {
     pub lag: Duration,
 }
 
-/// What CloudWatch of a region that may be dead said.
+/// The answer from CloudWatch in a region that may be down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Latency {
     /// Oldest first.
     Measured(Vec<LagPoint>),
-    /// It could not be reached, or was not well itself.
+    /// CloudWatch could not be reached, or failed.
     Unreachable(String),
 }
 
@@ -90,7 +90,8 @@ impl CloudWatch {
         Ok(points(found, Duration::try_from_secs_f64))
     }
 
-    /// What DynamoDB of this client's region published of the last ten minutes about its replication to `receiving`.
+    /// The latency of replication to `receiving` over the last ten minutes, as published by DynamoDB in this client's
+    /// region.
     pub(crate) async fn replication_latency(
         &self,
         table: &str,

@@ -15,7 +15,7 @@ use crate::config::AwsConfig;
 /// Longest wait for a connection: the farthest regions are 0.3 s apart, and TLS asks for three round trips.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// The same, and for the whole call, where the other region may be the dead one: nothing waits long for it.
+/// The limits for connecting and for the whole call to another region. They are short because that region may be down.
 const ELSEWHERE_CONNECT_MAX: Duration = Duration::from_secs(1);
 const ELSEWHERE_CALL_MAX: Duration = Duration::from_secs(3);
 
@@ -79,13 +79,13 @@ fn timeouts_elsewhere(call_timeout: Duration) -> TimeoutConfig {
         .build()
 }
 
-/// The same for another region, which may be the dead one.
+/// The configuration for another region, with short timeouts because that region may be down.
 pub(crate) fn elsewhere(config: &SdkConfig, region: &RegionId, call_timeout: Duration) -> SdkConfig {
     let builder = config.to_builder().region(Region::new(region.to_string()));
     builder.timeout_config(timeouts_elsewhere(call_timeout)).build()
 }
 
-/// For calls that AWS answers only when something has happened, or after `wait`.
+/// The configuration for long polls, which AWS answers only when something has happened, or after `wait`.
 pub(super) fn patient(config: &SdkConfig, wait: Duration) -> SdkConfig {
     let usual = config.timeout_config().cloned().unwrap_or_else(TimeoutConfig::disabled);
     let mut timeouts = usual.to_builder();
@@ -95,7 +95,7 @@ pub(super) fn patient(config: &SdkConfig, wait: Duration) -> SdkConfig {
 }
 
 /// Route 53 has one endpoint for each partition, and requests to it are signed for one region. The zones may be another
-/// account's: then its role is taken for these calls alone.
+/// account's: then its role is assumed, for these calls only.
 pub(crate) async fn for_route53(config: &SdkConfig, region: &RegionId, aws: &AwsConfig) -> SdkConfig {
     let signed_for = Region::from_static(partition::of_region(region.as_str()).global_region);
     let builder = config.to_builder().region(signed_for);

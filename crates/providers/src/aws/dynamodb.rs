@@ -58,7 +58,8 @@ impl Dynamodb {
         Err(ReadError::Unreadable(format!("{name} is larger than {COUNT_PAGES_MAX} MB, and so is not counted")))
     }
 
-    /// Writes an item; with the name of the table's key, only if none with its key is there. True: it was written.
+    /// Writes an item, and returns whether it was written. If `unless_known` names the table's key, an existing item is
+    /// not overwritten.
     pub(crate) async fn put(
         &self,
         table: &str,
@@ -104,7 +105,7 @@ impl Dynamodb {
         }
     }
 
-    /// Texts of the item whose key is `id`. None: no such item, or it has no such text.
+    /// Text attributes of the item whose key is `id`. Each is `None` if the item or the attribute does not exist.
     pub(crate) async fn texts<const N: usize>(
         &self,
         table: &str,
@@ -135,7 +136,7 @@ impl Dynamodb {
         let asked = self.0.describe_global_table().global_table_name(name).send().await;
         let output = asked.map_err(|error| ReadError::of("dynamodb:DescribeGlobalTable", &error))?;
         let found = output.global_table_description();
-        // They have no status of their own there.
+        // The replicas have no status of their own in this answer.
         Ok(with_status(found.map(|found| found.replication_group()).unwrap_or_default(), "ACTIVE"))
     }
 }

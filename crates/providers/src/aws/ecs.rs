@@ -18,10 +18,10 @@ pub(crate) struct Service {
     pub desired: u32,
     pub running: u32,
     pub pending: u32,
-    /// One task an instance: it has no count to set.
+    /// A daemon service runs one task per instance and has no count to set.
     pub daemon: bool,
     pub deployments: Vec<Deployment>,
-    /// The newest thing that the service says about itself.
+    /// The service's newest event.
     pub newest_event: Option<String>,
     pub task_definition: String,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Deployment {
     /// `PRIMARY`, `ACTIVE`, `INACTIVE`.
     #[serde(default)]
     pub status: String,
-    /// `COMPLETED`, `IN_PROGRESS`, `FAILED`; none where ECS itself does not roll out.
+    /// `COMPLETED`, `IN_PROGRESS`, `FAILED`; `None` if ECS itself does not do the rollout.
     #[serde(rename = "rolloutState")]
     pub rollout: Option<String>,
     #[serde(rename = "rolloutStateReason")]

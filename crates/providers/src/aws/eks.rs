@@ -33,7 +33,7 @@ pub(crate) struct Issue {
     pub message: String,
 }
 
-/// Where a cluster's own API is, and who vouches for it.
+/// The URL of a cluster's Kubernetes API, and its certificate authority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub url: String,
@@ -41,7 +41,7 @@ pub(crate) struct Endpoint {
     pub authority: String,
 }
 
-/// What became of an accepted change.
+/// The status of an accepted change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Update {
     Passing(String),
@@ -137,7 +137,7 @@ impl Eks {
         })
     }
 
-    /// `token`: the same call with the same token is taken once.
+    /// `token` makes the call idempotent: EKS applies the same call with the same token only once.
     pub(crate) async fn scale(&self, cluster: &str, name: &str, sizes: Sizes, token: &str) -> CallResult {
         let input = json!({
             "clusterName": cluster,

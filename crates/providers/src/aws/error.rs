@@ -1,4 +1,4 @@
-//! What an SDK error means: may I try again, and did it happen?
+//! Classifies SDK errors: whether the call may be retried, and whether it took effect.
 //!
 //! The codes here are those that AWS's services share. Each service's module declares its own as [`Codes`].
 
@@ -16,7 +16,7 @@ use crate::kinds;
 use crate::permit::PermissionEnded;
 use crate::probe::chain;
 
-/// The account asks too often.
+/// Error codes for throttling.
 const THROTTLED: &[&str] = &[
     "Throttling",
     "ThrottlingException",
@@ -29,11 +29,11 @@ const THROTTLED: &[&str] = &[
     "SlowDown",
 ];
 
-/// What a service means by its error codes.
+/// The meaning of one service's error codes.
 pub(crate) struct Codes {
     pub not_found: &'static [&'static str],
     pub denied: &'static [&'static str],
-    /// The call was not carried out, for a reason that passes.
+    /// The call was not carried out, for a temporary reason.
     pub not_now: &'static [&'static str],
     /// Returns true for a refusal, by code and message, of a call that was made from a state which has changed since.
     pub is_stale: fn(&str, &str) -> bool,
@@ -66,7 +66,8 @@ fn all_codes() -> impl Iterator<Item = &'static Codes> {
     OTHERS.iter().chain(kinds::CODES)
 }
 
-/// A clock that has stepped: the same request, signed anew by another agent or a moment later, is taken.
+/// Signature errors, as caused by a stepped clock. The same request succeeds when it is signed again by another agent
+/// or a moment later.
 const SIGNATURES: &[&str] = &["SignatureDoesNotMatch", "InvalidSignatureException"];
 
 fn is_of_a_wrong_clock(code: &str, message: Option<&str>) -> bool {
@@ -115,14 +116,14 @@ fn service_failure(code: Option<&str>, message: Option<&str>, status: u16, reaso
     }
 }
 
-/// Is it the service, or the way to it, that failed, rather than this one request?
+/// Whether the service or the network failed, rather than this one request.
 pub(crate) fn is_unreachable<E>(error: &SdkError<E, HttpResponse>) -> bool
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`SdkError` is open-ended")]
     match error {
-        // Credentials that cannot be loaded end here too, and are no sign of the service.
+        // A failure to load credentials also ends up here, and says nothing about the service.
         SdkError::DispatchFailure(failure) => failure
             .as_connector_error()
             .is_some_and(|error| !has_cause::<CredentialsError>(error) && !has_cause::<PermissionEnded>(error)),
@@ -155,7 +156,8 @@ fn has_cause<T: Error + 'static>(error: &(dyn Error + 'static)) -> bool {
     false
 }
 
-/// Did the failure come before a byte was sent? Only what can happen before or at connecting and nowhere else counts.
+/// Whether the failure happened before any byte was sent. Only errors that can occur solely before or while connecting
+/// count.
 fn never_sent(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
@@ -174,7 +176,7 @@ fn never_sent(error: &(dyn Error + 'static)) -> bool {
         {
             return true;
         }
-        // The types of these two are private to the SDK's HTTP client; their words are all there is.
+        // The types of these two are private to the SDK's HTTP client; only their messages can be matched.
         let text = error.to_string();
         if text.starts_with("HTTP connect timeout") || text.starts_with("dns error") {
             return true;

@@ -1,4 +1,5 @@
-//! The HTTP client of every SDK client: it gets a request when it is signed, and asks for permission then.
+//! The HTTP client of all SDK clients. It receives each request after signing, and checks the permission to send it
+//! then.
 
 use aws_smithy_http_client::{Builder, ConnectorBuilder, proxy, tls};
 use aws_smithy_runtime_api::client::connector_metadata::ConnectorMetadata;
@@ -16,7 +17,7 @@ use crate::permit::{self, PermissionEnded};
 #[derive(Debug)]
 struct Permitted<T>(T);
 
-/// The SDK's own default client, behind the permission.
+/// The SDK's default client, wrapped in the permission check.
 pub(super) fn client() -> impl HttpClient + 'static {
     Permitted(Builder::new().build_with_connector_fn(|settings, components| {
         let mut connector =
@@ -38,7 +39,7 @@ impl HttpClient for Permitted<SharedHttpClient> {
     }
 }
 
-/// Each request of a run is a span of its trace. Others, such as those of probes, have none.
+/// Each request of a run is a span of its trace. Others, such as those of probes, get no span.
 fn traced(connector: &SharedHttpConnector, request: HttpRequest) -> HttpConnectorFuture {
     if Span::current().is_disabled() {
         return connector.call(request);

@@ -9,7 +9,7 @@ use super::error::ReadError;
 use super::lists::Listed;
 use super::plain::Plain;
 
-/// Pages of clusters whose names begin alike: more in one region is no MSK account that there is.
+/// Maximum number of pages of clusters with the same name prefix. No real account has more in one region.
 const PAGES_MAX: usize = 10;
 
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What there is in a region, list by list, for a survey. Each list is bounded; `more` says that it was cut.
+//! Lists the resources in a region, for a survey. Each list is bounded; `more` is set if it was truncated.
 
 pub(crate) mod dynamodb;
 pub(crate) mod ecs;
@@ -13,12 +13,12 @@ use serde_json::Value;
 use super::error::ReadError;
 use super::plain::Plain;
 
-/// Pages of one list: what does not fit them does not fit an answer either.
+/// Maximum number of pages of one list. More items would not fit into an answer anyway.
 const PAGES_MAX: usize = 16;
 /// Things described at the same time.
 const AT_ONCE: usize = 8;
 
-/// What services call the token of a further page, in the answer and in the next call.
+/// The names that services use for the pagination token, in the answer and in the next call.
 const TOKENS: [(&str, &str); 4] =
     [("nextToken", "nextToken"), ("NextToken", "NextToken"), ("Marker", "Marker"), ("NextMarker", "Marker")];
 
@@ -33,7 +33,7 @@ impl<T> Listed<T> {
         Self { items: Vec::new(), more: false }
     }
 
-    /// All pages of a call whose answer has the items as `member`, and more behind a token.
+    /// Reads all pages of a paginated call whose answer has the items in `member`.
     pub(crate) async fn read(
         service: &Plain,
         operation: &str,
@@ -71,7 +71,7 @@ impl<T> Listed<T> {
     }
 }
 
-/// Why a list is not all.
+/// The warning for a truncated list.
 pub(crate) fn cut(subject: &str, shown: usize) -> Finding {
     let text = format!("there are more than the {shown} that were read");
     Finding::warning(subject, text, "write what is missing into the manifest by hand")

@@ -60,7 +60,7 @@ pub(crate) struct Answer {
     pub date: Option<Timestamp>,
 }
 
-/// The same as an SDK's: `error.rs` says what it means.
+/// The same error type as an SDK's; `error.rs` classifies it.
 pub(crate) type Failure = SdkError<ErrorMetadata, HttpResponse>;
 
 impl Plain {
@@ -84,7 +84,7 @@ impl Plain {
         answer.map(|answer| answer.body).map_err(|error| ReadError::of(&self.title(operation), &error))
     }
 
-    /// The same for an answer of a known form: one that has another says nothing.
+    /// Like `read`, but deserializes the answer. An answer of another form is an error.
     pub(crate) async fn read_as<T: DeserializeOwned>(&self, operation: &str, input: Value) -> Result<T, ReadError> {
         let body = self.read(operation, input).await?;
         serde_json::from_value(body)
@@ -118,7 +118,7 @@ impl Plain {
     }
 }
 
-/// Why a call cannot be made, if so. Sends nothing.
+/// Checks that a call could be made, without sending anything.
 pub(crate) fn check(service: &Service, operation: &table::Operation, input: &Value) -> Result<(), String> {
     encode::request(service, operation, input, "").map(drop)
 }

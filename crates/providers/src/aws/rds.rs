@@ -20,12 +20,12 @@ pub(crate) use replicas::Settings;
 
 pub(super) const CODES: Codes = Codes {
     not_found: &["DBInstanceNotFound", "DBInstanceNotFoundFault", "DBSnapshotNotFound", "DBSnapshotNotFoundFault"],
-    // The instance is in a state that passes: it is looked at again before the call is repeated.
+    // The instance is in a temporary state. It is observed again before the call is repeated.
     not_now: &["InvalidDBInstanceState", "InvalidDBInstanceStateFault"],
     ..Codes::NONE
 };
 
-/// Pages of 100 events that are read at most: an instance with more in one run is not well.
+/// Maximum number of pages of 100 events to read. An instance with more events during one run is unhealthy.
 const EVENT_PAGES_MAX: usize = 10;
 
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct Rds(Client);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Instance {
     pub id: ResourceId,
-    /// Differs from that of an earlier instance of the same name.
+    /// Distinguishes this instance from an earlier one with the same name.
     pub resource_id: String,
     pub engine: String,
     /// The DB cluster that it is a member of: Aurora's, or a Multi-AZ one.
@@ -48,12 +48,12 @@ pub(crate) struct Instance {
     pub replication: Vec<Replication>,
     pub backup_retention_days: u32,
     pub backup_retention_pending: bool,
-    /// The provider's time when it answered, whole seconds.
+    /// The provider's time when it answered, in whole seconds.
     pub seen_at: Timestamp,
 }
 
 impl Instance {
-    /// `None` also for what cannot be read as a resource: that is nobody's replica.
+    /// The source of this replica. Also `None` if the source cannot be parsed; the instance then counts as no replica.
     pub(crate) fn source_id(&self) -> Option<ResourceId> {
         self.id.names(self.source.as_deref()?)
     }
@@ -249,7 +249,7 @@ fn plain(found: &DbInstance, id: ResourceId, seen_at: Timestamp) -> Instance {
     }
 }
 
-/// RDS names no change; the request id is what its support and CloudTrail know the call by.
+/// RDS returns no change id, so the reference is the request id, which AWS support and CloudTrail use for the call.
 fn accepted(request_id: Option<&str>) -> CallResult {
     CallResult::Accepted { reference: request_id.unwrap_or("accepted").to_owned() }
 }

@@ -35,38 +35,39 @@ pub(super) const CODES: Codes = Codes {
     ..Codes::NONE
 };
 
-/// Route 53's own bound on a page.
+/// Route 53's maximum page size.
 const PAGE: i32 = 300;
-/// Route 53 allows 100 sets of one name and type; the types that matter fit in as many pages, with what stands between.
+/// Route 53 allows 100 sets per name and type. The relevant types, and the sets listed between them, fit in this many
+/// pages.
 const PAGES_MAX: usize = 5;
 
-/// As much of an unread refusal as is shown.
+/// Maximum length shown of an error body that the SDK could not parse.
 const MESSAGE_MAX: usize = 1000;
 
-/// Route 53 serves an account five requests a second. Looks are paid from a purse of [`LOOKS_SAVED`] that fills by one
-/// in this time: at most four of them fall into any second, so that a change finds room beside them.
+/// Route 53 allows an account five requests per second. Reads use a token bucket that holds [`LOOKS_SAVED`] tokens and
+/// gains one per this interval. So at most four reads fall into any second, which leaves room for a change.
 const LOOK_EVERY: Duration = Duration::from_millis(350);
 const LOOKS_SAVED: u32 = 2;
 
-/// Before each further attempt of a read that was throttled.
+/// The pauses before each retry of a throttled read.
 const THROTTLED_PAUSES: [Duration; 3] =
     [Duration::from_millis(300), Duration::from_millis(700), Duration::from_millis(1500)];
 
 pub(crate) struct Route53 {
     client: Client,
-    /// When the purse was, or will be, empty.
+    /// When the token bucket was, or will be, empty.
     spent_until: Mutex<Instant>,
 }
 
 impl Route53 {
-    /// `config`: of [`super::config::for_route53`].
+    /// `config` must come from [`super::config::for_route53`].
     pub(crate) fn new(config: &SdkConfig) -> Self {
         let client = Client::new(config);
         let empty_at = Instant::now().checked_sub(LOOK_EVERY * LOOKS_SAVED).unwrap_or_else(Instant::now);
         Self { client, spent_until: Mutex::new(empty_at) }
     }
 
-    /// Waits until a look may be sent. Whoever comes meanwhile waits behind.
+    /// Waits until a read may be sent. Later callers queue behind this one.
     async fn pace(&self) {
         let mut spent_until = self.spent_until.lock().await;
         let now = Instant::now();
@@ -75,7 +76,7 @@ impl Route53 {
         tokio::time::sleep(wait).await;
     }
 
-    /// Asks again where the account was throttled: its other programs use up the same five requests a second.
+    /// Sends a read, and retries if it is throttled: the account's other programs share the five requests per second.
     async fn read<T, E, F>(&self, operation: &str, send: impl Fn() -> F) -> Result<T, ReadError>
     where
         F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
@@ -105,7 +106,7 @@ impl Route53 {
             let Some(next) = next else {
                 return Ok(listing);
             };
-            // Sets of one name stand together; whatever begins with another name is past ours.
+            // Sets of one name are listed together, so a page that begins with another name has no more sets of ours.
             if is_same_name(&next.name, record) {
                 from = next;
                 continue;
@@ -140,7 +141,7 @@ impl Route53 {
         Ok((output.resource_record_sets, next))
     }
 
-    /// All of `changes` or none of them. The reference is the change id.
+    /// Applies `changes` atomically. The result's reference is the change id.
     pub(crate) async fn change(&self, zone_id: &str, changes: &[Change<'_>], comment: &str) -> CallResult {
         let batch = match convert::batch(changes, comment) {
             Ok(batch) => batch,
@@ -197,7 +198,7 @@ impl Route53 {
         })
     }
 
-    /// What these sets of `record` refer to and is not there, and what of the name nobody may change.
+    /// Finds what these sets of `record` refer to that does not exist, and which records of the name are protected.
     pub(crate) async fn missing(&self, zone_id: &str, record: &str, sets: &[RecordSet]) -> Result<Missing, ReadError> {
         let mut missing = Missing { protected: self.protected(zone_id, record).await, ..Missing::default() };
         let checks: BTreeSet<&String> = sets.iter().filter_map(|set| set.health_check_id.as_ref()).collect();
@@ -219,7 +220,7 @@ impl Route53 {
         Ok(missing)
     }
 
-    /// The record sets beside a name and below it, by name: the values of those of type TXT, none for all others.
+    /// Lists the record sets beside and below a name. Values are included only for sets of type TXT.
     pub(crate) async fn neighbours(
         &self,
         zone_id: &str,
@@ -247,7 +248,7 @@ impl Route53 {
         Ok(Listed { items: found, more: true })
     }
 
-    /// Names of the zone's own name servers; none for a private zone.
+    /// Names of the zone's own name servers; empty for a private zone.
     pub(crate) async fn name_servers(&self, zone_id: &str) -> Result<Vec<String>, ReadError> {
         let output = self.read("route53:GetHostedZone", || self.client.get_hosted_zone().id(zone_id).send()).await?;
         Ok(output.delegation_set().map(|set| set.name_servers().to_vec()).unwrap_or_default())
@@ -261,14 +262,14 @@ pub(crate) struct Neighbour {
     pub texts: Option<Vec<String>>,
 }
 
-/// Takes one look out of the purse: how empty it is then, and for how long to wait.
+/// Takes one token from the bucket. Returns the new time at which the bucket is empty, and how long to wait.
 fn pay(spent_until: Instant, now: Instant) -> (Instant, Duration) {
     let full = now.checked_sub(LOOK_EVERY * LOOKS_SAVED).unwrap_or(spent_until);
     let paid = spent_until.max(full) + LOOK_EVERY;
     (paid, paid.saturating_duration_since(now))
 }
 
-/// Route 53's words for a batch that was made from records which are there no more, or are there by now.
+/// Whether Route 53 refused a batch because the records changed after the batch was built.
 fn is_stale(message: &str) -> bool {
     ["but it was not found", "do not match the current values", "but it already exists"]
         .iter()
@@ -314,8 +315,8 @@ fn take(listing: &mut Listing, set: &ResourceRecordSet, record: &str, token: &st
     }
 }
 
-/// Is it an HTTPS or SVCB record for `record` with a target or an address of its own? RFC 9460 puts those for other ports and
-/// schemes below the name, at `_8443._https.NAME`.
+/// Whether `set` is an HTTPS or SVCB record for `record` with a target or an address of its own. RFC 9460 puts those
+/// for other ports and schemes below the name, at `_8443._https.NAME`.
 fn leads_elsewhere(set: &ResourceRecordSet, record: &str) -> bool {
     if !BY_SERVICE.contains(&set.r#type().as_str()) {
         return false;

@@ -27,7 +27,8 @@ impl Sns {
         Self(Client::new(config))
     }
 
-    /// Is the topic there? A role that may publish and not look is told nothing, which is no error.
+    /// Checks that the topic exists. If the role may publish but not read, the check learns nothing, which is not an
+    /// error.
     pub(crate) async fn check_topic(&self, topic_arn: &str) -> Result<(), ReadError> {
         let looked = self.0.get_topic_attributes().topic_arn(topic_arn).send().await;
         match looked.map_err(|error| (error.as_service_error().is_some(), error)) {

@@ -39,7 +39,7 @@ impl Sqs {
         url.map(str::to_owned).ok_or_else(|| format!("sqs:GetQueueUrl names no queue {name}"))
     }
 
-    /// Waits for a first message. What is not deleted comes again after `hidden`.
+    /// Waits for at least one message. A message that is not deleted is delivered again after `hidden`.
     pub(crate) async fn receive(&self, queue: &str, hidden: Duration) -> Result<Vec<Message>, String> {
         #[derive(Deserialize)]
         struct Answer {
@@ -58,7 +58,7 @@ impl Sqs {
 
     pub(crate) async fn delete(&self, queue: &str, receipt: &str) -> Result<(), String> {
         let input = json!({ "QueueUrl": queue, "ReceiptHandle": receipt });
-        // It comes again if it was not deleted: a read's errors say enough.
+        // A message that was not deleted is delivered again, so the errors of a read are sufficient here.
         self.client.read("DeleteMessage", input).await.map(drop).map_err(ReadError::reason)
     }
 }

@@ -28,7 +28,7 @@ impl Sts {
         self.caller_and_time().await.map(|(caller, _)| caller)
     }
 
-    /// The same, and what time it is at AWS, in whole seconds.
+    /// The caller's identity, and AWS's current time in whole seconds.
     pub(crate) async fn caller_and_time(&self) -> Result<(Caller, Option<Timestamp>), ReadError> {
         let operation = "sts:GetCallerIdentity";
         let answer = self.0.send("GetCallerIdentity", &json!({})).await;

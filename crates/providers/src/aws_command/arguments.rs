@@ -1,4 +1,4 @@
-//! What the words of a command line ask for.
+//! Parses the arguments of a command line.
 
 use serde_json::{Map, Value};
 
@@ -23,7 +23,7 @@ pub(super) struct Command {
     pub service: Service,
     pub operation: Operation,
     pub input: Value,
-    /// The operation is asked until this is so.
+    /// The operation is polled until this waiter's condition holds.
     pub waiter: Option<Waiter>,
     /// All pages are read, as one answer.
     pub pages: Option<Pages>,
@@ -35,7 +35,7 @@ pub(super) struct Command {
     pub output: Output,
 }
 
-/// Options of the command line itself that take a value, and those that take none.
+/// Global options of the AWS command line: those that take a value, and below those that do not.
 const WITH_VALUE: [&str; 10] = [
     "region",
     "output",
@@ -63,7 +63,7 @@ impl<'a> Words<'a> {
         Some(first)
     }
 
-    /// The next option without its dashes, and a value that is written behind `=`; or a word that is none.
+    /// Returns the next option without its dashes, with any value after `=`, or the next positional argument.
     fn next_word(&mut self) -> Result<Option<Word<'a>>, Failed> {
         while let Some(word) = self.take() {
             let Some(option) = word.strip_prefix("--") else { return Ok(Some(Word::Place(word))) };
@@ -80,7 +80,7 @@ impl<'a> Words<'a> {
         Ok(None)
     }
 
-    /// What stands until the next option.
+    /// Takes the words up to the next option.
     fn values(&mut self) -> Vec<&'a str> {
         let end = self.rest.iter().position(|word| word.starts_with("--")).unwrap_or(self.rest.len());
         let (values, rest) = self.rest.split_at(end);
@@ -125,7 +125,7 @@ impl Command {
         let saves_to = saved(&service, &operation, &places)?;
         let pages = if waiter.is_none() { pages(&words, &service, &operation, &input)? } else { None };
         let output = words.common("output").map_or_else(Output::configured, Output::named);
-        // What is in a file that is not there yet is checked when it is.
+        // Input from a file that does not exist yet is checked later, when the file is read.
         if files == Files::Read || !input.values().any(Value::is_null) {
             plain::check(&service, &operation, &Value::Object(input.clone())).map_err(usage)?;
         }
@@ -177,7 +177,7 @@ fn input<'a>(
                 (None, _) => words.take().into_iter().collect(),
             };
             if member.kind == Kind::Blob {
-                // How it is written may be told later.
+                // The option that sets the encoding of blobs may come later on the command line.
                 blobs.push((member.name, values));
                 continue;
             }
@@ -203,7 +203,7 @@ fn input<'a>(
     Ok((input, places))
 }
 
-/// An operation whose answer is a file wants its name.
+/// The output file, which an operation that returns a blob requires.
 fn saved(service: &Service, operation: &Operation, places: &[&str]) -> Result<Option<(String, &'static str)>, Failed> {
     let mut members = operation.output.into_iter().flat_map(|output| service.members(output));
     let file = members.find(|member| member.place == Place::Payload && member.kind == Kind::Blob);
@@ -215,7 +215,8 @@ fn saved(service: &Service, operation: &Operation, places: &[&str]) -> Result<Op
     }
 }
 
-/// As the AWS command line does, not if the input has a page's own members.
+/// The pagination to apply. As in the AWS command line, there is no pagination if the input has its own paging
+/// parameters.
 fn pages(
     words: &Words<'_>,
     service: &Service,

@@ -10,7 +10,7 @@ use crate::aws::plain::table::Service;
 /// An answer of more pages does not fit into memory.
 const PAGES_MAX: usize = 1_000;
 
-/// What the model says of an operation's pages. Most are JMESPath.
+/// An operation's pagination rules from the model. Most fields are JMESPath expressions.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Pages {
     inputs: Vec<&'static str>,
@@ -38,7 +38,7 @@ impl Pages {
         Some(Self { inputs, outputs, limit, results, kept, more, size, items_max })
     }
 
-    /// Whoever asks for one page gets one.
+    /// Whether the input has its own pagination parameters. The caller then gets only that page.
     pub(super) fn are_asked_for(&self, input: &Map<String, Value>) -> bool {
         self.inputs.iter().chain(&self.limit).any(|name| input.contains_key(*name))
     }
@@ -72,7 +72,7 @@ impl Pages {
         )))
     }
 
-    /// What the next call gets for the following page. Nothing: there is none.
+    /// The parameters that request the next page. Empty if this was the last page.
     fn next(&self, answer: &Value) -> Result<Vec<(String, Value)>, String> {
         if let Some(more) = self.more
             && search(more, answer)? != Value::Bool(true)
@@ -89,7 +89,7 @@ impl Pages {
         Ok(next)
     }
 
-    /// Puts a page behind those before it. True: as many as are wanted are there.
+    /// Appends a page to the earlier ones. Returns true when enough items were collected.
     fn add(&self, whole: &mut Value, page: &Value, is_first: bool) -> Result<bool, String> {
         for result in &self.results {
             let found = search(result, page)?;

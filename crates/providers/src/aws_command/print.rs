@@ -23,7 +23,7 @@ impl Output {
         }
     }
 
-    /// Without `--output`.
+    /// The output format that applies without `--output`.
     pub(super) fn configured() -> Result<Self, Failed> {
         std::env::var("AWS_DEFAULT_OUTPUT").map_or(Ok(Self::Json), |name| Self::named(&name))
     }

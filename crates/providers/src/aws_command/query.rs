@@ -8,7 +8,8 @@ use super::Failed;
 pub(super) struct Query(String);
 
 impl Query {
-    /// It is compiled again when it is used: what is compiled cannot go from thread to thread.
+    /// Validates an expression. It is compiled again on use, because a compiled expression cannot be sent between
+    /// threads.
     pub(super) fn compile(expression: &str) -> Result<Self, Failed> {
         let quoted = with_quotes(expression);
         match jmespath::compile(&quoted) {

@@ -12,7 +12,7 @@ use crate::aws::plain::{Answer, Failure, Plain};
 
 const ATTEMPTS_MAX: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(500);
-/// What begins so changes nothing.
+/// Operations whose names begin with these words change nothing.
 const READS: [&str; 7] = ["Describe", "Get", "List", "Head", "Query", "Scan", "BatchGet"];
 
 pub(super) async fn send(plain: &Plain, operation: &str, input: &Value) -> Result<Answer, Failed> {

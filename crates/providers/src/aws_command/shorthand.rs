@@ -27,9 +27,9 @@ struct Parser<'a> {
 /// Where a word ends that has no quotes.
 #[derive(Clone, Copy)]
 enum End {
-    /// At a comma or a bracket: the first value behind a `=`, which may have one itself.
+    /// The first value after a `=` ends at a comma or a bracket. It may contain `=` itself.
     First,
-    /// Also at a `=`: then it is the next key.
+    /// A further value also ends at a `=`, in which case it is the next key.
     Further,
 }
 

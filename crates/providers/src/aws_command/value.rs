@@ -9,7 +9,7 @@ use super::arguments::Files;
 use super::shorthand;
 use crate::aws::plain::table::{Kind, Service};
 
-/// Larger files are no parameters.
+/// Maximum size of a file that is used as a parameter.
 const FILE_MAX: u64 = 16 * 1024 * 1024;
 
 /// How bytes are written in an argument.
@@ -74,7 +74,7 @@ fn json(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("this is no JSON: {error}"))
 }
 
-/// The short way knows texts alone; the model knows what they stand for.
+/// Converts the strings of the shorthand syntax to the types that the model declares.
 fn typed(service: &Service, kind: Kind, value: Value) -> Result<Value, String> {
     match (kind, value) {
         (Kind::Structure(number), Value::Object(given)) => {
@@ -108,7 +108,7 @@ fn typed(service: &Service, kind: Kind, value: Value) -> Result<Value, String> {
     }
 }
 
-/// What a word stands for: the text of a file, or itself.
+/// The value of an argument: the file's text for `file://`, otherwise the argument itself.
 fn text(word: &str) -> Result<String, String> {
     match word.strip_prefix("file://") {
         Some(path) => String::from_utf8(bytes(path)?).map_err(|_| format!("{path} is no text")),

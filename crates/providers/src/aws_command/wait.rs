@@ -1,4 +1,4 @@
-//! `aws SERVICE wait …`: the operation is asked until its answer is the one that AWS's model names.
+//! `aws SERVICE wait …`: the operation is polled until its answer is the one that AWS's model names.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ enum State {
     Retry,
 }
 
-/// What came of one question.
+/// The result of one poll.
 struct Seen {
     /// Null after an error.
     answer: Value,
@@ -58,7 +58,7 @@ impl Waiter {
         let failed = |reason: String| Failed::Other(format!("Waiter {} failed: {reason}", self.name));
         for attempt in 1..=self.attempts_max {
             let seen = match send::attempts(plain, self.operation, input).await {
-                // Every operation that is waited for answers so.
+                // Every operation that has a waiter returns status 200 on success.
                 Ok(answer) => Seen { answer: answer.body, error: None, status: 200 },
                 Err(error) => {
                     let status = error.raw_response().map_or(0, |response| response.status().as_u16());

@@ -1,4 +1,4 @@
-//! What stands in an answer: nothing of it is believed but what was asked for.
+//! Reads DNS answers. Only records that answer the query are trusted.
 
 use std::net::IpAddr;
 
@@ -20,7 +20,8 @@ pub fn read(query: &Message, bytes: &[u8]) -> Option<Message> {
     Message::from_vec(bytes).ok().filter(|response| answers(query, response))
 }
 
-/// Room is made for as many records as the header counts before one is read: 65,535 of them in twelve bytes.
+/// Checks the header's counts against the message's size. The parser allocates for all counted records before reading
+/// any, and twelve bytes can claim 65,535.
 fn fits(bytes: &[u8]) -> bool {
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else { return false };
     let [.., a, b, c, d, e, f, g, h] = *header;

@@ -12,7 +12,7 @@ use crate::probe::Trouble;
 
 /// Largest DNS message: its length is sixteen bits.
 const MESSAGE_MAX: usize = 65_535;
-/// Datagrams that do not answer our question are passed over, but not without end.
+/// Maximum number of datagrams that are ignored because they do not answer our query.
 const STRAYS_MAX: usize = 16;
 
 pub(super) async fn exchange(server: SocketAddr, query: &Message) -> Result<Message, Trouble> {

@@ -10,12 +10,13 @@ use crate::probe::Trouble;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
-/// What getaddrinfo(3) of glibc and of musl says where the name was looked up and has no address. All else (no server
-/// answers, one is not well) says nothing about the name.
+/// The messages with which getaddrinfo(3) of glibc and musl reports that a name has no address. Other errors, such as a
+/// silent or failing server, say nothing about the name.
 const NO_ADDRESS: [&str; 4] =
     ["Name or service not known", "No address associated with", "Name does not resolve", "Name has no usable address"];
 
-/// The thread is given back when the lookup ends, which may be long after the one who asked gave up.
+/// Resolves a name on a blocking thread. The thread is freed when the lookup ends, which may be long after the caller
+/// gave up.
 pub(super) async fn addresses(at_once: &Arc<Semaphore>, host: &str) -> Result<Vec<IpAddr>, Trouble> {
     let own = |error: &dyn std::fmt::Display| Trouble::Own(error.to_string());
     let permit = Arc::clone(at_once).acquire_owned().await.map_err(|error| own(&error))?;
@@ -39,7 +40,7 @@ fn classified(said: &str) -> Trouble {
     }
 }
 
-/// The system's resolvers, for what getaddrinfo cannot be asked.
+/// The system's resolvers, for queries that getaddrinfo cannot make.
 pub(super) async fn nameservers() -> Result<Vec<SocketAddr>, Trouble> {
     let text = tokio::fs::read_to_string(RESOLV_CONF).await;
     let text = text.map_err(|error| Trouble::Own(format!("{RESOLV_CONF}: {error}")))?;

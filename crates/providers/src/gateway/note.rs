@@ -1,4 +1,4 @@
-//! The former limits, in a variable of the stage: what a close of an earlier run changed is known to whoever opens it.
+//! Stores the former limits in a stage variable, so that a later run can restore what an earlier close changed.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ const NOTE_MAX: usize = 2048;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Note {
-    /// Of the run that closed the stage.
+    /// The generation of the run that closed the stage.
     #[serde(rename = "g")]
     pub generation: u64,
-    /// None if it was closed before.
+    /// The former default limits; `None` if the stage was already closed.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub default: Option<Limits>,
-    /// Of the routes that had settings of their own and were not closed before.
+    /// The former limits of routes that had their own settings and were not already closed.
     #[serde(rename = "r", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub routes: BTreeMap<String, Limits>,
 }
@@ -35,7 +35,7 @@ impl Note {
         serde_json::from_slice(&json).map_err(|_| wrong())
     }
 
-    /// In the letters that a variable's value may have.
+    /// Encodes the note using only the characters allowed in a variable's value.
     pub(super) fn write(&self) -> Result<String, String> {
         let json = serde_json::to_vec(self).map_err(|error| format!("the limits cannot be written down: {error}"))?;
         let text = URL_SAFE_NO_PAD.encode(json);

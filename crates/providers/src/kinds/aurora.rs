@@ -23,13 +23,13 @@ use crate::aws::rds::Rds;
 use crate::aws::rds::global::{DbCluster, GlobalCluster, Member};
 use crate::providers::unix_now;
 
-/// In this order: older versions of Aurora MySQL have the second alone (AWS, "Using switchover or failover").
+/// In order of preference. Older versions of Aurora MySQL have only the second (AWS, "Using switchover or failover").
 const LAG_METRICS: [&str; 2] = ["AuroraGlobalDBRPOLag", "AuroraGlobalDBReplicationLag"];
 /// Older datapoints say nothing about a replica now.
 const LAG_WINDOW: Duration = Duration::from_secs(600);
 /// A member that follows the writer.
 const CONNECTED: &str = "connected";
-/// What AWS names the snapshot of a volume that it gives up after a failover.
+/// The prefix of the snapshot that AWS takes of the volume that it discards after a failover.
 const KEPT: &str = "rds:unplanned-global-failover-";
 
 impl Provided for Aurora {
@@ -57,7 +57,7 @@ impl Provided for Aurora {
             Does::AwaitNear => near(lag_here(&deed.resource, aws, unix_now()).await?),
             Does::HandOver => {
                 let seen = handed_over(&clusters, accepted);
-                // Only writes that a failover gave up are in one.
+                // Look for a snapshot only after a failover, because it holds the writes that the failover discarded.
                 if matches!(seen, Observation::Satisfied { .. }) && !accepted {
                     let kept = kept(&deed.resource, aws, &rds).await?;
                     let findings = Findings { snapshot: kept, ..Findings::default() };
@@ -74,7 +74,7 @@ impl Provided for Aurora {
                 Some(name) => serving(&clusters, &rds.db_cluster(name).await?),
                 None => not_here(&deed.to),
             },
-            // The old region has none of the writes since then, so nobody fails over to it, or past it.
+            // After a handover the old region lacks the later writes, so the mesh does not fail over to it or past it.
             Does::Promote
                 if evidence::<serde_json::Value>(job, Does::Promote.facts().name, Does::HandOver.facts().name)
                     .is_some() =>
@@ -120,7 +120,7 @@ fn thing(global: GlobalCluster) -> Thing {
     Thing { name: global.name, keys }
 }
 
-/// What a call is made with.
+/// The parameters of a call.
 #[derive(Serialize, Deserialize)]
 struct Move {
     /// ARN of the DB cluster that becomes the writer.
@@ -132,10 +132,10 @@ struct Move {
 /// The members of a global cluster that a step is about.
 struct Clusters<'a> {
     global: &'a GlobalCluster,
-    /// Of the region that the service comes from, and goes to.
+    /// The members in the regions that the service moves from and to.
     source: Option<&'a Member>,
     target: Option<&'a Member>,
-    /// The service stays: the look is at the writer itself.
+    /// The service is not moving, so the check is of the writer itself.
     stays: bool,
 }
 
@@ -193,7 +193,7 @@ fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
     }
     let mut read_back = json!({ "status": db.status, "writer": clusters.writer_name() });
     let Some(fields) = read_back.as_object_mut() else { return satisfied(&read_back) };
-    // It does not stop a failover: a replica whose primary is lost may say so, too.
+    // Broken replication does not stop a failover, because a replica whose primary is lost may report the same.
     let broken = target.synchronization.as_deref().filter(|status| *status != CONNECTED && !target.writes);
     let findings =
         Findings { replication_broken: broken.filter(|_| !clusters.stays).map(str::to_owned), ..Findings::default() };
@@ -217,9 +217,9 @@ fn near(lag: Option<(Duration, Timestamp)>) -> Observation {
     }
 }
 
-/// `accepted`: the switchover of this intent was. AWS closes the old writer for it before anything else. After a failover that
-/// is not so: the old region is closed once AWS has made its cluster a replica. A call of which nobody knows may have been
-/// refused for a failover.
+/// `accepted` means that AWS accepted this intent's switchover, which closes the old writer first. A failover does not:
+/// the old region is closed only once AWS has made its cluster a replica. A call with an unknown outcome is no proof,
+/// because AWS may have refused it on account of a failover.
 fn handed_over(clusters: &Clusters<'_>, accepted: bool) -> Observation {
     let Some(source) = clusters.source else {
         return blocked(
@@ -267,12 +267,12 @@ fn moved(clusters: &Clusters<'_>, wanted: Option<&Member>, accepted: bool) -> Ob
     }
 }
 
-/// The members say first who writes; the cluster itself says when it does.
+/// The member list names the new writer first; the cluster's own status shows when it accepts writes.
 fn serving(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
     let serves = || satisfied(&json!({ "writer": clusters.writer_name(), "status": db.status }));
     match DbStatus::of(&db.status) {
         DbStatus::Available | DbStatus::Busy => serves(),
-        // A backup, say: it takes writes meanwhile.
+        // For example a backup, during which the cluster accepts writes.
         DbStatus::Changing if clusters.global.moving.is_none() => serves(),
         DbStatus::Changing | DbStatus::Down | DbStatus::Unknown => pending(format!("the cluster is {}", db.status)),
         DbStatus::Stuck => blocked(format!("the cluster is {}; make it available", db.status)),
@@ -322,7 +322,7 @@ async fn lag_here(resource: &Aurora, aws: &Aws, now: Timestamp) -> Result<Option
 async fn kept(resource: &Aurora, aws: &Aws, rds: &Rds) -> Result<Option<String>, ReadError> {
     let Some(cluster) = resource.clusters.get(&aws.region) else { return Ok(None) };
     let names = rds.system_snapshots(cluster).await?;
-    // The time of the failover ends the name.
+    // The name ends with the time of the failover, so the greatest name is the newest.
     Ok(names.into_iter().filter(|name| name.starts_with(KEPT)).max())
 }
 

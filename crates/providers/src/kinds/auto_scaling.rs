@@ -20,9 +20,9 @@ use crate::aws::plain::Plain;
 use crate::providers::unix_now;
 
 const DESCRIBE: &str = "DescribeAutoScalingGroups";
-/// The list in its answer.
+/// The name of the list in the answer.
 const FOUND: &str = "AutoScalingGroups";
-/// The greatest capacity of this time counts: load comes and goes with the day.
+/// The highest capacity within this period counts, because load varies over the day.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const HOUR: Duration = Duration::from_secs(3600);
 const IN_SERVICE: &str = "InService";
@@ -93,7 +93,7 @@ fn number<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
     Ok(text.and_then(|text| text.parse().ok()).unwrap_or_else(one))
 }
 
-/// What the look before a run found, and what a scaling left.
+/// The group's size, as the check before a run found it or a scaling left it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Size {
     desired: u32,
@@ -106,7 +106,7 @@ impl Size {
     }
 }
 
-/// The look's word on how much is needed.
+/// The needed capacity, from the check's read-back.
 #[derive(Clone, Copy, Debug, Deserialize)]
 struct Needed {
     needed: u32,
@@ -152,7 +152,7 @@ impl Provided for AutoScaling {
                 serving(&group, needed, &unhealthy(aws, &group).await?)
             }
             Does::Restore => {
-                // A scaling that ran out of time has no read-back, but an aim.
+                // A scaling that timed out has no read-back, so its target size is used instead.
                 let needed = evidence::<Needed>(job, scaled, Does::Check.facts().name);
                 let aim = before.zip(needed).map(|(before, look)| before.raised_to(look.needed));
                 let left = evidence(job, scaled, scaled).or(aim);
@@ -195,8 +195,8 @@ async fn group(aws: &Aws, region: &RegionId, name: &str) -> Result<Group, ReadEr
     found.items.into_iter().next().ok_or_else(missing)
 }
 
-/// The greatest capacity that the old region's group wanted within a day. None: the region does not answer. A group whose
-/// metrics are not collected says how much it wants now.
+/// The highest desired capacity of the old region's group within a day, or its current one if its metrics are not
+/// collected. `None` if the region does not answer.
 async fn had(aws: &Aws, region: &RegionId, name: Option<&String>) -> Option<u32> {
     let name = name?;
     let series = [Series {

@@ -42,8 +42,8 @@ impl Provided for DynamodbGlobalTable {
         Ok(Listed { items: things.collect(), more })
     }
 
-    /// `None`: nothing was published in the last ten minutes, since nothing was written. A strongly consistent table is never
-    /// behind.
+    /// `None`: nothing was published in the last ten minutes, because nothing was written. A strongly consistent table
+    /// is never behind.
     async fn lag(&self, aws: &Aws, receiving: &RegionId, now: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
         let points = match aws.cloudwatch(&aws.region).replication_latency(&self.table, receiving, now).await? {
             Latency::Measured(points) => points,
@@ -55,14 +55,15 @@ impl Provided for DynamodbGlobalTable {
         }
     }
 
-    /// There first: what is written meanwhile is missing nowhere.
+    /// Counts in the other region first, so that items written meanwhile do not appear to be missing here.
     async fn count(&self, aws: &Aws, from: &RegionId) -> Result<(u64, u64), ReadError> {
         let there = Dynamodb::elsewhere(&aws.config, from, aws.call_timeout).count(&self.table).await?;
         Ok((there, Dynamodb::new(&aws.config).count(&self.table).await?))
     }
 }
 
-/// Only the sending region publishes it. It is asked twice, since one lost packet is no dead region.
+/// Reads the replication latency, which only the sending region publishes. It tries twice, because one lost packet does
+/// not mean that the region is down.
 async fn latency(aws: &Aws, table: &str, from: &RegionId) -> Result<Latency, ReadError> {
     let (cloudwatch, now) = (aws.cloudwatch(from), unix_now());
     match cloudwatch.replication_latency(table, &aws.region, now).await? {

@@ -20,10 +20,10 @@ use crate::probe::AwsResource;
 #[cfg(test)]
 mod tests;
 
-/// A failover waits no longer for what is only a warning.
+/// A failover waits only this long for a check that can only produce a warning.
 const WARNING_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a step's read-back says to the undo.
+/// The part of a step's read-back that the undo uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 struct Counted {
     desired: u32,
@@ -93,7 +93,7 @@ fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accept
     }
 }
 
-/// At least so many tasks, and the service steady with them.
+/// Satisfied when the service has at least `tasks` tasks and is steady.
 fn scale(found: &Service, tasks: u32, accepted: bool) -> Observation {
     if found.desired < tasks {
         return change(found, tasks, accepted);
@@ -131,8 +131,8 @@ fn why(found: &Service, primary: Option<&Deployment>) -> String {
     note
 }
 
-/// A service carries no token, so what is there is compared with what this run left. Where the scaling was not seen to
-/// its end that is not known, and a person decides.
+/// A service carries no token, so its current count is compared with the count that this run set. If the end of the
+/// scaling was not observed, that count is unknown, and a person decides.
 fn restore(job: &Job, deed: &Deed<Ecs, Does>, found: &Service, accepted: bool) -> Observation {
     let Some(before) = recorded::<Counted>(job, deed.as_of.as_ref()) else {
         return Observation::Blocked {
@@ -173,7 +173,7 @@ fn change(found: &Service, to: u32, accepted: bool) -> Observation {
     ready(&json!({ "desired": found.desired, "to": to }), accepted)
 }
 
-/// What a look before a failover finds, and what stops none.
+/// The read-back of the check before a failover, with warnings that do not stop it.
 fn checked(job: &Job, found: &Service, images: Result<Vec<String>, ReadError>) -> serde_json::Value {
     let warnings = match images {
         Ok(images) => {

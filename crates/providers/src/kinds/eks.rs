@@ -91,7 +91,7 @@ async fn nodes(
     let (group, &Nodes { min, max, desired }) = own.group().ok_or_else(|| unnamed("node group", &aws.region))?;
     let eks = Client::new(&aws.config);
     let observed = decide(&eks.node_group(&own.cluster, group).await?, Sizes { min, max, desired });
-    // The change was taken and is not in force: is it coming, or did it fail?
+    // The change was accepted but is not in effect yet, so check whether it is pending or has failed.
     let (Observation::Ready { .. }, Some(update)) = (&observed, accepted) else { return Ok(observed) };
     Ok(match eks.update(&own.cluster, group, update).await {
         Ok(Update::Failed(reason)) => blocked(format!("EKS gave update {update} up: {reason}")),
@@ -109,9 +109,9 @@ struct Before {
     to: Sizes,
 }
 
-/// In the form of a UUID, which is what the SDKs send here. The sizes are part of it, since the same token with other
-/// sizes is refused; and EKS answers a repeated token with the first update, even a failed one, so a person's retry has
-/// one of its own.
+/// The idempotency token, in the form of a UUID as the SDKs send it. It depends on the sizes, because EKS refuses the
+/// same token with other sizes. A person's retry gets a new token, because EKS answers a repeated token with the first
+/// update, even if that failed.
 fn request_token(job: &Job, to: Sizes) -> String {
     let mut hash = Sha256::new();
     hash.update(job.key.as_bytes());
@@ -140,7 +140,8 @@ fn readiness(found: &NodeGroup) -> Readiness {
     }
 }
 
-/// Does it stay until someone mends it? An issue that AWS added since is waited for.
+/// Whether the issue lasts until someone fixes it. Issue codes that this version does not know are treated as
+/// temporary.
 pub(crate) fn is_lasting(issue: &Issue) -> bool {
     of_eks_issue(&issue.code) == Some(State::Stuck)
 }

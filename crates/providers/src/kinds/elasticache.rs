@@ -16,7 +16,7 @@ use crate::aws::lists::Listed;
 use crate::aws::plain::Plain;
 
 const DESCRIBE: &str = "DescribeGlobalReplicationGroups";
-/// The list in its answer.
+/// The name of the list in the answer.
 const FOUND: &str = "GlobalReplicationGroups";
 const AVAILABLE: &str = "available";
 
@@ -123,7 +123,7 @@ fn seen(deed: &Deed<Elasticache, Does>, found: &Datastore, accepted: bool) -> Ob
     let read_back = json!({ "status": found.status, "role": member.role });
     match deed.does {
         Does::Check if found.status == AVAILABLE => satisfied(&read_back),
-        // A region that is lost is left all the same: its cache follows, or is skipped.
+        // Only a warning, because a lost region must be left anyway: its cache follows later, or is skipped.
         Does::Check => {
             let text = format!("the datastore is {}: AWS moves its writes only when it is {AVAILABLE}", found.status);
             satisfied(&json!({ "status": found.status, "role": member.role, WARNINGS: [text] }))

@@ -41,7 +41,7 @@ impl Provided for LambdaEventSource {
         })
     }
 
-    /// Each call leaves alone what is as wanted, so what was sent twice does no harm.
+    /// A call does not change a mapping that is already in the wanted state, so repeating it is harmless.
     async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: &str) -> CallResult {
         let Some(wanted) = wanted(deed.does) else {
             return CallResult::Rejected { reason: "a look calls nothing".to_owned() };
@@ -73,7 +73,7 @@ fn lambda(aws: &Aws) -> Plain {
     Plain::new(&aws.config(&aws.region), "lambda")
 }
 
-/// Those of this region: the agent's is the one that the step is about.
+/// The mappings in the agent's region, which is the step's region.
 fn uuids<'a>(aws: &Aws, deed: &'a Deed<LambdaEventSource, Does>) -> impl Iterator<Item = &'a String> {
     deed.resource.mappings.get(&aws.region).into_iter().flatten()
 }
@@ -130,10 +130,10 @@ fn check(found: &[Mapping], serves: bool) -> Observation {
     }
 }
 
-/// What several calls did, as one. If some were accepted and others not, only a look can say what is there.
+/// Combines the results of several calls. If only some were accepted, the state is unknown until it is observed.
 fn together(results: Vec<CallResult>) -> CallResult {
     let some = results.iter().any(|result| matches!(result, CallResult::Accepted { .. }));
-    // One that may have been carried out is not hidden by one that was not.
+    // The worst result wins, so that a call that may have taken effect is not hidden by one that did not.
     let weight = |result: &CallResult| match result {
         CallResult::Accepted { .. } => 0,
         CallResult::NotApplied { .. } => 1,

@@ -1,4 +1,5 @@
-//! One e-mail. Until its text is sent nothing was delivered; after that only the server's answer says so.
+//! Sends one e-mail. Before its text is sent, nothing was delivered; after that, only the server's answer shows whether
+//! it was.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -56,7 +57,7 @@ fn not_delivered(refusal: Refusal) -> CallResult {
     }
 }
 
-/// Everything up to the text. Returns the receivers that the server refused, too.
+/// Runs the SMTP dialogue up to the message text. Also returns the recipients that the server refused.
 async fn prepare(
     dialer: &Dialer,
     target: &Target,
@@ -79,7 +80,7 @@ async fn prepare(
 fn written(mail: &Mail<'_>, now: SystemTime) -> String {
     let Mail { from, to, alert, key } = mail;
     let domain = domain(from);
-    // Equal for all attempts: mail programs show a message once.
+    // The id is the same for all attempts, so that mail programs show the message once.
     let id: String =
         key.chars().map(|c| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '.' }).collect();
     let body = STANDARD.encode(format!("{}\n", alert.message).replace('\n', "\r\n"));
@@ -105,7 +106,7 @@ fn domain(address: &str) -> &str {
     address.rsplit('@').next().unwrap_or_default()
 }
 
-/// As it is, if every program can read that; else as encoded words.
+/// Formats a header value: unchanged if it is plain ASCII, otherwise as encoded words.
 fn header(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if line.is_ascii() && line.len() < 900 && !line.contains("=?") {

@@ -1,4 +1,4 @@
-//! What each service wants to be sent.
+//! The payload format of each notification service.
 
 use mesh_core::manifest::Payload;
 use mesh_core::plan::Alert;
@@ -90,7 +90,7 @@ fn teams(alert: &Alert) -> Value {
         }
         block
     };
-    // A single line feed is none in its Markdown.
+    // The Markdown of Teams ignores a single line feed.
     let text = clip_json(&alert.message.replace('\n', "\n\n"), TEAMS_TEXT_MAX);
     let subject = clip_json(&alert.subject, TEAMS_SUBJECT_MAX);
     let body = [block(subject.clone(), json!({ "weight": "Bolder", "size": "Medium" })), block(text, json!({}))];
@@ -144,7 +144,7 @@ fn opsgenie(alert: &Alert, alias: &str) -> Value {
     })
 }
 
-/// Slack reads `<!channel>` and the like as orders.
+/// Escapes text, because Slack treats `<!channel>` and the like as commands.
 fn markup(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
@@ -156,7 +156,7 @@ fn clip(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max.saturating_sub(1)).chain(std::iter::once('…')).collect()
 }
 
-/// As much of the text as takes at most so many bytes of JSON.
+/// The longest prefix of the text that takes at most `bytes_max` bytes in JSON.
 fn clip_json(text: &str, bytes_max: usize) -> String {
     let written = |c: char| match c {
         '"' | '\\' | '\n' => 2,

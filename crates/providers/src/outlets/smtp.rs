@@ -24,7 +24,7 @@ pub(super) struct Connection {
     stream: BufReader<Pin<Box<dyn Stream>>>,
     /// The name under which this side greets the server.
     name: String,
-    /// What EHLO said, in capitals.
+    /// The server's reply to EHLO, in upper case.
     offers: Vec<String>,
 }
 
@@ -48,7 +48,7 @@ impl Reply {
 }
 
 impl Connection {
-    /// As far as a server that knows us as `name`, over TLS unless `plain`.
+    /// Connects and greets the server as `name`, over TLS unless `plain` is set.
     pub(super) async fn open(
         dialer: &Dialer,
         (url, name): (&Url, &str),
@@ -81,7 +81,7 @@ impl Connection {
             )));
         }
         self.say("STARTTLS", 220).await?;
-        // What came before the handshake was not protected by it.
+        // Data received before the TLS handshake is unprotected, so it must not be used afterwards.
         if !self.stream.buffer().is_empty() {
             return Err(Refusal::ForGood(format!("{} sent more than its answer to STARTTLS", self.server)));
         }
@@ -113,12 +113,12 @@ impl Connection {
         Err(Refusal::ForGood(format!("{} offers neither AUTH PLAIN nor AUTH LOGIN", self.server)))
     }
 
-    /// Up to the text. Returns the receivers that were refused; an error if all were.
+    /// Sends the sender and the recipients. Returns the refused recipients, or an error if all were refused.
     pub(super) async fn address(&mut self, from: &str, to: &[String]) -> Result<Vec<String>, Refusal> {
         self.say(&format!("MAIL FROM:<{from}>"), 250).await?;
         let (mut refused, mut last) = (Vec::new(), None);
         for one in to {
-            // One address that is gone must not keep the others from hearing of it.
+            // One invalid address must not keep the others from being notified.
             if let Err(refusal) = self.say(&format!("RCPT TO:<{one}>"), 250).await {
                 refused.push(one.clone());
                 last = Some(refusal);
@@ -131,7 +131,8 @@ impl Connection {
         Ok(refused)
     }
 
-    /// From here on the mail may be delivered. None: the server did not say whether it is.
+    /// Sends the text; from here on the mail may be delivered. `Err(None)` means that the server did not say whether it
+    /// was.
     pub(super) async fn send(&mut self, text: &str) -> Result<Reply, Option<Refusal>> {
         // RFC 5321, 4.5.2: a line that begins with a dot gets another one.
         let lines =

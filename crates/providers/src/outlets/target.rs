@@ -12,7 +12,7 @@ const OPSGENIE: &str = "https://api.opsgenie.com";
 
 pub(crate) struct Target {
     pub url: Url,
-    /// Of PagerDuty and Opsgenie; empty for others.
+    /// The key for PagerDuty or Opsgenie; empty for other services.
     pub key: String,
     /// File with the authorities of a private mail server.
     pub ca_file: Option<String>,
@@ -61,7 +61,7 @@ impl Target {
         self.url.scheme() == "smtp" && self.url.query_pairs().any(|(name, value)| name == "tls" && value == "none")
     }
 
-    /// What may be shown: a webhook's path is its password.
+    /// The URL without its path, which is safe to show. A webhook's path is its secret.
     pub(crate) fn shown(&self) -> String {
         format!("{}://{}:{}", self.url.scheme(), self.url.host_str().unwrap_or_default(), port(&self.url))
     }

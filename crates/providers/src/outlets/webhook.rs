@@ -16,7 +16,7 @@ use crate::probe::{Deadline, Dialer};
 const BODY_MAX: usize = 64 * 1024;
 /// As much of a refusal as is shown.
 const SHOWN_MAX: usize = 200;
-/// Of a receiver that says "not now" and not until when.
+/// The pause before a retry, if the receiver asks for one without saying when.
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn post(dialer: &Dialer, target: &Target, request: &Request, timeout: Duration) -> Answered {
@@ -57,7 +57,7 @@ fn answered(Answer { address, status, headers, body }: &Answer) -> Answered {
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
             (CallResult::NotApplied { reason }, Some(retry_after(headers).unwrap_or(PAUSE)))
         }
-        // Who says so passed it on, and what came of that is not known.
+        // A gateway returns these after forwarding the request, so the outcome is unknown.
         StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => (CallResult::Unknown { reason }, None),
         status if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT => {
             (CallResult::NotApplied { reason }, None)
@@ -67,7 +67,7 @@ fn answered(Answer { address, status, headers, body }: &Answer) -> Answered {
     Answered { result, pause }
 }
 
-/// In seconds. The other form, a date, would be compared with this host's clock: it counts as no answer.
+/// The `Retry-After` header in seconds. Its date form is ignored, because it would depend on this host's clock.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim().parse().ok().map(Duration::from_secs)
 }

@@ -1,8 +1,9 @@
-//! Which proof of the password a server may ask for: SCRAM alone. Its answer to SCRAM shows the server nothing that it could
-//! use elsewhere. A password in clear text, or its MD5 digest, would show it all.
+//! Allows only SCRAM for password authentication. A SCRAM response gives the server nothing that it could reuse
+//! elsewhere; a clear-text password or its MD5 digest would.
 //!
-//! `tokio_postgres` sends whatever it is asked for. So the first message of the server is looked at before that library
-//! reads it (PostgreSQL's protocol, "Message Formats": `R`, a length and the kind of authentication, four bytes each).
+//! `tokio_postgres` sends the password in any form that the server requests. So the server's first message is inspected
+//! before that library reads it (PostgreSQL's protocol, "Message Formats": `R`, a length and the kind of
+//! authentication, four bytes each).
 
 use std::error::Error;
 use std::io;
@@ -13,10 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const CLEAR_TEXT: u32 = 3;
 const MD5: u32 = 5;
-/// Of the first message, as far as the kind of authentication.
+/// The length of the first message up to and including the kind of authentication.
 const HEAD: usize = 9;
 
-/// The server asked for the password in a form in which it is never sent.
+/// The server asked for the password in a form that the mesh never sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the server asks for {form}, which the mesh never sends; let pg_hba.conf ask for scram-sha-256, and set the password again \
@@ -44,7 +45,7 @@ impl<S> Admission<S> {
         Self { stream, head: Vec::new() }
     }
 
-    /// Looks at what was received before anybody acts on it.
+    /// Inspects received bytes before the library acts on them.
     fn look(&mut self, received: &[u8]) -> Result<(), Withheld> {
         let missing = HEAD.saturating_sub(self.head.len());
         if missing == 0 {

@@ -1,5 +1,6 @@
-//! How far a replica is behind. Where the primary can be asked too, by what it had on its disk at known moments: a replica
-//! whose stream was cut believes for a minute that it has everything. Otherwise by the replica's own word.
+//! Measures a replica's lag. If the primary can be queried, the lag is derived from what the primary had flushed at
+//! known times, because a replica whose stream was cut believes for a minute that it is up to date. Otherwise the
+//! replica's own report is used.
 
 use std::time::{Duration, Instant};
 
@@ -13,9 +14,9 @@ use super::positions::Position;
 use super::state::State;
 use crate::providers::unix_now;
 
-/// The primary may be the dead one; a session with a far one takes seven round trips.
+/// The primary may be dead, so the wait is limited. Connecting to a distant primary takes seven round trips.
 const PRIMARY_WITHIN: Duration = Duration::from_secs(3);
-/// What the primary has just said that it has is on its way: the replica is asked again, so often and after so long.
+/// The WAL that the primary just reported may still be in transit, so the replica is queried up to this many times.
 const LOOKS: u32 = 6;
 const LOOK_EVERY: Duration = Duration::from_millis(40);
 const FLUSHED: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'null' ELSE json_build_object(
@@ -34,7 +35,7 @@ struct Flushed {
 }
 
 impl Servers {
-    /// `None`: it cannot be told.
+    /// Returns the replica's lag, or `None` if it cannot be determined.
     pub(crate) async fn behind(
         &self,
         replica: &PostgresInstance,
@@ -92,7 +93,8 @@ impl Servers {
     }
 }
 
-/// A primary that was asked once is believed more than a replica that does not know whether it still hears of it.
+/// The lag that the replica reports. Zero is believed only if the primary was never asked, because a replica may not
+/// know that its stream was cut.
 fn by_its_own_word(state: &State, never_asked: bool) -> Option<Duration> {
     let behind = state.lag_ms().filter(|lag| never_asked || *lag > 0);
     behind.map(Duration::from_millis)

@@ -1,4 +1,5 @@
-//! One call: a session of its own, older ones ended first, every statement asked for permission.
+//! One call to a server. It has its own session, ends older sessions first, and checks its permission before every
+//! change.
 
 use std::time::{Duration, Instant};
 
@@ -14,26 +15,26 @@ use crate::permit;
 
 /// A statement that reaches the server later than this after its session began does nothing.
 const CALL_BUDGET: Duration = Duration::from_secs(2);
-/// How long the end of a session that was told to end is waited for.
+/// How many times to check whether a terminated session has ended.
 pub(super) const END_TRIES: u32 = 40;
 pub(super) const END_EVERY: Duration = Duration::from_millis(5);
 
-/// Refused for good: the mesh's user may not.
+/// SQLSTATE of a permanent refusal: the mesh's user lacks the privilege.
 const NOT_PERMITTED: &str = "42501";
 
 pub(super) struct Call {
     session: Session,
     pub token: Token,
     pub run: String,
-    /// By the server's clock.
+    /// The call's deadline, by the server's clock.
     pub deadline_ms: u64,
     began: Instant,
-    /// Something was applied already.
+    /// Whether this call has already changed something.
     applied: bool,
 }
 
 impl Call {
-    /// Connects, and ends the sessions of older calls: what they may still have sent dies with them.
+    /// Connects, and ends the sessions of older calls, which discards any statements that they still have in flight.
     pub(super) async fn begin(sessions: &Sessions, at: &PostgresInstance, job: &Job) -> Result<Self, CallResult> {
         let nothing = |error: ConnectError| CallResult::NotApplied { reason: error.text() };
         let began = Instant::now();
@@ -63,7 +64,7 @@ impl Call {
         Err(CallResult::NotApplied { reason: "the session of an older call does not end".to_owned() })
     }
 
-    /// A statement that changes nothing that the mesh is answerable for; its one value.
+    /// Runs a statement that makes no change that the mesh must account for, and returns its single value.
     pub(super) async fn ask(&self, statement: &str) -> Result<String, CallResult> {
         match self.session.run(statement).await {
             Ok(rows) => Ok(rows.into_iter().flatten().next().unwrap_or_default()),
@@ -71,7 +72,7 @@ impl Call {
         }
     }
 
-    /// A statement that changes something; its one value.
+    /// Runs a statement that changes something, and returns its single value.
     pub(super) async fn change(&mut self, statement: &str) -> Result<String, CallResult> {
         if !permit::holds() {
             return Err(self.ended(permit::PermissionEnded.to_string()));
@@ -102,7 +103,7 @@ impl Call {
         }
     }
 
-    /// Of a call that goes no further.
+    /// The result of a call that stops early: unknown if it already changed something, otherwise not applied.
     fn ended(&self, reason: String) -> CallResult {
         if self.applied { CallResult::Unknown { reason } } else { CallResult::NotApplied { reason } }
     }
@@ -124,7 +125,7 @@ impl Call {
         if let Some(statement) = noted.as_ref().and_then(notes::restore_setting) {
             self.change(statement).await?;
         }
-        // Also when the setting was restored before: whoever did it may have come no further.
+        // Reload even if the setting was already restored: the earlier attempt may have stopped before the reload.
         self.change("SELECT pg_reload_conf()").await?;
         let open = notes::open(self.token, self.deadline_ms);
         self.change(&open).await?;

@@ -1,4 +1,4 @@
-//! Has the replica everything that the fenced primary ever acknowledged?
+//! Checks whether the replica has every write that the fenced primary acknowledged.
 
 use mesh_core::execute::Observation;
 use mesh_core::findings::Findings;

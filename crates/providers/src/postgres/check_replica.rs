@@ -1,7 +1,8 @@
-//! Can the target take over? Asked before anything is fenced for it.
+//! Checks whether the target can take over, before anything is fenced for it.
 //!
-//! The primary is asked for a second; it may be the lost one, and then what it said last counts. What would stop the
-//! promotion, or the first commit after it, is found here, before the old region is closed (invariant PreflightComplete).
+//! The primary gets one second to answer; if it is lost, its last answer is used. Anything that would stop the
+//! promotion, or the first commit after it, is found here, before the old region is closed (invariant
+//! PreflightComplete).
 
 use mesh_core::execute::{Observation, WARNINGS};
 use mesh_core::findings::Findings;
@@ -13,17 +14,18 @@ use super::origin::Origin;
 use super::prospect::Prospect;
 use super::state::State;
 
-/// The startup process can sleep for so long before it notices a promotion.
+/// The startup process can sleep for up to this long before it notices a promotion.
 const RETRY_INTERVAL_MS_MAX: u32 = 1000;
 
 pub(super) struct Seen {
     pub state: State,
     pub prospect: Prospect,
-    /// Of the server that it should replicate from, if that ever answered.
+    /// The identity of the server that the target should replicate from, if that server ever answered.
     pub origin: Option<Origin>,
-    /// It is that server itself: nothing has to be promoted.
+    /// The target is the source itself, so nothing has to be promoted.
     pub is_source: bool,
-    /// It could be compared with that server, or its configuration names it, or a person has seen that neither is so.
+    /// The target could be compared with the source, or its configuration names the source, or a person accepted that
+    /// neither is the case.
     pub is_known: bool,
 }
 
@@ -101,7 +103,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
     Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
 }
 
-/// Does it replicate from another server than the one that serves now?
+/// Returns a reason if the target replicates from a server other than the current writer.
 fn stranger(found: &State, origin: &Origin) -> Option<String> {
     another_cluster(found, &origin.system_identifier).or_else(|| {
         (found.in_recovery && found.timeline < origin.timeline).then(|| {
@@ -114,7 +116,8 @@ fn stranger(found: &State, origin: &Origin) -> Option<String> {
     })
 }
 
-/// PostgreSQL pauses the replay itself when a setting of the primary is higher, and ends when it is resumed then.
+/// Explains a paused replay. PostgreSQL pauses it when a setting is higher on the primary, and shuts down if the replay
+/// is then resumed.
 fn paused(prospect: &Prospect, origin: Option<&Origin>) -> String {
     let lower = origin.map(|origin| prospect.lower_settings(origin));
     match lower.as_deref() {

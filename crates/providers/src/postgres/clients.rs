@@ -1,7 +1,7 @@
-//! Whose sessions are on a server: before a fence ends them, and after a move on both sides.
+//! Lists the clients of a server: before a fence ends their sessions, and on both servers after a move.
 //!
-//! A fence leaves no client on the old server. What is left to see is which applications have not come to the new one. A client
-//! may have another address there, so applications are compared by their names.
+//! A fence leaves no client on the old server. The remaining question is which applications have not connected to the
+//! new one. A client may have another address there, so applications are compared by their names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use super::notes;
 
-/// Most applications and addresses that are told apart on one server.
+/// Maximum number of pairs of application and address that are listed for one server.
 const GROUPS_MAX: usize = 64;
-/// Of those, so many stand in a sentence.
+/// Maximum number of applications or addresses that a message names.
 const NAMED_MAX: usize = 4;
 
 /// Sessions of one application from one address.
@@ -27,14 +27,14 @@ pub(super) struct Group {
 
 /// What is known of both servers.
 pub(super) struct Seen {
-    /// Whom the fence ended. None: it did not run, or nobody knows.
+    /// The clients that the fence disconnected. `None` if the fence did not run or they are unknown.
     pub ended: Option<Vec<Group>>,
-    /// Who is on the old server. None: it does not answer.
+    /// The clients on the old server. `None` if it does not answer.
     pub left: Option<Vec<Group>>,
     pub here: Vec<Group>,
 }
 
-/// Neither the mesh's own sessions, nor replication, nor superusers, who maintain it.
+/// The query for client sessions. It excludes the mesh's own sessions, replication, and superusers, who do maintenance.
 pub(super) fn statement() -> String {
     let ours = notes::ours();
     format!(
@@ -47,13 +47,13 @@ GROUP BY 1, 2 ORDER BY 3 DESC, 1, 2 LIMIT {GROUPS_MAX}) g"
     )
 }
 
-/// The reference of a fence's call, which the read-back takes over.
+/// The reference of a fence's call, which is copied into the read-back.
 pub(super) fn reference(ended: &str, clients: &str) -> String {
     let clients: Value = serde_json::from_str(clients).unwrap_or_default();
     json!({ "sessions_ended": ended, ENDED_CLIENTS: clients }).to_string()
 }
 
-/// Adds to a fence's read-back whom its call has ended.
+/// Adds the clients that a fence's call disconnected to its read-back.
 pub(super) fn with_ended(seen: Observation, accepted: Option<&str>) -> Observation {
     let Observation::Satisfied { read_back } = &seen else { return seen };
     let ended = accepted.and_then(|text| serde_json::from_str::<Value>(text).ok()?.get(ENDED_CLIENTS).cloned());
@@ -62,7 +62,7 @@ pub(super) fn with_ended(seen: Observation, accepted: Option<&str>) -> Observati
     Observation::Satisfied { read_back: Value::Object(all).to_string() }
 }
 
-/// Of the read-back of a fence.
+/// The disconnected clients in a fence's read-back.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Ended {
     #[serde(rename = "ended_clients")]

@@ -1,4 +1,4 @@
-//! Sessions with a server: one that looks, kept open; and one for each call.
+//! Sessions with a server: one that stays open for observations, and a new one for each call.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,24 +19,24 @@ use super::tls::Connector;
 use crate::dns::Resolver;
 use crate::probe::{Trouble, chain};
 
-/// A server that is well admits a session within a few round trips.
+/// A healthy server accepts a session within a few round trips.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A password is one line.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
-/// Servers with an open session: no manifest has as many.
+/// Maximum number of servers with an open session; more than any manifest has.
 const SESSIONS_MAX: usize = 256;
-/// Of every session: what it runs is bounded at the server too, and no other schema's functions stand in for
-/// PostgreSQL's own. Its commits do not wait for a standby, which may be the lost one. A replica refuses every question of a
-/// session whose default is `serializable`.
+/// Options for every session. Statements time out at the server too, and functions of other schemas cannot replace
+/// PostgreSQL's own. Commits do not wait for a standby, which may be lost. The isolation level is set because a replica
+/// refuses every query of a session whose default is `serializable`.
 const OPTIONS: &str = "-c statement_timeout=4000 -c lock_timeout=2000 -c idle_in_transaction_session_timeout=5000 \
                        -c search_path=pg_catalog -c synchronous_commit=local \
                        -c default_transaction_isolation=read\\ committed";
-/// Name of sessions that only look.
+/// The name of sessions that only observe.
 pub(super) const LOOKING: &str = "mesh-look";
 /// Prefix of the name of sessions that change something; the intent's token follows.
 pub(super) const CALLING: &str = "mesh-call";
 
-/// Nothing was learnt: no session, or it broke.
+/// The server's state is unknown: no session could be opened, or the session broke.
 #[derive(Debug)]
 pub(super) struct ConnectError(pub Trouble);
 
@@ -55,7 +55,7 @@ impl ConnectError {
 pub(super) enum StatementError {
     /// The server refused it and did nothing.
     Refused { code: String, message: String },
-    /// The session broke: it may have been carried out.
+    /// The session broke, so the statement may or may not have run.
     Lost(String),
 }
 
@@ -86,7 +86,7 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Statements without parameters, in one round trip; the rows of the last one that has any, as text.
+    /// Runs statements without parameters in one round trip. Returns the first column of each row, as text.
     pub(super) async fn run(&self, statements: &str) -> Result<Vec<Option<String>>, StatementError> {
         let messages = self.client.simple_query(statements).await.map_err(failed)?;
         let mut rows = Vec::new();
@@ -98,7 +98,7 @@ impl Session {
         Ok(rows)
     }
 
-    /// The one value of a statement, which is JSON.
+    /// Runs a statement and parses its single value as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, statement: &str) -> Result<T, ConnectError> {
         let rows = self.run(statement).await?;
         let text = rows.into_iter().flatten().next().ok_or_else(|| ConnectError::at_the_server("an empty answer"))?;
@@ -109,7 +109,7 @@ impl Session {
 
 fn failed(error: tokio_postgres::Error) -> StatementError {
     match error.as_db_error() {
-        // The session ends with these; what ran in it did not commit, but a COMMIT may have.
+        // These errors end the session. Its open transaction is rolled back, but a COMMIT may have succeeded.
         Some(refused) if *refused.code() == SqlState::ADMIN_SHUTDOWN || *refused.code() == SqlState::CRASH_SHUTDOWN => {
             StatementError::Lost(refused.message().to_owned())
         }
@@ -132,7 +132,7 @@ impl Sessions {
         Self { credentials_dir, resolver, open: Arc::default() }
     }
 
-    /// The session that looks.
+    /// Returns the session for observations, and opens it if necessary.
     pub(super) async fn open(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
         if let Some(session) = self.alive(instance) {
             return Ok(session);
@@ -146,7 +146,7 @@ impl Sessions {
         Ok(session)
     }
 
-    /// As `open`. Connecting goes on if the caller stops waiting, and the next one finds the session.
+    /// Like `open`, but connecting continues if the caller stops waiting, so that the next caller finds the session.
     pub(super) async fn begin(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
         let (sessions, instance) = (self.clone(), instance.clone());
         let opening = tokio::spawn(async move { sessions.open(&instance).await });
@@ -157,7 +157,7 @@ impl Sessions {
         self.kept().get(instance).filter(|session| !session.client.is_closed()).cloned()
     }
 
-    /// After an answer that did not come: the next look asks over a new connection.
+    /// Drops the session after a missing answer, so that the next observation uses a new connection.
     pub(super) fn forget(&self, instance: &PostgresInstance) {
         self.kept().remove(instance);
     }
@@ -212,7 +212,7 @@ impl Sessions {
         for ip in self.resolver.addresses(&instance.host).await? {
             match TcpStream::connect((ip, instance.port)).await {
                 Ok(stream) => {
-                    // Without it a small statement waits for the acknowledgement of the one before.
+                    // Without TCP_NODELAY a small statement waits until the previous one is acknowledged.
                     stream.set_nodelay(true).map_err(|error| Trouble::Own(error.to_string()))?;
                     return Ok(stream);
                 }
@@ -222,7 +222,7 @@ impl Sessions {
         Err(last)
     }
 
-    /// A manifest names a file; where it lies, the agent's own configuration says.
+    /// Reads a credentials file. The manifest gives its name, and the agent's configuration its directory.
     pub(super) async fn credential(&self, name: &str) -> Result<Vec<u8>, String> {
         let directory = self
             .credentials_dir
@@ -240,7 +240,7 @@ impl Sessions {
     }
 }
 
-/// A refused password is this agent's own trouble, and so is one that was not sent: the server is well.
+/// A refused or withheld password counts as this agent's problem, because the server is healthy.
 fn not_admitted(error: &tokio_postgres::Error) -> Trouble {
     match error.code() {
         None if Withheld::is_cause_of(error) => Trouble::Own(chain(error)),
@@ -259,7 +259,7 @@ fn named(at: &str, trouble: Trouble) -> Trouble {
     }
 }
 
-/// The manifest's check says so too; this is where it would do harm.
+/// Refuses anything but a plain file name. The manifest's check does too, but this is where a path would do harm.
 fn plain(name: &str) -> Result<&str, String> {
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\\', '\0']) {
         return Err(format!("{name:?} is no file name"));

@@ -1,4 +1,4 @@
-//! The rows of one table.
+//! Counts the rows of one table.
 
 use std::time::Duration;
 
@@ -7,13 +7,14 @@ use mesh_core::manifest::PostgresInstance;
 use super::Servers;
 use super::connect::LOOKING;
 
-/// The server gives a longer count up by itself.
+/// The server cancels a count that takes longer than this.
 const COUNT_MS_MAX: u64 = 10_000;
-/// Beyond that, with the connection, nothing is waited for.
+/// The client's limit for the count, including the time to connect.
 const COUNT_MAX: Duration = Duration::from_millis(COUNT_MS_MAX + 3_000);
 
 impl Servers {
-    /// In a session of its own, so that no look waits for it. The manifest's reader lets plain names through alone.
+    /// Counts in a separate session, so that observations do not wait. The manifest's parser allows only plain table
+    /// names.
     pub(crate) async fn count(&self, instance: &PostgresInstance, table: &str) -> Result<u64, String> {
         let at = instance.address();
         let counted = tokio::time::timeout(COUNT_MAX, self.count_rows(instance, table)).await;

@@ -1,10 +1,11 @@
 //! Fence: no database takes a new session, new transactions are read-only, open sessions are ended.
 //!
-//! It stops everyone who is no superuser. It does not stop a superuser who asks for a writing transaction, a background
+//! It stops every role except superusers. It does not stop a superuser who asks for a writing transaction, a background
 //! worker (a logical subscription, pg_cron), or a role with REPLICATION in a replication connection.
 //!
-//! Limits are rows of a catalog, so a session that is being admitted while they change must be looked for: until it
-//! stands in pg_stat_activity it holds a virtual transaction in pg_locks. So locks are read first, sessions second.
+//! Connection limits are catalog rows, so a session that is starting while they change can slip through and must be
+//! found. Until it appears in pg_stat_activity it holds a virtual transaction in pg_locks. So locks are read first,
+//! sessions second.
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::findings::Findings;
@@ -36,11 +37,11 @@ pub(super) struct Look {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct Open {
-    /// Of roles that the fence stops.
+    /// Sessions of roles that the fence stops.
     pub ordinary: u64,
-    /// Of superusers, from before the fence ended all sessions.
+    /// Superuser sessions that began before the fence ended all sessions.
     pub superuser_old: u64,
-    /// Of superusers, begun after it: read-only unless they ask otherwise.
+    /// Superuser sessions that began after the fence. They are read-only unless they ask otherwise.
     pub superuser_new: u64,
     pub subscriptions: u64,
     pub prepared: u64,
@@ -67,12 +68,13 @@ pub(super) async fn look(session: &Session) -> Result<Look, ConnectError> {
     let notes = notes::read(session, &state).await?;
     let sessions = session.json(&open_sessions(if state.noted { ended_before } else { "'infinity'" })).await?;
     let write_refused = state.noted && is_write_refused(session).await?;
-    // What is on disk now is all that they ever wrote.
+    // Read the state last, so that its WAL position covers everything that the ended sessions wrote.
     let state = State::read(session).await?;
     Ok(Look { state, notes, arriving, sessions, write_refused })
 }
 
-/// PostgreSQL refuses it before it looks for rows, and there are none to change.
+/// Tries a write that matches no rows. A read-only server refuses it before looking for rows; otherwise it changes
+/// nothing.
 async fn is_write_refused(session: &Session) -> Result<bool, ConnectError> {
     match session.run("UPDATE mesh.fence SET intent = intent WHERE false").await {
         Err(StatementError::Refused { code, .. }) if code == READ_ONLY => Ok(true),
@@ -135,7 +137,7 @@ async fn close(sessions: &Sessions, instance: &PostgresInstance, job: &Job) -> R
     let others = format!(
         "FROM pg_stat_activity a WHERE a.backend_type = 'client backend' AND a.pid <> pg_backend_pid() AND NOT {ours}"
     );
-    // Only people need it: the fence is not delayed for it.
+    // The list of clients is only information for people, so a failure to read it does not stop the fence.
     let clients = call.ask(&clients::statement()).await.unwrap_or_default();
     let ended_before = call.ask("SELECT extract(epoch FROM clock_timestamp())").await?;
     let mut ended = call.change(&format!("SELECT count(pg_terminate_backend(a.pid)) {others}")).await?;
@@ -144,7 +146,7 @@ async fn close(sessions: &Sessions, instance: &PostgresInstance, job: &Job) -> R
         let left =
             call.ask(&format!("SELECT count(*) {others} AND a.backend_start < to_timestamp({ended_before})")).await?;
         if arriving == "0" && left == "0" {
-            // One that was being admitted when the others were ended stands there now.
+            // A session that was still starting when the others were ended is visible by now.
             let late = call.change(&end_ordinary()).await?;
             if late == "0" {
                 let seal = notes::seal(call.token, &ended_before);

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::Deserialize;
 
-/// Who has a session over the network, the mesh aside: at most so many are compared.
+/// The users and databases of network sessions, except the mesh's own. At most 64 are compared.
 pub(super) const LOGINS: &str = "(SELECT coalesce(json_agg(login), '[]') FROM (
   SELECT DISTINCT jsonb_build_object('user', usename, 'database', datname) AS login FROM pg_stat_activity
   WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND usename <> current_user LIMIT 64) AS logins)";
@@ -34,7 +34,7 @@ pub(super) struct Rule {
 }
 
 impl Rule {
-    /// From some address. Groups, patterns and files are not looked into, and count as fitting.
+    /// Whether this rule admits the login from any address. Groups, patterns and files are assumed to match.
     fn admits(&self, login: &Login) -> bool {
         let fits = |word: &String, name: &str| word == "all" || word == name || word.starts_with(['+', '/', '@']);
         let in_database = |word: &String| match word.as_str() {
@@ -46,7 +46,7 @@ impl Rule {
     }
 }
 
-/// Those whom no rule admits, wherever they come from.
+/// The logins that no rule admits from any address.
 pub(super) fn refused<'a>(logins: &'a BTreeSet<Login>, rules: &[Rule]) -> Vec<&'a Login> {
     logins.iter().filter(|login| !rules.iter().any(|rule| rule.admits(login))).collect()
 }

@@ -1,7 +1,8 @@
-//! What the mesh writes down in a server: `mesh.fence`, one row.
+//! The mesh's notes in a server: the table `mesh.fence`, with one row.
 //!
-//! It holds the token of the newest mutation, which refuses older ones; and what a fence replaced, so that an un-fence
-//! restores exactly that, on this server or, after a promotion, on the replica that received the row.
+//! The row holds the token of the newest mutation, so that older mutations are refused. It also holds the values that a
+//! fence replaced, so that an un-fence restores them exactly, on this server or, after a promotion, on the replica that
+//! received the row.
 
 use mesh_core::ids::{Generation, IntentSeq, Token};
 use serde::Deserialize;
@@ -12,10 +13,10 @@ use super::state::State;
 
 /// SQLSTATE of a mutation that came after a newer one.
 pub(super) const NEWER: &str = "ME001";
-/// SQLSTATE of a mutation that arrived after its time.
+/// SQLSTATE of a mutation that arrived after its deadline.
 pub(super) const LATE: &str = "ME002";
 
-/// What ALTER SYSTEM has set, if it has.
+/// The value that ALTER SYSTEM has set, if any.
 const KEPT: &str = "(SELECT setting FROM pg_file_settings WHERE name = 'default_transaction_read_only' \
                     AND sourcefile LIKE '%postgresql.auto.conf' ORDER BY seqno DESC LIMIT 1)";
 /// Databases that can take sessions at all; PostgreSQL marks a half-dropped one with -2.
@@ -39,11 +40,11 @@ pub(super) struct Notes {
     pub state: Stand,
     pub generation: u64,
     pub intent: u64,
-    /// After the fence no session was left, and a commit after that is on disk.
+    /// The fence left no session, and a later commit is on disk.
     pub sealed: bool,
     /// What ALTER SYSTEM had set before the fence.
     pub read_only: Option<String>,
-    /// What it has set now, on this server.
+    /// The value that ALTER SYSTEM has set now, on this server.
     pub kept: Option<String>,
     /// Databases whose limit is not 0.
     pub admitting: u64,
@@ -83,7 +84,7 @@ pub(super) fn is_on(setting: Option<&str>) -> bool {
     setting.is_some_and(|value| matches!(value.to_ascii_lowercase().as_str(), "on" | "true" | "yes" | "1"))
 }
 
-/// `None`: the mesh never changed anything here.
+/// Returns `None` if the mesh never changed anything on this server.
 pub(super) async fn read(session: &Session, state: &State) -> Result<Option<Notes>, ConnectError> {
     if !state.noted {
         return Ok(None);
@@ -98,7 +99,7 @@ pub(super) async fn read(session: &Session, state: &State) -> Result<Option<Note
     session.json(&statement).await
 }
 
-/// In the words of SQL: the head of every change.
+/// The SQL that begins every change. It refuses a change that is late or has an older token.
 fn refuse_older(token: Token, deadline_ms: u64) -> String {
     let (generation, intent) = (token.generation.0, token.intent.0);
     format!(
@@ -113,7 +114,7 @@ fn refuse_older(token: Token, deadline_ms: u64) -> String {
     )
 }
 
-/// One transaction: notes what there is, and closes every database to new sessions.
+/// One transaction that records the current settings and closes every database to new sessions.
 pub(super) fn close(token: Token, run: &str, deadline_ms: u64) -> String {
     let (generation, intent) = (token.generation.0, token.intent.0);
     let guard = refuse_older(token, deadline_ms);
@@ -140,8 +141,8 @@ COMMIT"
     )
 }
 
-/// Every session that could write was gone at the server's time `ended_before`; this commit is on disk after all of
-/// theirs.
+/// Records that every session that could write had ended by the server's time `ended_before`. This commit reaches the
+/// disk after all of theirs.
 pub(super) fn seal(token: Token, ended_before: &str) -> String {
     let (generation, intent) = (token.generation.0, token.intent.0);
     format!(
@@ -170,7 +171,7 @@ COMMIT"
     )
 }
 
-/// One transaction: every database has its former limit.
+/// One transaction that restores every database's former connection limit.
 pub(super) fn open(token: Token, deadline_ms: u64) -> String {
     let guard = refuse_older(token, deadline_ms);
     format!(
@@ -191,7 +192,7 @@ COMMIT"
     )
 }
 
-/// ALTER SYSTEM that restores what stood there before the fence; none if it does.
+/// The ALTER SYSTEM statement that restores the value from before the fence; `None` if it is already restored.
 pub(super) fn restore_setting(notes: &Notes) -> Option<&'static str> {
     if notes.setting_restored() {
         return None;
@@ -205,7 +206,7 @@ pub(super) fn restore_setting(notes: &Notes) -> Option<&'static str> {
 
 pub(super) const CLOSE_SETTING: &str = "ALTER SYSTEM SET default_transaction_read_only = on";
 
-/// Sessions of the mesh itself: of its own user, under its own names.
+/// The SQL condition for the mesh's own sessions: those with its user and one of its application names.
 pub(super) fn ours() -> String {
     format!(
         "(a.usename = current_user AND (a.application_name = '{LOOKING}' OR a.application_name LIKE 'mesh-call %'))"

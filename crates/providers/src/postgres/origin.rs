@@ -1,4 +1,5 @@
-//! What a replica's primary is, as it says itself. A replica of another server looks just as well as one of ours.
+//! The identity of a replica's primary, as the primary reports it. Without it, a replica of the wrong server would look
+//! healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -10,7 +11,8 @@ use super::Servers;
 use super::logins::Login;
 use super::prospect::Follows;
 
-/// The primary may be dead: after this time its last answer is used. One that never answered gets the whole time of a question.
+/// The primary may be dead: after this time its last answer is used. A primary that never answered gets the full query
+/// timeout.
 const ORIGIN_WITHIN: Duration = Duration::from_secs(1);
 
 /// A standby whose values are lower than its primary's pauses its replay (PostgreSQL, "Hot Standby", "Administrator's
@@ -32,15 +34,15 @@ pub(super) struct Origin {
 }
 
 impl Servers {
-    /// Of the server that `replica` should replicate from. `None`: it does not answer, and never did.
+    /// The identity of the server that `replica` should replicate from. `None` if that server has never answered.
     pub(super) async fn origin(&self, replica: &PostgresInstance, source: &PostgresInstance) -> Option<Origin> {
         if replica == source {
             return None;
         }
         match self.positions.origin(replica) {
-            // The measurement of the lag has waited for it already, and goes on asking.
+            // The lag measurement has already waited this long for the primary, and keeps asking it.
             Some(_) if self.silences.lasted(source, Instant::now()) >= ORIGIN_WITHIN => {}
-            // A session that hangs is forgotten by whoever asks for longer.
+            // If the session hangs, a caller with a longer timeout drops it.
             Some(_) => drop(tokio::time::timeout(ORIGIN_WITHIN, self.ask_primary(replica, source)).await),
             None => self.ask_primary(replica, source).await,
         }

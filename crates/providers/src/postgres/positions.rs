@@ -1,6 +1,6 @@
-//! What a replica's primary had on its disk, at moments of this agent's own clock. A replica that has replayed such a
-//! position has everything that was acknowledged before the question was asked, whatever either server's clock says and
-//! whether or not anything was written.
+//! The WAL positions that a replica's primary had flushed, timed by this agent's clock. A replica that has replayed
+//! such a position has everything that was acknowledged before the query was sent, regardless of either server's clock
+//! and of whether anything was written.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,29 +11,29 @@ use mesh_core::time::Timestamp;
 
 use super::origin::Origin;
 
-/// Of each replica: some minutes, at one a second.
+/// Positions kept for each replica: several minutes' worth, at one per second.
 const KEPT: usize = 512;
-/// Replicas: no manifest has as many.
+/// Maximum number of replicas; more than any manifest has.
 const REPLICAS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position {
-    /// Before the question was sent.
+    /// The time just before the query was sent.
     pub asked: Instant,
     pub asked_at: Timestamp,
     pub timeline: u32,
-    /// On the primary's disk.
+    /// The position up to which the primary had flushed its WAL.
     pub flushed: u64,
 }
 
-/// In the order of time.
+/// Positions, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History(VecDeque<Position>);
 
 #[derive(Clone, Debug)]
 struct Known {
     history: History,
-    /// As it was last.
+    /// The primary's identity as of its last answer.
     origin: Origin,
 }
 
@@ -42,7 +42,7 @@ impl History {
         self.0.is_empty()
     }
 
-    /// The newest that a replica of this timeline has, which replayed up to `lsn`.
+    /// The newest position that a replica has reached if it replayed `timeline` up to `lsn`.
     pub(super) fn reached(&self, timeline: u32, lsn: u64) -> Option<&Position> {
         self.0.iter().rev().find(|known| known.timeline == timeline && known.flushed <= lsn)
     }
@@ -60,7 +60,7 @@ impl History {
     }
 }
 
-/// By the replica.
+/// The known positions of each replica's primary, keyed by replica.
 #[derive(Default)]
 pub(super) struct Positions(Mutex<BTreeMap<PostgresInstance, Known>>);
 
@@ -69,7 +69,7 @@ impl Positions {
         self.lock().get(replica).map(|known| known.history.clone()).unwrap_or_default()
     }
 
-    /// What the replica's primary said of itself last.
+    /// The identity that the replica's primary last reported.
     pub(super) fn origin(&self, replica: &PostgresInstance) -> Option<Origin> {
         self.lock().get(replica).map(|known| known.origin.clone())
     }

@@ -11,13 +11,13 @@ use crate::probe::Trouble;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerSeen {
-    /// Of one question over an open session, or of a connection and the question.
+    /// The duration of one query, including the time to connect if no session was open.
     pub latency: Duration,
     pub in_recovery: bool,
     pub timeline: u32,
     /// A new transaction could write: out of recovery, and not read-only by default.
     pub writable: bool,
-    /// Of a server in recovery.
+    /// Set if the server is in recovery.
     pub replica: Option<ReplicaSeen>,
 }
 
@@ -26,7 +26,7 @@ pub struct ReplicaSeen {
     pub streaming: bool,
     /// `None` while it does not stream: the time since the last replayed commit means nothing then.
     pub lag: Option<Duration>,
-    /// Received and not replayed.
+    /// Bytes of WAL that were received but not yet replayed.
     pub lag_bytes: Option<u64>,
     /// By the server's clock.
     pub measured_at: Timestamp,
@@ -40,8 +40,8 @@ impl Servers {
         Ok(told(&state, started.elapsed()))
     }
 
-    /// A session with a far server takes seven round trips, which may be more than `timeout`. So connecting goes on after
-    /// it, for the next question.
+    /// Reads the server's state within `timeout`. Connecting to a distant server takes seven round trips, which may be
+    /// longer, so connecting continues in the background for the next query.
     pub(super) async fn state_within(&self, instance: &PostgresInstance, timeout: Duration) -> Result<State, Trouble> {
         let had_session = self.sessions.alive(instance).is_some();
         let state = async { State::read(&*self.sessions.begin(instance).await?).await };

@@ -1,7 +1,8 @@
-//! Promotion: on the timeline that the look saw, or not at all.
+//! Promotes a replica, but only on the timeline that the earlier check saw.
 //!
-//! The call promotes, waits until the server is out of recovery, writes the mesh's token there and gives every database
-//! its former limit, which the fence's transaction brought along. Each part looks first whether it is still to do.
+//! The call promotes, waits until the server is out of recovery, writes the mesh's token there and restores every
+//! database's former limit, which was replicated with the fence's transaction. Each part first checks whether it is
+//! still needed.
 
 use std::time::Duration;
 
@@ -20,20 +21,21 @@ use super::state::{State, TIMELINE};
 use super::unfence::is_open;
 use super::{Fenced, Looked};
 
-/// A promotion takes some ten milliseconds; after that the server is looked at again instead.
+/// A promotion takes tens of milliseconds. After this many tries the call stops waiting, and the server is observed
+/// again.
 const OUT_TRIES: u32 = 400;
 const OUT_EVERY: Duration = Duration::from_millis(5);
 
 pub(super) struct Seen {
     pub state: State,
-    /// Why an ordinary commit would not return, once it is out of recovery.
+    /// Why an ordinary commit would hang once the server is out of recovery.
     pub commits_hang: Option<String>,
     pub notes: Option<Notes>,
-    /// Where it left the timeline that it had followed.
+    /// The position at which the server left the timeline that it had followed.
     pub left: Option<u64>,
     pub looked: Option<Looked>,
     pub fenced: Option<Fenced>,
-    /// What the old primary had, as this agent saw it.
+    /// The old primary's WAL positions, as this agent saw them.
     pub positions: History,
 }
 
@@ -76,7 +78,7 @@ pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation 
         left_at: left.map(Lsn),
         replicated_through_ms: reached.map(|known| known.asked_at),
         lost_bytes_at_least: last,
-        // The look before it proved that it had everything up to the fence.
+        // The previous step proved that the replica had everything up to the fence.
         measured_loss_bytes: fenced.as_ref().map(|_| 0),
         ..Findings::default()
     };
@@ -103,7 +105,7 @@ fn in_recovery(state: &State, looked: &Looked, accepted: bool) -> Observation {
     Observation::Ready { before: json!({ "timeline": state.timeline, "in_recovery": true }).to_string() }
 }
 
-/// A promotion that this run cannot have made, or that lacks writes of the fenced primary.
+/// Returns a reason if this run cannot have made the promotion, or if the server lacks writes of the fenced primary.
 fn not_ours(state: &State, left: Option<u64>, looked: &Looked, fenced: Option<&Fenced>) -> Option<String> {
     let expected = if looked.in_recovery { looked.timeline.saturating_add(1) } else { looked.timeline };
     if state.timeline != expected {
@@ -147,7 +149,7 @@ async fn promote(
     Ok(format!("promoted from timeline {}", looked.timeline))
 }
 
-/// The server itself compares, in the statement that promotes.
+/// The statement that promotes. The server checks the preconditions in the same statement.
 fn statement(call: &Call, state: &State, looked: &Looked) -> String {
     let (generation, intent) = (call.token.generation.0, call.token.intent.0);
     let unfenced = if state.noted {

@@ -1,4 +1,4 @@
-//! What a promotion of a replica would run into, and what it would leave behind.
+//! Finds what would obstruct the promotion of a replica, and what the promotion would lose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,8 @@ use super::logins::{self, Rule};
 use super::origin::{Origin, SETTINGS, SLOTS};
 use super::synchronous::Synchronous;
 
-/// Where a replica's configuration says that its primary is. The rest of the setting, a password perhaps, stays where it is.
+/// The primary's address in a replica's configuration. The rest of the setting may hold a password and does not leave
+/// the server.
 const FOLLOWS: &str = r"(SELECT json_build_object(
     'host', coalesce((regexp_match(setting, '(?:^|\s)hostaddr\s*=\s*''?([^\s'']+)'))[1],
                      (regexp_match(setting, '(?:^|\s)host\s*=\s*''?([^\s'']+)'))[1]),
@@ -20,8 +21,8 @@ const FOLLOWS: &str = r"(SELECT json_build_object(
 const MANAGERS: &str = r"(SELECT coalesce(json_agg(DISTINCT application_name), '[]') FROM pg_stat_activity
   WHERE backend_type = 'client backend' AND application_name ~* '^(patroni|cnpg-instance-manager|repmgr)')";
 
-/// Slots that nobody reads, with the MiB of WAL that each keeps, where nothing bounds that. PostgreSQL 17 keeps synchronized slots
-/// on a replica: their reader comes with the promotion.
+/// Inactive slots and the MiB of WAL that each retains, if no setting limits that. Slots that PostgreSQL 17
+/// synchronizes to a replica are excluded, because their consumer connects after the promotion.
 const IDLE_SLOTS: &str = "(SELECT coalesce(json_object_agg(slot_name, greatest(kept, 0)::bigint / 1048576), '{}')
   FROM (SELECT slot_name, coalesce(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
       ELSE pg_current_wal_lsn() END, restart_lsn) - restart_lsn AS kept
@@ -30,10 +31,10 @@ const IDLE_SLOTS: &str = "(SELECT coalesce(json_object_agg(slot_name, greatest(k
       AND NOT coalesce((to_jsonb(slot) ->> 'synced')::bool, false)
       AND coalesce((SELECT setting FROM pg_settings WHERE name = 'max_slot_wal_keep_size'), '-1') = '-1') AS idle)";
 
-/// Databases whose text indexes another release of the collation library made than this server has.
+/// Databases whose text indexes were built with a different version of the collation library than this server has.
 const RESORTED: &str = "SELECT coalesce(json_agg(datname), '[]') FROM pg_database
   WHERE NOT datistemplate AND datallowconn AND datcollversion <> pg_database_collation_actual_version(oid)";
-/// The first release that keeps their versions.
+/// The first PostgreSQL release that records collation versions for databases.
 const RESORTED_SINCE: u32 = 150_000;
 
 const PROSPECT: &str = "SELECT json_build_object(
@@ -51,25 +52,25 @@ const PROSPECT: &str = "SELECT json_build_object(
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct Prospect {
     pub version: u32,
-    /// MiB of WAL that each keeps.
+    /// The MiB of WAL that each inactive slot retains.
     pub idle_slots: BTreeMap<String, u64>,
     pub synchronous_standby_names: String,
-    /// The names by which servers that replicate from this one are known to it.
+    /// The names of the standbys that replicate from this server.
     pub standbys: Vec<String>,
     pub follows: Option<Follows>,
     pub settings: BTreeMap<String, i64>,
     pub logical_slots: BTreeSet<String>,
-    /// Names of their sessions.
+    /// The session names of programs that manage this server.
     pub managers: BTreeSet<String>,
-    /// The largest ones. A promotion empties them.
+    /// The largest unlogged tables. A promotion empties them.
     pub unlogged_tables: Vec<String>,
     /// See [`Prospect::read_closely`].
     #[serde(skip)]
     pub resorted: BTreeSet<String>,
-    /// Why that is not known.
+    /// Why `resorted` could not be read.
     #[serde(skip)]
     pub resorted_unknown: Option<String>,
-    /// Whom pg_hba.conf admits; `None`: not known.
+    /// The rules of pg_hba.conf that admit clients; `None` if they could not be read.
     #[serde(skip)]
     pub admitted: Option<Vec<Rule>>,
 }
@@ -77,7 +78,7 @@ pub(super) struct Prospect {
 /// The address in `primary_conninfo`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Follows {
-    /// None, if it is written in a way that is not read here, as a URI.
+    /// `None` if the setting has a form that is not parsed here, such as a URI.
     pub host: Option<String>,
     pub port: u16,
 }
@@ -95,22 +96,22 @@ impl Prospect {
         session.json(&question).await
     }
 
-    /// Also what only a look before a failover needs to know.
+    /// Like `read`, but also reads what only the check before a failover needs.
     pub(super) async fn read_closely(session: &Session) -> Result<Self, ConnectError> {
         let mut found = Self::read(session).await?;
         if found.version >= RESORTED_SINCE {
-            // PostgreSQL refuses the question if its ICU lacks the locale of one database.
+            // PostgreSQL refuses the query if its ICU lacks the locale of one database.
             match session.json(RESORTED).await {
                 Ok(resorted) => found.resorted = resorted,
                 Err(error) => found.resorted_unknown = Some(error.text()),
             }
         }
-        // A role that is no superuser may not read them.
+        // Only a superuser may read the rules.
         found.admitted = session.json(logins::RULES).await.ok();
         Ok(found)
     }
 
-    /// Does a commit wait for a standby that is not there, once this is the writer?
+    /// Returns a reason if, once this server is the writer, commits would wait for a standby that is not connected.
     pub(super) fn commits_would_hang(&self) -> Option<String> {
         let synchronous = Synchronous::read(&self.synchronous_standby_names)?;
         let present = synchronous.named(&self.standbys).len();
@@ -125,7 +126,7 @@ impl Prospect {
         })
     }
 
-    /// Settings of the primary that this server has lower: `max_connections (100, the primary has 200)`.
+    /// Settings that are lower on this server than on the primary: `max_connections (100, the primary has 200)`.
     pub(super) fn lower_settings(&self, origin: &Origin) -> Vec<String> {
         let lower = |(name, theirs): (&String, &i64)| {
             let ours = self.settings.get(name).filter(|ours| *ours < theirs)?;
@@ -134,7 +135,7 @@ impl Prospect {
         origin.settings.iter().filter_map(lower).collect()
     }
 
-    /// What stops no promotion, and a person should know before it.
+    /// Problems that do not stop a promotion, but that a person should know about beforehand.
     pub(super) fn warnings(&self, is_replica: bool, origin: Option<&Origin>) -> Vec<String> {
         let lost = if is_replica { self.losses(origin) } else { Vec::new() };
         let managed = (!self.managers.is_empty()).then(|| {
@@ -148,7 +149,7 @@ impl Prospect {
         lost.into_iter().chain(unlike).chain(managed).chain(self.full_disk()).collect()
     }
 
-    /// What applications would meet on this server that they do not know from its primary.
+    /// Differences from the primary that applications would notice on this server.
     fn unlike_its_primary(&self, origin: Option<&Origin>) -> Vec<String> {
         let resorted = (!self.resorted.is_empty()).then(|| {
             format!(
@@ -189,7 +190,7 @@ impl Prospect {
         ))
     }
 
-    /// What a promotion loses beside rows that are on their way.
+    /// What a promotion loses besides rows that are not replicated yet.
     fn losses(&self, origin: Option<&Origin>) -> Vec<String> {
         let slots: Vec<&str> = origin
             .iter()

@@ -24,7 +24,7 @@ use work::Rebuild;
 pub(super) struct Rejoins {
     bin_dir: Option<PathBuf>,
     allowed: Vec<PathBuf>,
-    /// By data directory; of each the last.
+    /// The progress of the last rejoin of each data directory.
     known: Arc<Mutex<BTreeMap<PathBuf, Progress>>>,
 }
 
@@ -34,7 +34,7 @@ pub(super) enum Progress {
     Ended {
         how: &'static str,
     },
-    /// Of this intent: another one may try again.
+    /// The intent `by` failed; another intent may try again.
     Failed {
         by: Token,
         reason: String,

@@ -1,5 +1,6 @@
-//! For how long a primary has not answered this agent. The agent asks it each second, to measure the replica's lag. So when a
-//! failover looks at the replica, a dead primary has usually had its time already, and is not waited for a second time.
+//! Tracks how long a primary has not answered this agent. The agent queries it every second to measure the replica's
+//! lag. So by the time a failover checks the replica, a dead primary has usually timed out already, and the failover
+//! does not wait for it again.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +10,7 @@ use mesh_core::manifest::PostgresInstance;
 
 /// More than any manifest has.
 const PRIMARIES_MAX: usize = 256;
-/// A question lasts up to 3 s, and the next one follows within 2 s. After a longer pause nobody was listening.
+/// A query lasts up to 3 s, and the next follows within 2 s. A longer gap means that the agent had stopped asking.
 const ASKED_EVERY_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +19,7 @@ struct Unanswered {
     last: Instant,
 }
 
-/// Questions since each primary's last answer.
+/// The unanswered queries since each primary's last answer.
 #[derive(Default)]
 pub(super) struct Silences(Mutex<BTreeMap<PostgresInstance, Unanswered>>);
 
@@ -33,12 +34,12 @@ impl Silences {
         }
     }
 
-    /// An error is an answer, too: it costs no waiting.
+    /// An error also counts as an answer, because it causes no waiting.
     pub(super) fn record_answer(&self, primary: &PostgresInstance) {
         self.lock().remove(primary);
     }
 
-    /// Zero if it answered the last question, or was not asked lately.
+    /// How long the primary has been silent. Zero if it answered the last query or was not queried recently.
     pub(super) fn lasted(&self, primary: &PostgresInstance, now: Instant) -> Duration {
         let unanswered = self.lock().get(primary).copied();
         let recent = unanswered.filter(|unanswered| now.saturating_duration_since(unanswered.last) <= ASKED_EVERY_MAX);

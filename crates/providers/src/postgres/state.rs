@@ -1,11 +1,11 @@
-//! What a server says of itself.
+//! The state that a server reports about itself.
 
 use serde::Deserialize;
 
 use super::connect::{ConnectError, Session};
 
-/// The newest timeline that the server knows of. A standby takes it from whichever learnt it first; a promotion goes to
-/// a higher one than any of them.
+/// The newest timeline that the server knows of. On a standby this is the maximum of several sources; a promotion
+/// starts a timeline higher than all of them.
 pub(super) const TIMELINE: &str = "CASE WHEN pg_is_in_recovery() THEN greatest(
     (SELECT timeline_id FROM pg_control_checkpoint()),
     (SELECT min_recovery_end_timeline FROM pg_control_recovery()),
@@ -41,22 +41,22 @@ const STATE: &str = "SELECT json_build_object(
 pub(super) struct State {
     pub in_recovery: bool,
     pub system_identifier: String,
-    /// The newest that it knows of.
+    /// The newest timeline that the server knows of.
     pub timeline: u32,
-    /// The newest that it has surely taken WAL of.
+    /// The newest timeline from which the server has certainly received WAL.
     pub followed: u32,
     pub replay_lsn: Option<u64>,
     pub receive_lsn: Option<u64>,
-    /// Of a primary: what is on its disk, so all that was ever acknowledged.
+    /// On a primary: the flushed position, which covers every acknowledged write.
     pub flush_lsn: Option<u64>,
     pub streaming: bool,
     pub source: Option<String>,
-    /// Since the last replayed commit was made, by the two servers' clocks.
+    /// The age of the last replayed commit. It depends on both servers' clocks.
     pub replayed_ago_ms: Option<i64>,
     pub replay_paused: bool,
     /// How long a replica waits before it replays a commit.
     pub apply_delay_ms: u64,
-    /// What a new transaction is by default.
+    /// Whether new transactions are read-only by default.
     pub read_only: bool,
     /// The mesh has left notes in this database.
     pub noted: bool,
@@ -69,7 +69,7 @@ impl State {
         session.json(&STATE.replace("$TIMELINE$", TIMELINE)).await
     }
 
-    /// Milliseconds that it is behind, while that means anything.
+    /// The replica's lag in milliseconds; `None` while it cannot be measured.
     pub(super) fn lag_ms(&self) -> Option<u64> {
         if !self.streaming {
             return None;
@@ -91,7 +91,7 @@ impl State {
 }
 
 /// Where a promoted server left the timeline that it had followed: it has everything before, and nothing after. `None`
-/// of a replica, and of a server that was never promoted.
+/// for a replica, and for a server that was never promoted.
 pub(super) async fn left_timeline_at(session: &Session, state: &State) -> Result<Option<u64>, ConnectError> {
     if state.in_recovery || state.timeline <= 1 {
         return Ok(None);

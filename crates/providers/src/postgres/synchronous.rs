@@ -3,12 +3,13 @@
 //! `FIRST 2 (a, b, c)` and `2 (a, b, c)` wait for two of them by priority, `ANY 2 (a, b, c)` for any two, `a, b` for one. `*` is
 //! any standby.
 
-/// Programs that confirm commits for as long as a backup takes. `*` means them as well; whoever wants to rely on one names it.
+/// Programs that confirm commits only while a backup runs. PostgreSQL's `*` matches them too, but the mesh counts one
+/// only if it is named explicitly.
 const BACKUPS: [&str; 2] = ["pg_basebackup", "pg_receivewal"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Synchronous {
-    /// How many have to confirm a commit.
+    /// The number of standbys that must confirm a commit.
     pub needed: usize,
     names: Vec<String>,
 }
@@ -21,7 +22,7 @@ enum Word {
 }
 
 impl Synchronous {
-    /// `None`: a commit waits for nobody. The server has checked the syntax.
+    /// Parses the setting, whose syntax the server has checked. Returns `None` if commits wait for no standby.
     pub(super) fn read(setting: &str) -> Option<Self> {
         let words = words(setting);
         let open = words.iter().position(|word| *word == Word::Open);

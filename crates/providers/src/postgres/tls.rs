@@ -58,7 +58,8 @@ impl TlsConnect<TcpStream> for Connector {
 pub(super) struct Encrypted(Box<Admission<tokio_rustls::client::TlsStream<TcpStream>>>);
 
 impl TlsStream for Encrypted {
-    /// The certificate is verified by the manifest's own authorities, so nobody stands between who could pass it on.
+    /// No channel binding is needed: the certificate is verified against the manifest's own authorities, which rules
+    /// out a man in the middle.
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }

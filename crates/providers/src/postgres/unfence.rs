@@ -1,4 +1,4 @@
-//! Un-fence: the limits and the setting that the fence noted, exactly.
+//! Un-fence: restores exactly the limits and the setting that the fence recorded.
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::Token;
@@ -18,7 +18,7 @@ pub(super) fn observe(state: &State, notes: &Option<Notes>, token: Token) -> Obs
         };
     }
     let Some(notes) = notes else {
-        // The fence's call may yet arrive; its token would be older than this one's.
+        // The fence's call may still arrive. Make the call anyway, so that the fence's older token is refused.
         return Observation::Ready { before: json!({ "state": "open" }).to_string() };
     };
     if notes.token() > token {
@@ -36,7 +36,7 @@ pub(super) fn observe(state: &State, notes: &Option<Notes>, token: Token) -> Obs
     Observation::Ready { before: notes.describe() }
 }
 
-/// By this generation, so that nothing older can close it again.
+/// Whether this generation has opened the server, so that no older call can close it again.
 pub(super) fn is_open(state: &State, notes: &Notes, token: Token) -> bool {
     notes.state == Stand::Open
         && notes.generation == token.generation.0

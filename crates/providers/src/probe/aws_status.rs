@@ -1,4 +1,5 @@
-//! What AWS says of a resource. Its API is not the resource: only an answer counts, and silence does not.
+//! Probes a resource's status in the AWS API. The API can fail while the resource works, so a missing answer is not
+//! evidence.
 
 use std::time::Duration;
 
@@ -74,7 +75,7 @@ async fn look(clients: &Clients, resource: &AwsResource) -> Result<(), Trouble> 
     }
 }
 
-/// That it is not there is an answer, too.
+/// A resource that does not exist counts against the target.
 fn failed(error: ReadError) -> Trouble {
     match error {
         ReadError::NotFound(reason) => Trouble::Target(reason),
@@ -86,8 +87,8 @@ fn serving<'a>(status: &'a str, well: &[&str]) -> Result<(), &'a str> {
     if well.contains(&status) { Ok(()) } else { Err(status) }
 }
 
-/// Does an instance answer in this status? That its replication stopped does not count: it does when the primary dies, and
-/// then the replica is needed.
+/// Checks that an instance can serve in its status. Stopped replication does not count: replication also stops when the
+/// primary dies, which is when the replica is needed.
 fn rds(found: &Instance) -> Result<(), Trouble> {
     let text = format!("the instance is {}", found.status);
     match DbStatus::of(&found.status) {
@@ -97,7 +98,7 @@ fn rds(found: &Instance) -> Result<(), Trouble> {
     }
 }
 
-/// An issue that passes by itself is no outage: the nodes that are there go on.
+/// A transient issue is not an outage, because the existing nodes keep running.
 fn eks(group: &NodeGroup) -> Result<(), Trouble> {
     let issues = |wanted: &dyn Fn(&Issue) -> bool| {
         let found = group.issues.iter().filter(|issue| wanted(issue));
@@ -113,7 +114,8 @@ fn eks(group: &NodeGroup) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// A rolling deployment may stop half of the tasks; fewer are too few. A standby may want none.
+/// A rolling deployment may stop half of the tasks; the probe fails if fewer than half run. A standby may have a
+/// desired count of zero.
 fn ecs(service: &Service) -> Result<(), Trouble> {
     serving(&service.status, &["ACTIVE"]).map_err(|status| Trouble::Target(format!("the service is {status}")))?;
     if service.running.saturating_mul(2) < service.desired {

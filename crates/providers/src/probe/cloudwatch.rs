@@ -1,4 +1,5 @@
-//! Metrics and alarms: what those who send the requests see. Whatever CloudWatch does not say is unknown.
+//! Probes of CloudWatch metrics and alarms, which show what the senders of requests see. Without data from CloudWatch
+//! the result is unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -101,7 +102,7 @@ impl MetricQuestion {
                 let so_many = if wanted > 1 { format!(", as in {wanted} periods in a row") } else { String::new() };
                 Err(Trouble::Target(format!("{name} {words}{so_many}")))
             }
-            // So many would have to be beyond it, and fewer are known, all beyond it.
+            // All known points are beyond the threshold, but there are too few of them to decide.
             Some(_) if broken.len() == newest.len() && self.missing == Missing::Unknown => Err(Trouble::Own(format!(
                 "{name}: only {} of {wanted} periods are known, the last is {last}",
                 newest.len()
@@ -117,7 +118,8 @@ impl MetricQuestion {
     }
 }
 
-/// A count that is published only where there is one is zero where its divisor was published alone.
+/// Divides a metric by its divisor. Some counts are published only when they are not zero, so a missing point counts as
+/// zero.
 fn quotients(points: &[Point], divisors: &[Point]) -> Vec<Point> {
     let values: BTreeMap<Timestamp, f64> = points.iter().map(|point| (point.at, point.value)).collect();
     let nonzero = divisors.iter().filter(|divisor| divisor.value != 0.0);

@@ -29,7 +29,8 @@ impl Deadline {
         self.timeout.as_millis()
     }
 
-    /// What is under way when the time is over says whose trouble that is.
+    /// Runs `step` until the deadline. `late` builds the timeout error, because the step in progress decides who is at
+    /// fault.
     pub(crate) async fn bound<T, E>(
         &self,
         late: impl FnOnce(u128) -> E,
@@ -38,7 +39,7 @@ impl Deadline {
         tokio::time::timeout_at(self.started + self.timeout, step).await.unwrap_or_else(|_| Err(late(self.millis())))
     }
 
-    /// Against the target.
+    /// Runs `step` within the deadline. A timeout counts against the target.
     pub(crate) async fn of_target<T>(
         &self,
         what: &str,
@@ -47,7 +48,7 @@ impl Deadline {
         self.bound(|millis| Trouble::Target(format!("{what} within {millis} ms")), step).await
     }
 
-    /// Against nobody.
+    /// Runs `step` within the deadline. A timeout is no evidence about the target.
     pub(crate) async fn of_another<T>(
         &self,
         what: &str,

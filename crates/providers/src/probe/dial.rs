@@ -1,4 +1,4 @@
-//! A fresh connection to a freshly resolved address, each step with its own words for what went wrong.
+//! A fresh connection to a freshly resolved address, with a distinct error message for each step.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -36,7 +36,7 @@ pub(crate) enum Wrap<'a> {
     Tls {
         ca_file: Option<&'a str>,
         alpn: Alpn,
-        /// That the certificate has to hold; without one, the host's.
+        /// The name that the certificate must have; by default the host's.
         server_name: Option<&'a str>,
     },
 }
@@ -53,8 +53,8 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream<TcpStream>>, Heard),
 }
 
-/// What TLS ended with after its handshake. In TLS 1.3 a server says only then that it wants a client certificate, and HTTP/2
-/// forgets on the way up what was said.
+/// The TLS error that occurred after the handshake. In TLS 1.3 a server's demand for a client certificate shows only
+/// then, and the HTTP/2 layer discards that error.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heard(Arc<OnceLock<rustls::Error>>);
 
@@ -67,13 +67,13 @@ impl Heard {
         if let Poll::Ready(Err(error)) = &polled
             && let Some(error) = of_tls(error)
         {
-            // The first one is the cause of the others.
+            // Keep only the first error, which is the cause of the others.
             let _ = self.0.set(error.clone());
         }
         polled
     }
 
-    /// A server that has closed the connection may have said why before.
+    /// Reads once more, because a server may have sent an alert before it closed the connection.
     fn note_last_words(&self, stream: &mut TlsStream<TcpStream>, cx: &mut Context<'_>) {
         let mut space = [0u8; 1];
         let _ = self.note(Pin::new(stream).poll_read(cx, &mut ReadBuf::new(&mut space)));
@@ -119,7 +119,7 @@ impl Dialer {
         Ok(Dialed { address, stream, heard })
     }
 
-    /// TLS over a connection to `host` at `address` that has said something before.
+    /// Upgrades an already used connection to `host` at `address` to TLS.
     pub(crate) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
@@ -158,7 +158,8 @@ impl Dialer {
                 Ok(Err(error)) => Trouble::io("connecting", address, &error),
                 Err(_) => Trouble::Target(format!("no connection to {address} within {} ms", share.as_millis())),
             };
-            // One address that says something about the target weighs more than one that cannot be asked from here.
+            // A failure that is evidence about the target takes precedence over an address that this agent cannot
+            // probe.
             if !matches!((&worst, &trouble), (Some(Trouble::Target(_)), Trouble::Own(_))) {
                 worst = Some(trouble);
             }

@@ -15,7 +15,8 @@ use crate::dns;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsQuestion {
     pub name: String,
-    /// `host:port` of the server in question; none: the agent's resolvers, whose silence is no evidence.
+    /// `host:port` of the server to probe. With `None` the agent's resolvers are used, and their silence is not
+    /// evidence.
     pub server: Option<String>,
     pub record: DnsRecord,
     pub answer: Option<String>,

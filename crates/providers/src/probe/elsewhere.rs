@@ -16,7 +16,7 @@ use crate::aws::error::ReadError;
 use crate::aws::kafka::Kafka;
 use crate::aws::rds::Rds;
 
-/// Clients of so many regions are kept.
+/// Clients of this many regions are kept.
 const REGIONS_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Elsewhere {
     }
 }
 
-/// What could not be read of AWS says nothing about the target: its control plane fails apart from what it controls.
+/// A failed read from AWS says nothing about the target, because the control plane can fail while the resource works.
 pub(super) fn unread(error: ReadError) -> Trouble {
     Trouble::Own(error.reason())
 }

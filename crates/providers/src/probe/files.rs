@@ -19,7 +19,8 @@ impl Files {
         let Some(dir) = &self.dir else {
             return Err(Trouble::Own(format!("{name} cannot be read: this agent has no `credentials_dir`")));
         };
-        // The rules of a manifest say so already; a path that leads out of the directory must not depend on them alone.
+        // The manifest's validation also refuses this, but it must not be the only protection against paths outside the
+        // directory.
         if name.contains(['/', '\0']) || name.starts_with('.') {
             return Err(Trouble::Own(format!("{name:?} is no file name")));
         }

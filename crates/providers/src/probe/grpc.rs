@@ -69,11 +69,11 @@ async fn ask(dialed: Dialed, place: &Place, service: &str) -> Result<ServingStat
         .map_err(|_| Trouble::Target(format!("{address} answered with a status that gRPC health does not have")))
 }
 
-/// Over the connection that is open already, and no other.
+/// A channel that uses only the already open connection.
 async fn channel(dialed: Dialed, place: &Place) -> Result<Channel, Trouble> {
     let Dialed { address, stream, heard } = dialed;
     let authority = place.uri.authority().map_or_else(|| address.to_string(), ToString::to_string);
-    // The connector has spoken TLS; tonic would want to do it itself for https.
+    // The connector has already done TLS; with `https` tonic would do it again.
     let endpoint = Endpoint::from_shared(format!("http://{authority}"))
         .map_err(|error| Trouble::Own(format!("{authority} cannot be asked: {}", chain(&error))))?
         .origin(place.uri.clone());

@@ -1,4 +1,4 @@
-//! One GET over a fresh connection. Redirects are not followed: they tell where somebody else answers.
+//! One GET over a fresh connection. Redirects are not followed, because they would probe a different server.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::trouble::{Trouble, cause, chain};
 pub(crate) const BODY_MAX: usize = 64 * 1024;
 /// As much of an unwanted body as is shown.
 const SHOWN_MAX: usize = 120;
-/// Headers beyond this are no health endpoint's.
+/// Maximum size of the headers. No health endpoint sends more.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 const TOO_MANY_REQUESTS: u16 = 429;
 
@@ -37,7 +37,7 @@ pub struct HttpQuestion {
     pub server_name: Option<String>,
 }
 
-/// What a request says beside its URL.
+/// The options of a request besides its URL.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Manner<'a> {
     pub ca_file: Option<&'a str>,
@@ -46,7 +46,7 @@ pub(crate) struct Manner<'a> {
     pub server_name: Option<&'a str>,
 }
 
-/// What an HTTP request met.
+/// The result of an HTTP request.
 #[derive(Clone, Debug)]
 pub(crate) struct Met {
     pub address: SocketAddr,
@@ -117,7 +117,7 @@ impl Dialer {
     }
 }
 
-/// Does it come in time?
+/// Fails if the latency exceeds `latency_max`.
 pub(crate) fn within(latency: Duration, latency_max: Option<Duration>, what: &str) -> Result<(), Trouble> {
     match latency_max.filter(|max| latency > *max) {
         Some(max) => {
@@ -135,7 +135,7 @@ async fn ask(dialed: Dialed, place: &Place, manner: Manner<'_>) -> Result<Respon
     let (mut sender, connection) = handshake.await.map_err(failed)?;
     let mut driving = JoinSet::new();
     driving.spawn(async move {
-        // What ends the connection early ends the request, too, and is told there.
+        // An error that ends the connection also fails the request, and is reported there.
         let _ = connection.await;
     });
     let path = place.uri.path_and_query().map_or("/", |path| path.as_str());
@@ -156,7 +156,7 @@ async fn ask(dialed: Dialed, place: &Place, manner: Manner<'_>) -> Result<Respon
     Ok(Response { address, status: response.status().as_u16(), body: response.into_body(), _connection: driving })
 }
 
-/// What became of a request that was under way.
+/// Classifies the error of a request that was in progress.
 fn met(address: SocketAddr, error: &hyper::Error) -> Trouble {
     if error.is_incomplete_message() {
         return Trouble::Target(format!("{address} closed the connection before it answered"));
@@ -171,7 +171,7 @@ fn met(address: SocketAddr, error: &hyper::Error) -> Trouble {
 }
 
 impl Response {
-    /// Its beginning.
+    /// Reads up to `bytes_max` bytes of the body.
     pub(crate) async fn body(mut self, bytes_max: usize, deadline: Deadline) -> Result<Vec<u8>, Trouble> {
         let address = self.address;
         let reading = async {

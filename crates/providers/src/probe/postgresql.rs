@@ -1,4 +1,4 @@
-//! A PostgreSQL server: does it answer, as what, and how far is it behind?
+//! Probes a PostgreSQL server: whether it answers, its role, and its lag.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::ServerSeen;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostgresqlQuestion {
     pub instance: PostgresInstance,
-    /// What it has to be; none: either will do.
+    /// The role that the server must have; `None` accepts either.
     pub is_primary: Option<bool>,
     pub lag_max: Option<Duration>,
     pub lag_bytes_max: Option<u64>,
@@ -37,7 +37,8 @@ impl PostgresqlQuestion {
         let Some(replica) = &seen.replica else {
             return Ok(());
         };
-        // It stops to stream when the primary dies, and then it is needed. What it lacks by then is the loss gate's business.
+        // A replica stops streaming when its primary dies, which is when it is needed. The loss gate judges what it
+        // lacks.
         if !replica.streaming {
             return Ok(());
         }

@@ -1,4 +1,5 @@
-//! An instant query of Prometheus' HTTP API. It is a witness, not the target: only a value that it tells counts.
+//! An instant query of Prometheus' HTTP API. Prometheus is not the probe's target, so only the values that it returns
+//! count as evidence.
 
 use std::time::Duration;
 
@@ -104,7 +105,7 @@ struct Instant {
 }
 
 impl PrometheusQuestion {
-    /// Of several series each one has to pass.
+    /// Judges a reply. If it has several series, each must pass.
     pub fn judge(&self, body: &[u8]) -> Result<(), Trouble> {
         let own = |text: String| Trouble::Own(format!("Prometheus: {text}"));
         let reply: Reply =

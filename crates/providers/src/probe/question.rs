@@ -9,7 +9,8 @@ use super::{
 };
 
 impl Question {
-    /// What `check` asks about `region`; `None` where it says nothing of it. `active`: where the service is active.
+    /// The probe that `check` defines for `region`; `None` if it does not cover that region. `active` is the service's
+    /// active region.
     pub fn of(check: &Check, manifest: &Manifest, region: &RegionId, active: &RegionId) -> Option<Self> {
         Some(match &check.probe {
             Probe::Http { urls, expect_status, body_contains, latency_max, ca_file, host, server_name } => {
@@ -78,7 +79,7 @@ impl Question {
         })
     }
 
-    /// Whom it asks, for people.
+    /// The probe's target, for messages.
     pub fn place(&self) -> String {
         match self {
             Self::Http(http) => http.url.clone(),

@@ -13,18 +13,18 @@ use tokio::time::Instant;
 use super::files::Files;
 use super::trouble::{Trouble, chain};
 
-/// Kept so long, then read again: authorities are replaced without a restart.
+/// Authorities are read again after this time, so that they can be replaced without a restart.
 const KEPT: Duration = Duration::from_secs(60);
 /// Files of all manifests that are kept at once.
 const SETS_MAX: usize = 64;
 const AUTHORITIES_MAX: usize = 1024;
 
-/// What is spoken over the connection.
+/// The application protocol of the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Alpn {
     Http1,
     Http2,
-    /// SMTP: its servers are asked for no protocol.
+    /// No protocol is negotiated, as for SMTP.
     Unnamed,
 }
 

@@ -1,4 +1,4 @@
-//! Whose trouble a failed probe is: only what says something about the target may count against it.
+//! Classifies failed probes. Only a failure that is evidence about the target may count against it.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -16,12 +16,12 @@ pub enum Trouble {
     /// The target answered, and is not well.
     #[error("{0}")]
     Answered(String),
-    /// The prober's own, or that of somebody it has to ask: no evidence about the target.
+    /// A problem of the prober, or of a service that it depends on. It is no evidence about the target.
     #[error("{0}")]
     Own(String),
 }
 
-/// What one probe found out.
+/// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Passed {
@@ -29,10 +29,10 @@ pub enum Answer {
     },
     Failed {
         reason: String,
-        /// Something there answered: it can be reached.
+        /// The target answered, so it is reachable.
         answered: bool,
     },
-    /// It could not find out.
+    /// The probe could not determine the target's health.
     Unknown {
         reason: String,
     },
@@ -56,12 +56,12 @@ impl From<Trouble> for String {
 }
 
 impl Trouble {
-    /// The same words about somebody who is not the target: a resolver, a metrics server.
+    /// Reclassifies the trouble as that of a third party, such as a resolver or a metrics server.
     pub(crate) fn of_another(self) -> Self {
         Self::Own(self.into())
     }
 
-    /// What an operation on the way to `peer` ended with.
+    /// Classifies the I/O error of an operation towards `peer`.
     pub(crate) fn io(what: &str, peer: SocketAddr, error: &io::Error) -> Self {
         #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
         let text = match error.kind() {
@@ -83,7 +83,7 @@ fn is_own(error: &io::Error, peer: SocketAddr) -> bool {
     match errno {
         Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM => true,
         Errno::ADDRNOTAVAIL | Errno::ACCESS | Errno::PERM | Errno::AFNOSUPPORT | Errno::NETDOWN => true,
-        // A router far away says the same as a missing route here.
+        // A distant router causes the same error as a missing local route, so check the local route.
         Errno::NETUNREACH => !has_route(peer),
         _ => false,
     }

@@ -1,6 +1,6 @@
-//! Whose trouble is a TLS handshake that failed? This agent is stricter than most clients, and trusts other authorities. A
-//! certificate that it rejects for a reason of its own says nothing about the region, or a new certificate could move a
-//! healthy service.
+//! Classifies failed TLS handshakes. This agent is stricter than most clients, and trusts other authorities. A
+//! certificate that it rejects for a reason of its own must not count against the region, or a new certificate could
+//! move a healthy service.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,7 @@ pub(super) fn of(address: SocketAddr, error: &Error) -> Trouble {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
         Error::InvalidCertificate(certificate) => of_certificate(address, certificate),
-        // A check shows no certificate, so there is no bad one either.
+        // A check presents no certificate, so "bad certificate" also means that one is required.
         Error::AlertReceived(AlertDescription::CertificateRequired | AlertDescription::BadCertificate) => {
             own("the server wants a client certificate, and a check has none; ask a port or path without that")
         }

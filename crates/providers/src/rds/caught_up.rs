@@ -1,8 +1,8 @@
-//! Has the replica everything that the fenced primary ever accepted?
+//! Checks whether the replica has every write that the fenced primary accepted.
 //!
 //! After the fence and its reboot nothing more is accepted. A datapoint of ReplicaLag says: at some moment not before
-//! its timestamp the replica was at most this much behind. When timestamp less lag is not before the restart, the
-//! replica has all of it.
+//! its timestamp the replica was at most this much behind. If the timestamp minus the lag is not before the restart,
+//! the replica has every write.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const RECONNECT: Duration = Duration::from_secs(60);
 
 pub(super) fn observe(instance: &Instance, lag: &[LagPoint], rebooted: Option<&Rebooted>) -> Observation {
     if instance.source.is_none() {
-        // `standalone` says to the measured loss that this proves nothing.
+        // `standalone` signals to the loss measurement that this result proves nothing.
         let findings = Findings { standalone: true, ..Findings::default() };
         let read_back = json!({
             "status": instance.status,

@@ -1,7 +1,7 @@
-//! Can the target take over? Asked before anything is fenced for it.
+//! Checks whether the target can take over, before anything is fenced for it.
 //!
-//! A standalone instance may be the replica that somebody promoted an hour ago, a promoted replica of another primary, or a
-//! database of its own. Only what this agent saw before the promotion tells them apart.
+//! A standalone instance may be the replica that somebody promoted an hour ago, a promoted replica of another primary,
+//! or a database of its own. Only what this agent saw before the promotion distinguishes them.
 
 use mesh_core::execute::Observation;
 use mesh_core::findings::Findings;
@@ -51,7 +51,7 @@ pub(super) fn observe(
         None if standalone_ok && former == Some(source) => {}
         None => return standalone(source, standalone_ok, former),
     }
-    // It does not stop a failover: a replica whose primary is lost says so, too.
+    // Broken replication does not stop a failover, because a replica whose primary is lost reports the same.
     let replication_broken = found.replication.iter().find(|replication| !replication.normal).map(|broken| {
         let message = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
         format!("{}{message}", broken.status)

@@ -1,7 +1,7 @@
 //! An instance of a region that was left, and the replica that takes its place under the same identifier.
 //!
-//! Every step looks at both identifiers, so that a run that was aborted half-way, or a replica that a person made, is gone
-//! on from as it stands.
+//! Every step checks both identifiers, so that it can continue from a run that was aborted halfway or from a replica
+//! that a person created.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::security_groups::are_active;
 use super::{Readiness, passing, readiness, ready, stuck};
 use crate::aws::rds::{Instance, Settings};
 
-/// What stands at an identifier, or at the one under which it is kept.
+/// What exists under the instance's identifier, and under the identifier that it is set aside as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place<'i> {
     /// A replica of the wanted source. `kept`: the old instance is there too.
@@ -23,9 +23,10 @@ pub(super) enum Place<'i> {
     Former(&'i Instance),
     /// The old instance is set aside, and its identifier is free.
     Free { kept: &'i Instance },
-    /// Something that is no replica of the source, although the old instance is set aside.
+    /// The old instance is set aside, but its identifier is used by an instance that does not replicate from the
+    /// source.
     Taken,
-    /// Neither.
+    /// Neither identifier is in use.
     Nothing,
 }
 
@@ -35,7 +36,7 @@ pub(super) struct SetAside {
     pub kept: bool,
 }
 
-/// What the first look says of the old instance to the step that renames it.
+/// The part of the first check's read-back that the step that renames the old instance uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct Looked {
     #[serde(default)]
@@ -57,7 +58,7 @@ impl<'i> Place<'i> {
     }
 }
 
-/// `settings`: of the old instance.
+/// `settings` are those of the old instance.
 pub(super) fn check(former: &FormerInstance, place: &Place<'_>, settings: Option<&Settings>) -> Observation {
     if settings.is_some_and(Settings::needs_presigned_url) && !matches!(place, Place::Follows { .. }) {
         return Observation::Blocked {
@@ -75,7 +76,7 @@ pub(super) fn check(former: &FormerInstance, place: &Place<'_>, settings: Option
     }
 }
 
-/// Another instance has got the identifier since the look: nobody has seen what it is.
+/// Blocks the step if another instance, which was never checked, has taken the identifier since the check.
 pub(super) fn exchanged(place: &Place<'_>, looked: Option<Looked>) -> Option<Observation> {
     let Place::Former(found) = place else { return None };
     let seen = looked?.resource_id.filter(|seen| *seen != found.resource_id)?;
@@ -124,7 +125,7 @@ pub(super) enum Missing {
     Reboot,
 }
 
-/// `declared`: by the manifest, for a replica without an older instance.
+/// `declared` is the manifest's parameter group, used for a replica that replaces no older instance.
 pub(super) fn parameter_group(
     found: &Instance,
     here: &Settings,
@@ -153,7 +154,7 @@ pub(super) fn parameter_group(
     Observation::Ready { before: json!(missing).to_string() }
 }
 
-/// A parameter group is of one major version: `15.8` and `15.10` share it.
+/// A parameter group belongs to one major version: `15.8` and `15.10` share it.
 fn major(settings: &Settings) -> &str {
     settings.engine_version.split('.').next().unwrap_or_default()
 }
@@ -194,7 +195,7 @@ fn untouchable(former: &FormerInstance, found: &Instance) -> Option<Observation>
     })
 }
 
-/// Is its source this database in another region, or what was set aside there?
+/// Whether the instance's source is this database in another region, or an instance that was set aside there.
 fn follows_the_service(former: &FormerInstance, found: &Instance) -> bool {
     let Some(source) = found.source_id() else { return false };
     former.instances.iter().any(|(region, name)| {
@@ -216,7 +217,7 @@ fn taken(former: &FormerInstance) -> Observation {
     }
 }
 
-/// None: the manifest says where a new replica is created.
+/// Blocks the step if neither instance exists and the manifest does not say where to create a new replica.
 fn nothing(former: &FormerInstance) -> Option<Observation> {
     let FormerInstance { instance, aside, source_instance, source_region, placement, .. } = former;
     placement.subnet_group.is_none().then(|| Observation::Blocked {

@@ -11,7 +11,7 @@ use super::{Readiness, passing, readiness, stuck};
 use crate::aws::cloudwatch::LagPoint;
 use crate::aws::rds::Instance;
 
-/// The read-back of the step that made the replica. What was published before is of another instance of its name.
+/// The read-back of the step that made the replica. Earlier metrics belong to another instance with the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Created {
     provider_time_ms: Timestamp,

@@ -1,5 +1,5 @@
-//! Which primary a standalone instance replicated from before somebody promoted it. RDS forgets that with the promotion, and
-//! its events name no source: an agent knows it if it saw the replica before.
+//! Which primary a standalone instance replicated from before somebody promoted it. RDS drops that information at the
+//! promotion, and its events name no source, so an agent knows it only if it saw the replica before.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,13 +9,13 @@ use mesh_core::resource_id::ResourceId;
 
 use crate::aws::rds::Instance;
 
-/// A replica is seldom created, and the loss is measured more often.
+/// Replicas are rarely created, so the source is read less often than the loss is measured.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// No manifest names as many.
+/// More than any manifest names.
 const INSTANCES_MAX: usize = 256;
 
 struct Known {
-    /// Of this one alone: another may get its name.
+    /// Identifies this instance, because a later one may get the same name.
     resource_id: String,
     source: Option<ResourceId>,
     looked_at: Instant,
@@ -39,7 +39,7 @@ impl Origins {
         all.insert(name.clone(), known);
     }
 
-    /// `None`: this agent has never seen it replicate.
+    /// The instance's source, or `None` if this agent has never seen it replicate.
     pub(super) fn of(&self, found: &Instance) -> Option<ResourceId> {
         let all = self.lock();
         let known = all.get(&found.id.name).filter(|known| known.resource_id == found.resource_id);

@@ -1,4 +1,4 @@
-//! Promotion. What is promoted already is done, whoever did it.
+//! Promotion. An instance that is already promoted counts as done, regardless of who promoted it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{Readiness, passing, readiness, ready, stuck};
 use crate::aws::cloudwatch::LagPoint;
 use crate::aws::rds::Instance;
 
-/// Ten minutes, one a minute, and what a period of a second adds of the newest.
+/// Enough for ten minutes at one point per minute, plus the newest points at a period of one second.
 const POINTS_MAX: usize = 32;
 
 /// Is it out of replication, and serving?
@@ -19,7 +19,7 @@ pub(super) fn is_done(instance: &Instance) -> bool {
     matches!((readiness(instance), &instance.source), (Readiness::Ready, None))
 }
 
-/// `lag`: what was published of it while it was a replica.
+/// `lag` is the lag that was published while the instance was a replica.
 pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> Observation {
     match (readiness(instance), &instance.source) {
         (Readiness::Stuck, _) => stuck(instance),
@@ -45,7 +45,7 @@ pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> 
     }
 }
 
-/// The coordinators know since when the lag means nothing.
+/// The newest lag points, unfiltered: the coordinators know from when on the lag is meaningless.
 fn newest(lag: &[LagPoint]) -> Vec<(Timestamp, Duration)> {
     lag.iter().rev().take(POINTS_MAX).rev().map(|point| (point.at, point.lag)).collect()
 }

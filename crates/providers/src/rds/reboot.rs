@@ -46,7 +46,8 @@ pub(super) fn observe(instance: &Instance, events: &[Event], fence: &Fenced, acc
         let read_back = json!({ "restarted_at_ms": restarted, "provider_time_ms": instance.seen_at });
         return Observation::Satisfied { read_back: read_back.to_string() };
     }
-    // Without the second proof a restart of the fence's own second would not count, and be repeated.
+    // Without the list of known events, a restart in the same second as the fence would not count and would be
+    // repeated.
     if fence.known_events_ms.is_none() && instance.seen_at < fence.next_second() {
         return waits_for("the second after the fence");
     }
@@ -72,12 +73,13 @@ impl Fenced {
         self.provider_time_ms.plus(DATE_UNIT)
     }
 
-    /// Is the event certainly of a later second than the fence's?
+    /// Whether the event certainly happened in a later second than the fence.
     fn is_past(&self, event: &Event) -> bool {
         event.at >= self.next_second()
     }
 
-    /// Had RDS not listed the event when it was asked after the fence, though it could have?
+    /// Whether the event is missing from the list that RDS returned right after the fence, although that list covers
+    /// its time.
     fn is_new(&self, event: &Event) -> bool {
         event.at >= self.provider_time_ms
             && self.known_events_ms.as_ref().is_some_and(|known| !known.contains(&event.at))

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Readiness, passing, readiness, ready, stuck, waits_for};
 use crate::aws::rds::{Instance, Settings};
 
-/// What the read-back says to the creation of a replica.
+/// The part of the read-back that the creation of a replica uses.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Primary {
     pub settings: Settings,

@@ -1,4 +1,4 @@
-//! Fence and un-fence: exactly these security groups, in force.
+//! Fence and un-fence: makes exactly the wanted security groups active.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::reboot::is_of_a_restart;
 use super::{Readiness, passing, readiness, ready, stuck};
 use crate::aws::rds::{Event, Instance};
 
-/// `known`: what RDS listed for the instance right after it was seen so.
+/// `known` holds the events that RDS listed for the instance right after it was seen with these groups.
 pub(super) fn observe(
     instance: &Instance,
     wanted: &BTreeSet<String>,

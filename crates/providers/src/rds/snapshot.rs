@@ -1,4 +1,4 @@
-//! A snapshot of what a closed region's database has, before anything overwrites it.
+//! A snapshot of a closed region's database, before anything overwrites it.
 
 use mesh_core::execute::Observation;
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Readiness, passing, readiness, ready, stuck};
 use crate::aws::rds::Instance;
 
-/// `status`: of the snapshot, if there is one of this name.
+/// `status` is the snapshot's status, if a snapshot with this name exists.
 pub(super) fn observe(instance: &Instance, status: Option<&str>, accepted: bool) -> Observation {
     match status {
         Some("available") => {

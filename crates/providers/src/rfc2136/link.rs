@@ -1,4 +1,5 @@
-//! One connection to a zone's server. Questions are signed like updates: a server with views answers both from the same one.
+//! One connection to a zone's server. Queries are signed like updates, so that a server with views uses the same view
+//! for both.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -20,7 +21,7 @@ pub(super) struct Link {
     timeout: Duration,
 }
 
-/// How a message ended. The text names server and reason; what helps stands after the semicolon.
+/// How a message ended. The text names server and reason; the remedy follows the semicolon.
 pub(super) enum Sent {
     Answered(ResponseCode, String),
     Unsent(String),
@@ -115,7 +116,7 @@ impl Link {
     }
 }
 
-/// PowerDNS refuses a request from a wrong clock as one without permission.
+/// A remedy for a response code. PowerDNS reports a wrong clock as a lack of permission.
 fn hint(code: ResponseCode, key: &str) -> String {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
     match code {
@@ -126,7 +127,8 @@ fn hint(code: ResponseCode, key: &str) -> String {
     }
 }
 
-/// A server cannot sign a refusal of the key itself.
+/// Whether to trust a response. It must be signed, unless it is a refusal: a server cannot sign when it refuses the key
+/// itself.
 fn is_believed(response: &Message, bytes: &[u8], verifier: Option<TSigVerifier>) -> bool {
     let is_refusal = matches!(
         response.metadata.response_code,

@@ -1,7 +1,7 @@
 //! Changes as an update (RFC 2136).
 //!
-//! Servers differ where an update names a record twice, so the order counts: what goes stands before what comes. Knot DNS keeps
-//! the old TTL of a record that is only added, and BIND loses a name whose new CNAME stands before the deletion of its address.
+//! Servers differ where an update names a record twice, so deletions come before additions. Knot DNS keeps the old TTL
+//! of a record that is only added, and BIND loses a name whose new CNAME comes before the deletion of its address.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -24,7 +24,8 @@ struct Records {
     data: Vec<RData>,
 }
 
-/// What is to go must be there exactly, and what is to come must not.
+/// Builds an update. Its prerequisites are that the records to delete exist exactly as given, and that those to create
+/// do not exist.
 pub(super) fn changing(zone: &str, changes: &[Change<'_>]) -> Result<Message, String> {
     let mut update = empty(zone)?;
     let mut gone = BTreeSet::new();
@@ -48,7 +49,7 @@ pub(super) fn changing(zone: &str, changes: &[Change<'_>]) -> Result<Message, St
     Ok(update)
 }
 
-/// Adds what is there already, if it is still there.
+/// Builds an update that adds the existing records again, provided that they still exist.
 pub(super) fn repeating(zone: &str, record: &str, listing: &Listing) -> Result<Message, String> {
     let mut update = empty(zone)?;
     let token = |token: &TxtSet| Item::Token { ttl_seconds: token.ttl_seconds, values: token.values.clone() };
@@ -94,7 +95,7 @@ impl Records {
         }
     }
 
-    /// A TTL other than 0 here is an error of form to every server.
+    /// Adds the records as prerequisites. Their TTL must be 0, or servers report a format error.
     fn must_be_there(&self, update: &mut Message) {
         for data in &self.data {
             update.add_pre_requisite(Record::from_rdata(self.name.clone(), 0, data.clone()));

@@ -1,4 +1,5 @@
-//! Does a name still answer what the manifest says for the active region? Controllers, colleagues and old plans change it back.
+//! Checks whether a name still answers what the manifest says for the active region. DNS controllers, colleagues and
+//! old plans can change it back.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use mesh_core::manifest::{RecordSet, TrafficRecord};
 use super::Listing;
 use super::name::normal_set;
 
-/// In words, if it does not.
+/// Describes the mismatch, if the name does not answer for the active region.
 pub(crate) fn astray(traffic: &TrafficRecord, active: &RegionId, listing: &Listing) -> Option<String> {
     let normal = |sets: &[RecordSet]| sets.iter().map(normal_set).collect::<BTreeSet<RecordSet>>();
     let found = normal(&listing.sets);

@@ -20,7 +20,7 @@ pub(crate) enum Item<'a> {
     Set(&'a RecordSet),
 }
 
-/// What has to go and what has to come; what is the same in both is left out.
+/// The record sets to delete and to create. Unchanged sets are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Difference<'a> {
     pub surplus: Vec<&'a RecordSet>,
@@ -42,8 +42,8 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// The observed token goes and ours comes, so that the batch is refused when anything newer was there first; where none
-/// was observed, when any is.
+/// Builds a batch that deletes the observed token and creates ours. Route 53 refuses it if the token has changed since,
+/// or, when no token was observed, if one exists now.
 pub(crate) fn replace<'a>(
     record: &str,
     token: Token,
@@ -65,7 +65,7 @@ pub(crate) fn create_token<'a>(record: &str, token: Token) -> Vec<Change<'a>> {
     vec![Change::Create { name: token_name(record), item }]
 }
 
-/// Why these sets may not be published (invariant NeverEmpty), if so: they answer nothing.
+/// Refuses sets that would answer nothing (invariant NeverEmpty).
 pub(crate) fn refuse_empty(wanted: &[RecordSet]) -> Result<(), String> {
     if wanted.is_empty() {
         return Err("the name would be left without any record set".to_owned());

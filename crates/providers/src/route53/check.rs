@@ -1,5 +1,5 @@
-//! Would Route 53 take this change? Asked before anything is fenced for it (invariant PreflightComplete), by the rules that
-//! Route 53 refuses a batch for.
+//! Checks whether Route 53 would accept this change, using the rules by which it refuses batches. This runs before
+//! anything is fenced (invariant PreflightComplete).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,18 +16,18 @@ use super::name::{is_same_name, normal_name, token_name};
 use super::targets::{Target, load_balancer};
 use super::zones::Remark;
 
-/// What of a hosted zone decides about its records.
+/// The properties of a hosted zone that decide whether its records can be changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ZoneSeen {
     pub name: String,
     pub is_private: bool,
-    /// Its own, without the final dot. A private zone has none.
+    /// The zone's name servers, without the final dot. Empty for a private zone.
     pub name_servers: BTreeSet<String>,
     /// Regions of the VPCs that a private zone answers in.
     pub vpc_regions: BTreeSet<String>,
-    /// The AWS service that made it, and alone may change it.
+    /// The AWS service that created the zone. Only that service may change it.
     pub owner: Option<String>,
-    /// Route 53 is copying it, and takes no changes until that is over.
+    /// Route 53 is copying the zone and accepts no changes until it has finished.
     pub is_locked: bool,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Missing {
     pub health_checks: BTreeSet<String>,
     /// Names in the same zone that an alias points at.
     pub alias_targets: BTreeSet<String>,
-    /// By their DNS names.
+    /// Load balancers that are gone or could not be looked up, by DNS name.
     pub load_balancers: BTreeMap<String, Target>,
     /// Name and type of the protected records among the name's and its token's; `None`: not known.
     pub protected: Option<BTreeSet<(String, String)>>,
@@ -62,15 +62,15 @@ pub(crate) struct Seen {
     pub other_zones: Vec<Remark>,
 }
 
-/// What the look says to the step that changes the records.
+/// The part of the check's read-back that the step that changes the records uses.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Looked {
     zone: String,
-    /// A person has seen that there is none; the change creates it.
+    /// A person has accepted that the name has no token; the change creates one.
     pub without_token: bool,
     /// Types of the name's other records, which stay as they are.
     others: BTreeSet<String>,
-    /// Load balancers of which nobody could say whether they are there.
+    /// Load balancers whose existence could not be checked.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     not_looked_up: BTreeSet<String>,
     /// See [`mesh_core::execute::WARNINGS`].
@@ -81,7 +81,7 @@ pub(super) struct Looked {
 /// Records by which browsers find a service without its A record (RFC 9460).
 pub(crate) const BY_SERVICE: [&str; 2] = ["HTTPS", "SVCB"];
 
-/// Each record that goes on naming the old region, and what helps.
+/// Each record that keeps pointing to the old region, with a remedy.
 pub(crate) fn beside_the_address(listing: &Listing) -> impl Iterator<Item = (String, &'static str)> {
     listing.bindings.iter().map(|(kind, name)| {
         let text = format!(
@@ -91,7 +91,7 @@ pub(crate) fn beside_the_address(listing: &Listing) -> impl Iterator<Item = (Str
     })
 }
 
-/// `told_again`: a person has seen this refused and lets it go on.
+/// `told_again` means that a person saw this step refused and retried it.
 pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Seen, told_again: bool) -> Observation {
     let Seen { zone_id, zone, listing, missing, other_zones } = seen;
     if let Some(note) = locked(zone) {
@@ -158,7 +158,7 @@ fn locked(zone: &ZoneSeen) -> Option<String> {
     })
 }
 
-/// Why Route 53 would refuse to make `wanted` the answers of `record`; empty: nothing is known that it would.
+/// Why Route 53 would refuse to make `wanted` the answers of `record`; empty if no reason is known.
 pub(crate) fn refusals(
     record: &str,
     wanted: &[RecordSet],

@@ -1,4 +1,4 @@
-//! What one listing of a name means to a job.
+//! Decides a job's next action from one listing of a name.
 
 use mesh_core::execute::Observation;
 use mesh_core::ids::Token;
@@ -12,13 +12,13 @@ use super::{Listing, TxtSet};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     Now(Observation),
-    /// As wanted in Route 53's own records; done once all its name servers have it.
+    /// Route 53's records are as wanted. The step is done once all its name servers have them.
     OnceInSync {
         token: Token,
     },
 }
 
-/// `told_again`: a person has seen this refused and lets it go on, which adopts the records as they are.
+/// `told_again` means that a person saw this step refused and retried it, which adopts the records as they are.
 pub(crate) fn replace(
     ours: Token,
     record: &str,
@@ -69,7 +69,7 @@ pub(crate) fn replace(
     Decision::Now(Observation::Ready { before: before.to_string() })
 }
 
-/// The token is created by the batch that moves the records, which is refused if one is there by then.
+/// The token is created by the batch that moves the records, which is refused if a token exists by then.
 fn adopt(wanted: &[RecordSet], listing: &Listing) -> Decision {
     let difference = Difference::between(&listing.sets, wanted);
     let note = format!("without a token, as a person decided; {}", explain(&difference, ("goes", "comes")));

@@ -1,5 +1,5 @@
-//! The shares that resolvers get of weighted records. One of the zone's name servers is asked many times: Route 53 draws anew
-//! for each question, and leaves out what it sees unhealthy.
+//! Measures how weighted records are distributed to resolvers. One of the zone's name servers is queried many times:
+//! Route 53 picks anew for each query, and skips records that it considers unhealthy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,11 +16,12 @@ use crate::dns;
 /// A share of 10 % is measured to within 4 points, and the zone's servers are not burdened.
 const DRAWS: usize = 200;
 const AT_ONCE: usize = 20;
-/// The records are changed already: what takes longer is not worth waiting for.
+/// The records are already changed, so a slower measurement is not worth waiting for.
 const WITHIN: Duration = Duration::from_secs(5);
 
 impl Records {
-    /// How many answers led to each weighted set, by its identifier. None: no set has a weight, or nobody answers.
+    /// How many answers led to each weighted set, by its identifier. `None` if no set has a weight or no server
+    /// answers.
     pub(super) async fn drawn(
         &self,
         zone_id: &str,
@@ -50,7 +51,7 @@ impl Records {
         timeout(WITHIN, asked).await.ok()?
     }
 
-    /// What a client is answered when this set is drawn.
+    /// The values that a client receives when this set is picked.
     async fn targets_of(&self, set: &RecordSet) -> Option<Vec<String>> {
         match &set.data {
             RecordData::Values { values, .. } => {

@@ -22,7 +22,7 @@ use crate::providers::unix_now;
 /// Route 53 determines whether a health check is healthy").
 const HEALTHY_PERCENT: usize = 18;
 const PASSED: &str = "Success";
-/// An agent's "no".
+/// The HTTP status with which an agent says that traffic does not go to its region.
 const REFUSED: &str = "503";
 /// Bytes of the hash in a caller reference, which has at most 64 characters.
 const HASH_BYTES: usize = 16;
@@ -30,12 +30,12 @@ const HASH_BYTES: usize = 16;
 /// What the health checkers say of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Checkers {
-    /// None has asked yet.
+    /// No health checker has sent a request yet.
     Silent,
     Pass,
     /// The agents answer, and say no.
     Refused,
-    /// No answer of an agent. In Route 53's words.
+    /// No agent answers. Holds Route 53's description of the failure.
     Fail(String),
 }
 
@@ -58,11 +58,11 @@ struct Created {
     refused_at: Option<Timestamp>,
 }
 
-/// A new health check counts as healthy until each checker got so many answers in a row: 3, 10 s apart.
+/// A new health check counts as healthy until each checker has received 3 failures in a row, 10 s apart.
 const TURNS_WITHIN: Duration = Duration::from_secs(40);
 
-/// A setup with its health checks filled in, as the batch that replaces a name's record sets; `Err` while one is missing. It is
-/// asked for by a person, so a missing fencing token is created.
+/// Converts a setup to the job that replaces a name's record sets, with the health check ids filled in. Returns `Err`
+/// while a health check is missing. A person requested the setup, so a missing fencing token is created.
 pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, Observation> {
     let Action::Route53SetUp { zone_id, record, sets, checked_by } = &job.action else {
         return Err(Observation::Blocked { reason: format!("{} sets no name up", job.action.name()) });
@@ -87,14 +87,14 @@ pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, Observation> 
     Ok(Job { action, retried_by_person: true, ..job.clone() })
 }
 
-/// As [`differs`], where only the answers of each region are known, and not which of them is the primary.
+/// Like [`differs`], for when only the answers of each region are known, and not which of them is the primary.
 pub(crate) fn not_set_up(traffic: &TrafficRecord, listing: &Listing) -> Option<String> {
     let wanted: Vec<&RecordSet> = traffic.active.values().flatten().collect();
     differs(&traffic.record, &wanted, listing)
 }
 
-/// Why the agents' answers do not move the name, if its record sets are not those of a setup. `wanted`: each region's sets. One
-/// without a role fits either.
+/// If the name's record sets are not those of a setup, returns why the agents' answers cannot move it. `wanted` holds
+/// each region's sets; a set without a role matches either role.
 pub(crate) fn differs(record: &str, wanted: &[&RecordSet], listing: &Listing) -> Option<String> {
     let has_role = |set: &RecordSet| {
         matches!(set.routing, Routing::FailoverPrimary | Routing::FailoverSecondary) && set.health_check_id.is_some()
@@ -116,7 +116,7 @@ pub(crate) fn differs(record: &str, wanted: &[&RecordSet], listing: &Listing) ->
     }
     let mut text = format!("{record} does not follow health checks");
     if missing > 0 {
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, ": {missing} of {} failover sets are missing or changed", wanted.len());
     }
     Some(text)
@@ -153,7 +153,8 @@ impl Records {
         let Some(asked) = Asked::parse(url) else {
             return CallResult::Rejected { reason: format!("{url} is not http://host:port/path") };
         };
-        // The same for every attempt of this run. Route 53 refuses that of a deleted health check, so another run has another.
+        // The caller reference is the same for every attempt of this run. It differs between runs, because Route 53
+        // refuses the reference of a deleted health check.
         let hash = Sha256::digest(format!("{} {url}", job.key).as_bytes());
         let mut reference = "mesh-".to_owned();
         for byte in hash.iter().take(HASH_BYTES) {
@@ -163,8 +164,8 @@ impl Records {
     }
 }
 
-/// Records follow a health check only once it says what the agents say: a new one counts as healthy, whatever its endpoint
-/// answers.
+/// Waits until a health check reflects the agents' answer. Records must not use it earlier, because a new health check
+/// counts as healthy whatever its endpoint answers.
 fn settled(id: &str, url: &str, passes: bool, reports: &[String], now: Timestamp) -> Observation {
     let pending = |note: String| Observation::Pending { note };
     match (checkers(reports), passes) {

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 
-/// Where the fencing token of a name stands.
+/// The name of the record that holds a name's fencing token.
 pub(crate) fn token_name(record: &str) -> String {
     format!("_mesh.{}", record.trim_end_matches('.'))
 }
@@ -18,7 +18,7 @@ pub(crate) fn is_same_name(one: &str, other: &str) -> bool {
     normal_name(one) == normal_name(other)
 }
 
-/// The set as it compares: names and addresses in one spelling, values in one order.
+/// Normalizes a set for comparison: one spelling for names and addresses, and sorted values.
 pub(crate) fn normal_set(set: &RecordSet) -> RecordSet {
     let data = match &set.data {
         RecordData::Values { ttl_seconds, values } => {

@@ -1,16 +1,17 @@
-//! DNS controllers that own a name, by the marks that they leave beside it. They put their own records back.
+//! Detects DNS controllers that own a name, from the marker records that they leave beside it. Such controllers revert
+//! changes to their records.
 
 use std::collections::BTreeSet;
 
 use super::name::normal_name;
 use crate::aws::route53::Neighbour;
 
-/// external-dns marks what it owns with a TXT record: at the name itself, or with this before it. Its users may set further
-/// text before and after that (`--txt-prefix`, `--txt-suffix`).
+/// external-dns marks what it owns with a TXT record: at the name itself, or at the name with one of these prefixes.
+/// Its users may configure a further prefix and suffix (`--txt-prefix`, `--txt-suffix`).
 const OWNED_AS: [&str; 3] = ["a-", "aaaa-", "cname-"];
 const HERITAGE: &str = "heritage=";
 
-/// As the controller noted them: `external-dns/owner=use1`.
+/// The owners as the controller recorded them, such as `external-dns/owner=use1`.
 pub(crate) fn owners(record: &str, neighbours: &[Neighbour]) -> Vec<String> {
     let record = normal_name(record);
     let names: BTreeSet<&str> =

@@ -19,7 +19,7 @@ use crate::dns;
 /// A delegation set has four.
 const SERVERS_MAX: usize = 8;
 const DNS_PORT: u16 = 53;
-/// Route 53's control plane may be lost with a region: what it says is welcome, and not waited for.
+/// Route 53's control plane may be lost with a region, so its answer is used only if it arrives within this time.
 const CONTROL_PLANE_WITHIN: Duration = Duration::from_secs(2);
 /// Stands for any name under a wildcard.
 const ANY_LABEL: &str = "mesh-probe";
@@ -88,7 +88,7 @@ impl Records {
                     Err(trouble) => silence = trouble.into(),
                 }
             }
-            // One that is down keeps nobody: resolvers ask the others.
+            // A few name servers may be down without harm, because resolvers ask the others.
             if answered * 2 < servers.len() {
                 return unanswered(record, &silence);
             }
@@ -133,7 +133,8 @@ impl Records {
     }
 }
 
-/// Are the name's failover sets there, as far as Route 53's control plane says? `listed`: none if it did not answer in time.
+/// Checks with Route 53's control plane that the name's failover sets exist. `listed` is `None` if it did not answer in
+/// time.
 fn set_up(
     record: &str,
     sets: &[RecordSet],
@@ -146,7 +147,7 @@ fn set_up(
             }
             None => Ok("its failover sets are there"),
         },
-        // It answers, and nobody knows whether the name was ever set up.
+        // The control plane answered with an error, so it is unknown whether the name was ever set up.
         Some(Err(error @ (ReadError::Denied(_) | ReadError::NotFound(_)))) => Err(error.into()),
         Some(Err(ReadError::Unreadable(_))) | None => Ok("Route 53's control plane does not answer, and is not needed"),
     }

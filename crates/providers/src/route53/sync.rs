@@ -1,5 +1,5 @@
-//! Has a change whose id is not known, because the reply that carried it was lost, reached all name servers? They are
-//! asked for the token.
+//! Checks whether a change has reached all name servers when its id is unknown because the reply was lost. The name
+//! servers are queried for the token.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use super::name::token_name;
 use crate::aws::error::ReadError;
 use crate::dns;
 
-/// A delegation set has four; more configured ones are an error of the configuration that does no harm.
+/// A delegation set has four name servers. Configuring more than this limit is a harmless mistake.
 const NAME_SERVERS_MAX: usize = 16;
 const DNS_PORT: u16 = 53;
 /// A name server that does not answer within this is no help.
@@ -43,8 +43,8 @@ impl Records {
         Ok(all_show(servers, &token_name(record), &token.to_string()).await)
     }
 
-    /// Does one of the zone's name servers show the token? `None`: it could not be asked. No proof, since the others may
-    /// lag; a reason to ask Route 53.
+    /// Whether one of the zone's name servers shows the token; `None` if it could not be queried. This is not proof,
+    /// because the others may lag, but it is a reason to ask Route 53.
     pub(super) async fn shown_by_one(&self, zone_id: &str, record: &str, token: Token) -> Option<bool> {
         let server = self.a_server(zone_id).await?;
         let values = timeout(SIGHT_WITHIN, dns::txt(server, &token_name(record))).await.ok()?.ok()?;

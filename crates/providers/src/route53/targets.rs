@@ -1,6 +1,6 @@
-//! Load balancers that records point at. Route 53 refuses an alias to one that is gone, and a CNAME to it leads nowhere: a
-//! failover would learn that after the promotion. AWS removes a load balancer's name with it, so DNS tells, without any
-//! permission.
+//! Load balancers that records point at. Route 53 refuses an alias to one that is gone, and a CNAME to it leads
+//! nowhere: a failover would learn that after the promotion. AWS removes a load balancer's name with it, so a DNS query
+//! shows whether it exists, and needs no permission.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +14,11 @@ use crate::dns::Resolver;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Gone,
-    /// No resolver could say, and why.
+    /// No resolver gave an answer; holds the reason.
     Unknown(String),
 }
 
-/// The load balancers of `sets` that are not known to be there.
+/// The load balancers of `sets` that are not known to exist.
 pub(crate) async fn doubtful(resolver: &Resolver, sets: &[RecordSet]) -> BTreeMap<String, Target> {
     let names: BTreeSet<String> = sets.iter().filter_map(load_balancer).collect();
     let asked = join_all(names.into_iter().map(|name| async move {

@@ -1,20 +1,20 @@
-//! When Route 53 is asked whether a change is in sync. It serves few requests, and its name servers as many as one
-//! likes: so they are looked at often, and once one of them shows the token, Route 53 is asked at once.
+//! Decides when to ask Route 53 whether a change is in sync. Its API allows few requests, but its name servers have no
+//! limit. So the name servers are polled often, and Route 53 is asked as soon as one of them shows the token.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Between two questions while the name servers show the old token.
+/// The interval between requests to Route 53 while the name servers show the old token.
 const ASK_UNSEEN_EVERY: Duration = Duration::from_secs(2);
-/// Between two questions when the token is shown, or when nobody can say.
+/// The interval between requests to Route 53 when the token is shown, or when the name servers do not answer.
 const ASK_EVERY: Duration = Duration::from_millis(350);
-/// A pause is at least this share of the time already spent.
+/// A pause is at least the time already spent divided by this.
 const ASK_SHARE: u32 = 50;
-/// Sights in a row that failed, after which the name servers are not asked for this change any more.
+/// After this many failed queries in a row, the name servers are no longer queried for this change.
 const BLIND_AFTER: u32 = 3;
-/// Changes that are followed, and zones whose server is known; the oldest make room.
+/// Maximum number of changes that are tracked, and of zones whose name server is cached.
 const KEPT_MAX: usize = 256;
 
 #[derive(Debug, Default)]
@@ -34,9 +34,9 @@ struct Watch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
     Wait,
-    /// Is it in sync?
+    /// Ask Route 53 whether the change is in sync.
     Ask,
-    /// It probably is: look at the records in the same moment.
+    /// The change is probably in sync: ask, and list the records at the same time.
     AskAndList,
 }
 

@@ -21,7 +21,8 @@ use crate::aws::lists::Listed;
 use crate::aws::route53::Route53;
 use crate::dns::Resolver;
 
-/// The looks of one failover share one list: Route 53 answers five requests a second for the whole account.
+/// How long the list of zones is cached. The checks of one failover share it, because Route 53 allows an account only
+/// five requests per second.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
 const COMPARE: &str = "compare `dig +short NS` of the zone's name with `aws route53 get-hosted-zone --id ZONE`, and write the \
@@ -47,13 +48,13 @@ pub(crate) enum Remark {
         zone: Zone,
         has_token: bool,
     },
-    /// The account has more zones than this number, which were read.
+    /// The account has more zones than the given number that was read.
     Cut(usize),
     Unread(ReadError),
 }
 
 impl Remark {
-    /// What is so, as a sentence about the name in zone `own`, and what helps.
+    /// Describes the remark for the name in zone `own`. Returns the finding and a remedy.
     pub(crate) fn words(&self, own: &str) -> (String, String) {
         let named = |zone: &Zone| format!("{} ({})", zone.id, zone.name);
         let by_hand = || "look for other zones of this name: aws route53 list-hosted-zones-by-name".to_owned();
@@ -99,7 +100,7 @@ impl Remark {
     }
 }
 
-/// The hosted zones of the account, as they were listed lately.
+/// A cache of the account's hosted zones.
 #[derive(Default)]
 pub(crate) struct Zones(Mutex<Option<(Instant, Listed<Zone>)>>);
 
@@ -112,7 +113,7 @@ pub(crate) struct Name<'a> {
 }
 
 impl Zones {
-    /// What has not answered by `deadline` is a doubt.
+    /// Checks for other zones. A query that is not answered by `deadline` results in a doubt.
     pub(crate) async fn look(
         &self,
         route53: &Route53,
@@ -126,7 +127,7 @@ impl Zones {
         let is_public = |zone: &&Zone| !zone.private && !name.zone.is_private;
         let mut remarks = Vec::new();
         if let Some(shown) = shown {
-            // A zone with a longer name is asked instead; of two with the same name, one.
+            // Resolvers prefer a zone with a longer name, and ask only one of two zones with the same name.
             let is_rival = |zone: &&Zone| zone.name.len() >= name.zone.name.len();
             let mut rivals: Vec<Zone> = others.iter().filter(is_public).filter(is_rival).cloned().collect();
             rivals.sort_by_key(|zone| Reverse(zone.name.len()));
@@ -152,7 +153,7 @@ impl Zones {
         remarks
     }
 
-    /// The other zones in which the name lies, and why they may not be all.
+    /// The other zones that cover the name, and a remark if the list may be incomplete.
     async fn covering(&self, route53: &Route53, name: &Name<'_>) -> Result<(Vec<Zone>, Option<Remark>), ReadError> {
         let mut kept = self.0.lock().await;
         let fresh = match kept.take().filter(|(at, _)| at.elapsed() < KEPT_FOR) {
@@ -174,11 +175,11 @@ fn doubt(is_own: Option<bool>, rivals: Vec<Zone>, is_hidden: bool) -> Option<Rem
     }
 }
 
-/// What resolvers answer; `None`: none answered.
+/// What resolvers answer. A field is `None` if no resolver answered.
 struct Shown {
-    /// Empty, without a question, while the zone has no token.
+    /// The token's values. Empty, and not queried, while the zone has no token.
     tokens: Option<BTreeSet<String>>,
-    /// Of the zone's name.
+    /// The NS records of the zone's name.
     servers: Option<BTreeSet<String>>,
 }
 
@@ -193,7 +194,7 @@ impl Shown {
         if self.has_token(name)? {
             return Some(true);
         }
-        // Resolvers keep the token before the last for a minute.
+        // Resolvers may cache the previous token for a minute.
         let has_older = self.tokens.iter().flatten().any(|value| value.parse::<Token>().is_ok());
         let is_delegated = !self.servers.as_ref()?.is_disjoint(&name.zone.name_servers);
         Some(is_delegated && (has_older || name.listing.tokens.is_empty()))
@@ -213,7 +214,7 @@ impl Asker<'_> {
             return None;
         }
         let tokens = async {
-            // Resolvers would remember that there is none.
+            // Do not query a token that does not exist yet: resolvers would cache the negative answer.
             match name.listing.tokens.is_empty() {
                 true => Some(BTreeSet::new()),
                 false => self.values(&normal_name(&token_name(name.record)), RecordType::TXT).await.ok(),
@@ -236,7 +237,8 @@ impl Asker<'_> {
                 continue;
             }
             let has_token = !self.in_time(self.route53.list(&zone.id, name.record)).await?.tokens.is_empty();
-            // A zone's NS records can be a copy of another's. A token that only the own zone has refutes them.
+            // A zone's NS records can be a copy of another's. If resolvers show a token that only the manifest's zone
+            // has, the NS records prove nothing.
             return Ok((has_token || !is_token_shown).then(|| Remark::AnsweredFrom { zone: zone.clone(), has_token }));
         }
         Ok(None)

@@ -9,9 +9,10 @@ use super::examine::subject_of_agent;
 use super::{Scene, failed};
 use crate::aws::sts::Sts;
 
-/// The provider's date is in whole seconds, and the answer was on its way.
+/// The smallest skew that is reported. The provider's date has whole seconds, and the answer takes time to arrive.
 const SKEW_SEEN: Duration = Duration::from_secs(3);
-/// AWS refuses signatures that are five minutes off; calls that may still arrive are waited out with as much to spare.
+/// The largest acceptable skew. AWS refuses signatures that are five minutes off, and the wait for calls that may still
+/// arrive has the same margin.
 const SKEW_MAX: Duration = Duration::from_secs(60);
 
 pub(super) async fn look(scene: &Scene<'_>) -> Vec<Finding> {

@@ -18,12 +18,12 @@ use crate::aws::rds::{Instance, Rds, Settings};
 /// Parameter groups that nobody can change are named `default.FAMILY`.
 const RDS_S_OWN: &str = "default.";
 
-/// What is expected of an instance of this region.
+/// The expected configuration of an instance in this region.
 struct Expected<'a> {
     service: &'a ServiceId,
     region: &'a RegionId,
     declared: &'a RdsInstance,
-    /// The instance that serves, if this is another, and its region.
+    /// The active instance and its region, unless this instance is the active one.
     source: Option<(&'a RegionId, &'a RdsInstance)>,
     rpo: Duration,
 }
@@ -53,7 +53,8 @@ pub(super) async fn look(
     findings
 }
 
-/// A replica in another region inherits neither size nor parameters. While the source's region is lost nothing is compared.
+/// Compares a replica with its source, because a replica in another region inherits neither size nor parameters.
+/// Nothing is compared while the source's region is down.
 async fn lesser(
     scene: &Scene<'_>,
     subject: &str,

@@ -1,4 +1,4 @@
-//! What exists here.
+//! Discovers the resources in this region.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::kinds::{self, eks::pods::Api};
 pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> Inventory {
     let aws = &scene.config.aws;
     let kinds = kinds::Aws::new(&scene.aws, scene.region, aws.call_timeout, aws.cloudwatch_period_s);
-    // A service that is slow to answer keeps no other from being seen.
+    // List concurrently, so that a slow service does not delay the others.
     let mut lists = Vec::new();
     for (kind, list) in kinds.discover() {
         lists.push(async move { (kind, bounded(kind, list).await) });
@@ -57,7 +57,7 @@ pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> I
     inventory
 }
 
-/// A list that was denied or did not come in time was not seen to be empty.
+/// Marks a list that was denied or timed out as incomplete, so that it is not mistaken for an empty one.
 fn sight<T>(region: &RegionId, what: &str, listed: Result<Result<Listed<T>, ReadError>, Finding>) -> Sight<Vec<T>> {
     let subject = format!("{region} {what}");
     match listed {
@@ -70,7 +70,7 @@ fn sight<T>(region: &RegionId, what: &str, listed: Result<Result<Listed<T>, Read
     }
 }
 
-/// A cluster that is not reachable is still a cluster.
+/// Adds a cluster's namespaces. An unreachable cluster is still listed.
 async fn with_namespaces(region: &RegionId, api: &Api, cluster: &mut Cluster) {
     let subject = format!("{region} eks {}", cluster.name);
     cluster.namespaces = match bounded(&subject, api.all_deployments(&cluster.name)).await {
@@ -113,7 +113,7 @@ async fn zones(scene: &Scene<'_>, wanted: bool, service: &str) -> Sight<Vec<Zone
     Sight::new(zones, gap)
 }
 
-/// There may be too many for the time that a person waits.
+/// Sorts the zones most like the service's name first, because there may not be time to read them all.
 fn likest_first(zones: &mut [Zone], service: &str) {
     let likeness = |zone: &Zone| zone.name.split('.').map(|label| kinship(service, label)).max();
     zones.sort_by_key(|zone| std::cmp::Reverse(likeness(zone)));

@@ -1,4 +1,4 @@
-//! Resources whose state a failover looks at first: the same looks, by the same code and permissions.
+//! Checks the resources that a failover checks first, with the same code and permissions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
             }
             Some(instance) => {
                 let subject = format!("{region} postgresql {}", instance.address());
-                // The active region's is no replica and need not be one.
+                // The active region's server need not be a replica.
                 let promoted_ok = examination.active == *region;
                 let source = instances.get(&examination.active).unwrap_or(instance).clone();
                 let action =
@@ -57,7 +57,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
     }
 }
 
-/// Of the region that serves, as it would be closed; of another, as it would be opened.
+/// Checks that a stage could be closed, in the active region, or opened, in any other region.
 pub(super) async fn stage(scene: &Scene<'_>, examination: &Examination, subject: String, of: &ApiStage) -> Finding {
     let (api, stage) = (of.api.clone(), of.stage.clone());
     let serves = examination.active == *scene.region;
@@ -88,7 +88,7 @@ pub(super) async fn served(scene: &Scene<'_>, examination: &Examination, traffic
     one(scene, examination, subject, Action::MeshDnsCheck { zone, record, sets: Vec::new() }).await.0
 }
 
-/// What a look found beside how the thing stands.
+/// The warnings in a check's evidence, as findings.
 fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
     let texts = found.get(WARNINGS).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
@@ -99,7 +99,7 @@ fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     texts.map(warning).collect()
 }
 
-/// What was found, and the evidence if it was as wanted.
+/// Checks one action. Returns the findings, and the evidence if the check passed.
 async fn one(
     scene: &Scene<'_>,
     examination: &Examination,
@@ -138,8 +138,8 @@ pub(super) fn judge(subject: String, observation: Observation) -> (Finding, Opti
     (finding, None)
 }
 
-/// What stops a step often says itself, after its first semicolon, what to do. Advice may have several parts, of which the
-/// last alone can be wrong.
+/// Splits the reason of a blocked step into problem and remedy. It splits at the first semicolon, because a remedy may
+/// have several parts and the last one alone could mislead.
 fn blocked(reason: &str) -> (&str, &str) {
     reason.split_once("; ").unwrap_or((reason, "bring it to the state that a failover needs, or correct the manifest"))
 }

@@ -23,7 +23,7 @@ mod beside;
 mod steered;
 mod updated;
 
-/// Longer than this, and clients go on to the old region for minutes ("DNS not propagating" in many runbooks).
+/// With a longer TTL clients keep using the old region for minutes ("DNS not propagating" in many runbooks).
 const TTL_MAX_S: u32 = 60;
 /// A look that is throttled is repeated: several regions look at the same account.
 const TRIES: u32 = 4;
@@ -87,7 +87,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
     findings
 }
 
-/// What was read, or the finding that says why it was not.
+/// Returns the result of a read, or a finding that says why it failed.
 async fn all_read<T>(subject: &str, read: impl Future<Output = Result<T, ReadError>>) -> Result<T, Finding> {
     bounded(subject, read).await?.map_err(|error| failed(subject, error))
 }
@@ -102,7 +102,7 @@ fn without_names(examination: &Examination) -> Finding {
     )
 }
 
-/// What Route 53 would refuse at a failover to each region.
+/// Finds the changes that Route 53 would refuse in a failover to each region.
 async fn refused(
     route53: &Route53,
     resolver: &Resolver,
@@ -262,7 +262,7 @@ fn token(subject: &str, examination: &Examination, listing: &Listing) -> Finding
     }
 }
 
-/// What is wrong with a record set that the manifest would write.
+/// Checks a record set that the manifest would write.
 fn declared(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Finding> {
     match &set.data {
         RecordData::Values { ttl_seconds, .. } if *ttl_seconds > TTL_MAX_S => {
@@ -292,7 +292,7 @@ fn region_of(set: &RecordSet) -> Option<&str> {
     }
 }
 
-/// None of the sets for a region leads there.
+/// Warns if no set for a region leads to that region.
 fn elsewhere(subject: &str, region: &RegionId, sets: &[RecordSet]) -> Option<Finding> {
     let known: Vec<&str> = sets.iter().filter_map(region_of).collect();
     let of = known.first().filter(|_| !known.contains(&region.as_str()))?;
@@ -300,7 +300,8 @@ fn elsewhere(subject: &str, region: &RegionId, sets: &[RecordSet]) -> Option<Fin
     Some(Finding::warning(subject, text, format!("name the load balancer of {region}, if there is one")))
 }
 
-/// The region that a set answers: a load balancer's name says it, or the manifest, where that region's answer is the same.
+/// The region that a set points to: from a load balancer's name, or from the manifest if a region has the same answer
+/// there.
 fn led_to<'a>(traffic: &'a TrafficRecord, set: &'a RecordSet) -> Option<&'a str> {
     let leads = |set: &RecordSet| !matches!(set.routing, Routing::FailoverSecondary | Routing::Weighted(0));
     let answers = |sets: &[RecordSet]| sets.iter().any(|theirs| theirs.data == set.data && leads(theirs));
@@ -308,7 +309,8 @@ fn led_to<'a>(traffic: &'a TrafficRecord, set: &'a RecordSet) -> Option<&'a str>
     region_of(set).or_else(by_manifest)
 }
 
-/// Route 53 answers another set as soon as the first one is unhealthy, and asks nobody whether its region can write.
+/// Warns about a fallback set in another region. Route 53 answers with it as soon as the first set is unhealthy,
+/// whether or not that region can write.
 fn reserve(subject: &str, region: &RegionId, traffic: &TrafficRecord) -> Option<Finding> {
     let sets = traffic.active.get(region)?;
     let there = sets

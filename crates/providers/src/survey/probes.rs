@@ -45,7 +45,7 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
             }
         }
         Answer::Unknown { reason } => {
-            // The reason ends with what helps, if that is known.
+            // The reason ends with a remedy, if one is known.
             let (reason, mend) = reason.rsplit_once("; ").unwrap_or((
                 reason.as_str(),
                 "see that the agent can ask: its resolvers, its role, the files that the manifest names",

@@ -11,9 +11,9 @@ use super::examine::subject_of_agent;
 use super::{Scene, bounded, looks};
 use crate::program::{ProgramConfig, refusal};
 
-/// After so long only the allowances are looked at: whoever asked waits.
+/// After this time the remaining steps are checked only against the allowed commands, because the caller is waiting.
 const CHECKS_MAX: Duration = Duration::from_secs(15);
-/// Enough to see what is missing: one allowance often mends several.
+/// Enough to show what is missing, because allowing one command often fixes several steps.
 const SHOWN_MAX: usize = 24;
 
 pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
@@ -55,12 +55,12 @@ async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step
     if let Some(missing) = missing(subject.clone(), &scene.config.programs, &step) {
         return missing;
     }
-    // Whoever may only read the mesh may not have the commands of a draft run.
+    // A caller with read-only access must not be able to run the commands of a draft.
     let Some(job) = looks::job(scene, examination, step.action).filter(|_| asks) else {
         return Finding::ok(subject, "is allowed by this agent");
     };
     let finding = looks::judge(subject.clone(), scene.provider.observe(&job, None).await).0;
-    // What a step waits for need not be so today.
+    // The condition that a step waits for need not hold today.
     if finding.level == Level::Warning { Finding::ok(subject, finding.text) } else { finding }
 }
 

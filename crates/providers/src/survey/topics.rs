@@ -36,7 +36,7 @@ fn of_kind(subject: &str, arn: &str) -> Finding {
     )
 }
 
-/// Beside another channel a FIFO topic is no risk: that one reaches people.
+/// Warns if the only channels are FIFO topics, which do not reach people directly.
 fn only_queues(subject: &str, notices: &[Notice]) -> Option<Finding> {
     let is_fifo =
         |notice: &Notice| notice.topics().is_some_and(|topics| topics.values().all(|arn| arn.ends_with(".fifo")));
@@ -49,7 +49,7 @@ fn only_queues(subject: &str, notices: &[Notice]) -> Option<Finding> {
     })
 }
 
-/// A notice to nobody is done, and nobody was told.
+/// Warns about a topic without subscribers: a notice to it succeeds, but nobody is notified.
 fn heard(subject: &str, arn: &str, subscribers: Option<u32>) -> Option<Finding> {
     if subscribers != Some(0) {
         return None;

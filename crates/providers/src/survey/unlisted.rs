@@ -33,7 +33,7 @@ fn judge(subject: &str, examination: &Examination, region: &str, databases: &[Da
             ResourceKind::Rds { instances, .. } => {
                 Some(instances.values().map(|instance| instance.instance.to_ascii_lowercase()).collect())
             }
-            // Its instances have names of their own.
+            // A cluster's instances have their own names, so the cluster is matched instead.
             ResourceKind::Declared(declared) if declared.is_promoted() => {
                 Some(declared.names().into_values().map(|name| name.to_ascii_lowercase()).collect::<Vec<String>>())
             }
@@ -43,7 +43,7 @@ fn judge(subject: &str, examination: &Examination, region: &str, databases: &[Da
         .collect();
     let is_own = |database: &&Database| {
         let claimed = claim(manifest.service.as_str(), &BTreeSet::new(), &database.instance, &database.tags);
-        // A replica beside its primary loses nothing that its primary keeps.
+        // A replica in its primary's region has no data that the primary lacks.
         let is_local_replica = database.source.as_ref().is_some_and(|source| !source.starts_with("arn:"));
         let is_listed = listed.contains(&database.instance)
             || database.db_cluster.as_ref().is_some_and(|name| listed.contains(name));

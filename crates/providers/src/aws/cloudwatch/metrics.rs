@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{At, CloudWatch, seconds};
 use crate::aws::error::ReadError;
 
-/// Pages of one answer: ten points never fill one.
+/// Maximum number of pages of one answer. Ten points never fill even one.
 const PAGES_MAX: usize = 4;
 /// Pages of 500 metrics: a load balancer has one for each zone and target group.
 const LIST_PAGES_MAX: usize = 20;
@@ -148,7 +148,7 @@ impl CloudWatch {
         Ok(found)
     }
 
-    /// The values that a metric has of this dimension, where it has no other.
+    /// The values that a metric has of this dimension, in series that have no other dimension.
     pub(crate) async fn values_of(
         &self,
         namespace: &str,

@@ -8,7 +8,7 @@ use crate::aws::eks::Eks;
 use crate::aws::error::ReadError;
 use crate::aws::plain::Plain;
 
-/// Clusters with their node groups; their namespaces are not EKS's to tell.
+/// Lists clusters with their node groups. The EKS API does not report their namespaces.
 pub(crate) async fn clusters(config: &SdkConfig) -> Result<Listed<Cluster>, ReadError> {
     let client = Plain::new(config, "eks");
     let eks = Eks::new(config);

@@ -23,8 +23,8 @@ pub(crate) async fn topics(config: &SdkConfig) -> Result<Listed<String>, ReadErr
     Ok(listed)
 }
 
-/// How many have confirmed that they want the topic's messages; `None`: SNS does not say. Unlike a notice, a survey wants
-/// to know when it may not look.
+/// The number of confirmed subscriptions; `None` if SNS does not report it. Unlike the check before a notice, this
+/// fails if access is denied.
 pub(crate) async fn subscribers(config: &SdkConfig, arn: &str) -> Result<Option<u32>, ReadError> {
     let sent = Client::new(config).get_topic_attributes().topic_arn(arn).send().await;
     let output = sent.map_err(|error| ReadError::of("sns:GetTopicAttributes", &error))?;

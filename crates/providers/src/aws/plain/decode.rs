@@ -12,7 +12,7 @@ use super::table::{Kind, Member, Operation, Place, Protocol, Service};
 use super::xml::Element;
 use super::{time, xml};
 
-/// What came back, with all that is read of it.
+/// The parts of an HTTP response that are decoded.
 pub(super) struct Reply {
     pub status: StatusCode,
     /// Their names in lower case.
@@ -20,7 +20,7 @@ pub(super) struct Reply {
     pub body: Vec<u8>,
 }
 
-/// What goes into a log must not tell what is in a secret.
+/// Prints only the status, so that secrets do not reach the log.
 impl fmt::Debug for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reply").field("status", &self.status).finish_non_exhaustive()
@@ -71,7 +71,7 @@ fn rest(service: &Service, operation: &Operation, reply: &Reply) -> Result<Value
         (Some(member), _) => one(member.name, from_json(service, member.kind, reply.json()?)),
         (None, Some(output)) if is_xml && !reply.body.is_empty() => {
             let root = xml::parse(reply.text()?)?;
-            // Where a bucket is S3 answers with the member alone, which is empty for us-east-1.
+            // S3 answers a request for a bucket's location with only that member, which is empty for us-east-1.
             match members.iter().find(|member| root.name == member.wire && root.children.is_empty()) {
                 Some(member) if root.text.trim().is_empty() => one(member.name, Value::Null),
                 Some(member) => one(member.name, scalar(member.kind, &root.text)),
@@ -110,7 +110,7 @@ fn one(name: &str, value: Value) -> Map<String, Value> {
     Map::from_iter([(name.to_owned(), value)])
 }
 
-/// What the table does not have stays as it is.
+/// Converts a JSON value by the table. Members that the table does not know stay unchanged.
 fn from_json(service: &Service, kind: Kind, value: Value) -> Value {
     match value {
         Value::Object(given) => {
@@ -183,7 +183,7 @@ fn from_xml(service: &Service, kind: Kind, elements: &[&Element]) -> Value {
     }
 }
 
-/// A value of which only the text came. What is not of its kind stays text.
+/// Parses a value that arrived as text. It stays text if it cannot be parsed as `kind`.
 fn scalar(kind: Kind, text: &str) -> Value {
     let number = match kind {
         Kind::Integer => text.trim().parse::<i64>().ok().map(Value::from),
@@ -204,7 +204,7 @@ pub(super) fn refusal(protocol: Protocol, reply: &Reply) -> Option<ErrorMetadata
     match protocol {
         Protocol::Json(_) | Protocol::RestJson => is_error.then(|| json_error(reply)),
         Protocol::Query | Protocol::Ec2 => is_error.then(|| xml_error(reply)),
-        // S3 begins some answers before it knows how they end.
+        // S3 sends some success statuses before it knows the result, so the body may still be an error.
         Protocol::RestXml if !is_error => {
             let is_one =
                 reply.text().ok().and_then(|text| xml::parse(text).ok()).is_some_and(|root| root.name == "Error");
@@ -217,7 +217,7 @@ pub(super) fn refusal(protocol: Protocol, reply: &Reply) -> Option<ErrorMetadata
 fn json_error(reply: &Reply) -> ErrorMetadata {
     let body = reply.json().unwrap_or_default();
     let text = |names: &[&str]| names.iter().find_map(|name| body.get(name)?.as_str());
-    // Services that spoke another protocol before still say their error's old name.
+    // Services that used another protocol before still send their error's old code.
     let former = reply.header("x-amzn-query-error").and_then(|error| error.split(';').next());
     let code = former.filter(|code| !code.is_empty()).or_else(|| {
         let code = reply.header("x-amzn-errortype").or_else(|| text(&["__type", "code", "Code"]))?;
@@ -235,7 +235,7 @@ fn xml_error(reply: &Reply) -> ErrorMetadata {
     if error.text_of("Code").is_some() {
         return described(error.text_of("Code"), error.text_of("Message"));
     }
-    // Route 53 refuses a batch so: the root is the error's name.
+    // This is how Route 53 refuses a batch: the root element is the error's name.
     let Some(messages) = root.child("Messages") else { return described(None, None) };
     let messages: Vec<&str> = messages.children.iter().map(|message| message.text.trim()).collect();
     described(Some(&root.name), Some(&messages.join("; ")))

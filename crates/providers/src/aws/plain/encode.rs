@@ -32,7 +32,7 @@ pub(super) struct Request {
     pub body: Vec<u8>,
 }
 
-/// What goes into a log must not tell what is in a secret.
+/// Prints only the method and the path, so that secrets do not reach the log.
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Request").field("method", &self.method).field("path", &self.path).finish_non_exhaustive()
@@ -109,8 +109,7 @@ fn complete(
     Ok(given)
 }
 
-/// The members that are given, in the order of the model: some services want it. One that does not exist is refused, not
-/// passed over.
+/// The given members in the model's order, which some services require. An unknown member is an error.
 fn given<'a>(
     service: &Service,
     structure: usize,
@@ -156,7 +155,7 @@ fn json(service: &Service, kind: Kind, value: &Value) -> Result<Value, String> {
     }
 }
 
-/// A value where there is only text.
+/// Formats a value for a place that takes only text.
 fn text(kind: Kind, value: &Value) -> Result<String, String> {
     let format = match kind {
         Kind::Seconds => Format::EpochSeconds,

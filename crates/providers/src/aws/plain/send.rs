@@ -58,7 +58,7 @@ pub(super) fn sender(config: &SdkConfig, service: &Service) -> Sender {
     if let Some(cache) = config.identity_cache() {
         components.set_identity_cache(Some(cache));
     }
-    // It asks for permission when it gets a request, which is signed then.
+    // This client checks the permission when it receives the signed request.
     if let Some(client) = config.http_client() {
         components.set_http_client(Some(client));
     }
@@ -86,7 +86,8 @@ pub(super) fn sender(config: &SdkConfig, service: &Service) -> Sender {
         .build()
 }
 
-/// As the SDKs do: the agent's configuration, this service's own, that of all services.
+/// The endpoint, in the SDKs' order of precedence: the agent's configuration, this service's setting, the setting for
+/// all services.
 fn configured_endpoint(config: &SdkConfig, service: &Service) -> Option<String> {
     let for_all = || config.endpoint_url().map(str::to_owned);
     if config.get_origin("endpoint_url").is_client_config() {
@@ -127,7 +128,7 @@ fn reply(response: &HttpResponse) -> Reply {
     }
 }
 
-/// For calls that want an idempotency token and were given none: a UUID of version 4.
+/// A version 4 UUID, for calls that need an idempotency token and were not given one.
 pub(super) fn token() -> Result<String, String> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| format!("there is no randomness for a token: {error}"))?;

@@ -24,11 +24,11 @@ pub(crate) struct Service {
     pub host: &'static str,
     pub signing_name: &'static str,
     pub version: &'static str,
-    /// By which the environment and profiles name it; words are joined by `_`.
+    /// The service's name in environment variables and profiles; words are joined by `_`.
     pub id: &'static str,
-    /// What stands before an operation in `x-amz-target`; or the namespace of its XML.
+    /// The prefix of an operation in `x-amz-target`, or the service's XML namespace.
     pub target: &'static str,
-    /// Where its endpoint has another name than usual.
+    /// Endpoints whose names differ from the usual pattern.
     hosts: Vec<&'static str>,
     structures: Vec<&'static str>,
     /// Operations, their pages, waiters.
@@ -45,7 +45,7 @@ pub(crate) struct Operation {
     pub path: &'static str,
     /// The body goes with its checksum.
     pub checksum: bool,
-    /// Of an XML body.
+    /// The root element of an XML body.
     pub root: Option<&'static str>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) enum Place {
     Path,
     Query,
     Header,
-    /// Headers whose names begin so.
+    /// All headers whose names have this prefix.
     Headers,
     /// It is the whole body.
     Payload,
@@ -82,7 +82,7 @@ pub(crate) enum Kind {
     /// Bytes, as base64.
     Blob,
     Any,
-    /// An idempotency token, which is made where none is given.
+    /// An idempotency token, which is generated if the input has no token.
     Token,
     Seconds,
     Iso8601,

@@ -7,7 +7,7 @@ use mesh_core::resource_id::ResourceId;
 use super::{Rds, accepted};
 use crate::aws::error::{ReadError, call_failure};
 
-/// Pages of 100 global clusters, or snapshots: no account seen so far fills one.
+/// Maximum number of pages of 100 global clusters or snapshots. No account seen so far fills one page.
 const PAGES_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(crate) struct GlobalCluster {
     pub status: String,
     pub engine_version: String,
     pub members: Vec<Member>,
-    /// What is under way: `switching-over`, `failing-over`.
+    /// The operation in progress: `switching-over` or `failing-over`.
     pub moving: Option<String>,
 }
 
@@ -47,7 +47,7 @@ impl Rds {
         found.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no global cluster {name}")))
     }
 
-    /// `false`: there are more.
+    /// Lists the global clusters. The flag is `false` if the list is incomplete.
     pub(crate) async fn global_clusters(&self) -> Result<(Vec<GlobalCluster>, bool), ReadError> {
         let (mut found, mut marker) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
@@ -75,7 +75,7 @@ impl Rds {
         })
     }
 
-    /// Names of the snapshots that AWS made of a DB cluster by itself.
+    /// Names of the snapshots that AWS made of a DB cluster automatically.
     pub(crate) async fn system_snapshots(&self, cluster: &str) -> Result<Vec<String>, ReadError> {
         let (mut found, mut marker) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
@@ -92,7 +92,7 @@ impl Rds {
         Err(ReadError::Unreadable(format!("{cluster} has more snapshots than {PAGES_MAX} pages hold")))
     }
 
-    /// Without loss. AWS takes it in the region of the present writer.
+    /// Switches over without data loss. AWS accepts this call in the region of the current writer.
     pub(crate) async fn switch_over(&self, global: &str, target_arn: &str) -> CallResult {
         let call = self.0.switchover_global_cluster().global_cluster_identifier(global);
         match call.target_db_cluster_identifier(target_arn).send().await {
@@ -101,7 +101,7 @@ impl Rds {
         }
     }
 
-    /// Without the writes that the target lacks. AWS takes it in the region of the target.
+    /// Fails over, losing the writes that the target lacks. AWS accepts this call in the region of the target.
     pub(crate) async fn fail_over(&self, global: &str, target_arn: &str) -> CallResult {
         let call = self.0.failover_global_cluster().global_cluster_identifier(global).allow_data_loss(true);
         match call.target_db_cluster_identifier(target_arn).send().await {
@@ -111,7 +111,7 @@ impl Rds {
     }
 }
 
-/// `None`: a cluster without a name, which nobody can have meant.
+/// Returns `None` for a cluster without a name, which no manifest can refer to.
 fn plain(found: &aws_sdk_rds::types::GlobalCluster) -> Option<GlobalCluster> {
     let text = |given: Option<&str>| given.unwrap_or_default().to_owned();
     let member = |member: &aws_sdk_rds::types::GlobalClusterMember| {

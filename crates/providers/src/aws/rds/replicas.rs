@@ -1,4 +1,4 @@
-//! What takes the place of an instance: its settings, another name for it, a replica with the same settings.
+//! Calls for replacing an instance: read its settings, rename it, and create a replica with the same settings.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::{Rds, accepted};
 use crate::aws::error::{ReadError, call_failure};
 
-/// AWS keeps tags with this prefix to itself.
+/// AWS reserves tags with this prefix.
 const RESERVED: &str = "aws:";
-/// The storage types for which RDS wants the number of operations.
+/// The storage types for which RDS requires provisioned IOPS.
 const PROVISIONED: [&str; 2] = ["io1", "io2"];
 
 /// What a replica does not inherit from its source in another region.
@@ -27,28 +27,28 @@ pub(crate) struct Settings {
     pub subnet_group: Option<String>,
     /// Its name, and whether it is in force: `in-sync`, `applying`, `pending-reboot`.
     pub parameter_group: Option<(String, String)>,
-    /// Of this region. None: the storage is not encrypted.
+    /// The KMS key in this region; `None` if the storage is not encrypted.
     pub kms_key: Option<String>,
     pub multi_az: bool,
     pub deletion_protection: bool,
     pub publicly_accessible: bool,
     pub copies_tags: bool,
     pub iam_authentication: bool,
-    /// Type and operations a second, where they are paid for.
+    /// The storage type and IOPS, if IOPS are provisioned.
     pub provisioned: Option<(String, i32)>,
     pub tags: BTreeMap<String, String>,
 }
 
 impl Settings {
-    /// An instance of the same account, as another region names it.
+    /// The ARN of an instance of the same account in another region.
     fn arn_of(&self, region: &str, instance: &str) -> Option<String> {
         let parts: Vec<&str> = self.arn.split(':').collect();
         let ["arn", partition, "rds", _, account, "db", _] = parts.as_slice() else { return None };
         Some(format!("arn:{partition}:rds:{region}:{account}:db:{}", instance.to_lowercase()))
     }
 
-    /// For a replica in a region that has nothing of the database yet: the settings of its source, apart from what is regional.
-    /// `Err`: what the manifest does not say.
+    /// The settings for a replica in a region that has no instance of the database yet: those of its source, except the
+    /// regional ones. The error says what the manifest lacks.
     pub(crate) fn moved_to(self, placement: &Placement) -> Result<Self, String> {
         let Placement { subnet_group, kms_key, parameter_group: _ } = placement.clone();
         if self.kms_key.is_some() && kms_key.is_none() {
@@ -60,14 +60,15 @@ impl Settings {
         Ok(Self { subnet_group, kms_key, parameter_group: None, ..self })
     }
 
-    /// Elsewhere AWS wants a URL that is signed for the source's region, which this SDK does not make.
+    /// Outside the `aws` partition, an encrypted replica needs a URL pre-signed for the source's region, which this SDK
+    /// does not create.
     pub(crate) fn needs_presigned_url(&self) -> bool {
         self.kms_key.is_some() && !self.arn.starts_with("arn:aws:")
     }
 }
 
 impl Rds {
-    /// `None`: there is no instance of this name.
+    /// Returns `None` if there is no instance with this name.
     pub(crate) async fn settings(&self, instance: &str) -> Result<Option<Settings>, ReadError> {
         let operation = "rds:DescribeDBInstances";
         match self.0.describe_db_instances().db_instance_identifier(instance).send().await {
@@ -95,7 +96,7 @@ impl Rds {
         }
     }
 
-    /// With the settings of the instance whose place it takes.
+    /// Creates a replica with the settings of the instance that it replaces.
     pub(crate) async fn create_replica(&self, former: &FormerInstance, settings: &Settings) -> CallResult {
         let Some(source) = settings.arn_of(former.source_region.as_str(), &former.source_instance) else {
             return CallResult::Rejected { reason: format!("{} is no ARN of a DB instance", settings.arn) };

@@ -1,4 +1,4 @@
-//! Between Route 53's record sets and the manifest's.
+//! Converts between Route 53's record sets and the manifest's.
 
 use aws_sdk_route53::error::BuildError;
 use aws_sdk_route53::types::{
@@ -9,8 +9,8 @@ use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 
 use crate::route53::batch::{Change, Item};
 
-/// The set as a manifest would write it; `Err` names what a manifest cannot say; `None`: of a type that carries no
-/// address, which is left alone.
+/// Converts a set to the manifest's form. The error names what a manifest cannot express. Returns `None` for a type
+/// that carries no address; the mesh leaves such sets alone.
 pub(super) fn record_set(set: &ResourceRecordSet) -> Option<Result<RecordSet, String>> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "DNS has dozens of record types")]
     let kind = match set.r#type() {

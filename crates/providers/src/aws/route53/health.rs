@@ -9,10 +9,10 @@ use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 use super::Route53;
 use crate::aws::error::{ReadError, call_failure};
 
-/// Route 53 lists 100 a page, and allows an account 200 unless it was asked for more.
+/// Route 53 lists 100 health checks per page, and allows an account 200 unless its quota was raised.
 const PAGES_MAX: usize = 50;
 
-/// What a health check asks.
+/// The endpoint that a health check requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     host: String,
@@ -21,7 +21,7 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    /// `None`: no `http://host:port/path`.
+    /// Returns `None` unless `url` has the form `http://host:port/path`.
     pub(crate) fn parse(url: &str) -> Option<Self> {
         let (endpoint, path) = url.strip_prefix("http://")?.split_once('/')?;
         let (host, port) = endpoint.rsplit_once(':')?;
@@ -43,7 +43,7 @@ impl Asked {
         config.build().map_err(|error| error.to_string())
     }
 
-    /// Somebody may have changed it since.
+    /// Whether `check` requests this endpoint with the mesh's settings. Someone may have changed it since its creation.
     fn is_asked_by(&self, check: &HealthCheck) -> bool {
         let Some(config) = check.health_check_config() else { return false };
         let host = config.ip_address().or(config.fully_qualified_domain_name());
@@ -59,7 +59,7 @@ impl Asked {
 }
 
 impl Route53 {
-    /// The first health check that asks exactly this.
+    /// The id of the first health check that matches `asked` exactly.
     pub(crate) async fn health_check(&self, asked: &Asked) -> Result<Option<String>, ReadError> {
         let mut marker = None;
         for _ in 0..PAGES_MAX {
@@ -76,7 +76,7 @@ impl Route53 {
         Err(ReadError::Unreadable(format!("the account has more health checks than {PAGES_MAX} pages hold")))
     }
 
-    /// Does this health check ask exactly this?
+    /// Whether the health check `id` matches `asked` exactly.
     pub(crate) async fn asks(&self, id: &str, asked: &Asked) -> Result<bool, ReadError> {
         let ask = || self.client.get_health_check().health_check_id(id).send();
         let output = self.read("route53:GetHealthCheck", ask).await?;
@@ -91,7 +91,8 @@ impl Route53 {
         Ok(reports.map(str::to_owned).collect())
     }
 
-    /// A repeated request with the same reference creates no second one. The result's reference is the id.
+    /// Creates a health check; repeating the request with the same `reference` does not create a second one. The
+    /// result's reference is the health check's id.
     pub(crate) async fn create_health_check(&self, reference: &str, asked: &Asked) -> CallResult {
         let config = match asked.config() {
             Ok(config) => config,

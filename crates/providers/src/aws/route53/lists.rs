@@ -10,13 +10,13 @@ use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::route53::name::normal_name;
 
-/// Pages of one zone: 300 record sets each.
+/// Maximum number of pages read from one zone, with 300 record sets each.
 const ZONE_PAGES_MAX: usize = 20;
-/// Pages of the list of zones: 100 each.
+/// Maximum number of pages read from the list of zones, with 100 zones each.
 const LIST_PAGES_MAX: usize = 6;
 
 impl Route53 {
-    /// Zones without their names, public ones first.
+    /// Lists the zones, public ones first, without reading their records.
     pub(crate) async fn zones(&self) -> Result<Listed<Zone>, ReadError> {
         let mut zones = Vec::new();
         let mut marker = None;
@@ -27,7 +27,7 @@ impl Route53 {
                 id: zone.id().trim_start_matches("/hostedzone/").to_owned(),
                 name: normal_name(zone.name()),
                 private: zone.config().is_some_and(|config| config.private_zone()),
-                // The zone's own two, which carry no address.
+                // Every zone has an SOA and an NS set, which carry no address.
                 names: match zone.resource_record_set_count() {
                     Some(0..=2) => Sight::whole(Vec::new()),
                     Some(_) | None => Sight::default(),

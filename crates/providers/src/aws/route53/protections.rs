@@ -1,6 +1,6 @@
-//! Record protections (AWS, "ListResourceRecordSetProtections", since December 2026): Route 53 refuses every batch that changes a
-//! protected name and type. The SDK has no call for them yet, so its call for a name's record sets is sent to their path, and the
-//! answer is read here.
+//! Record protections (AWS, "ListResourceRecordSetProtections", since December 2026): Route 53 refuses every batch that
+//! changes a protected name and type. The SDK has no call for them yet, so this module redirects the SDK's request for
+//! record sets to the path for protections, and parses the answer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use super::{Route53, is_same_name, normal_name, token_name};
 
 const NOT_FOUND: u16 = 404;
-/// A failover waits for this answer, and waits no longer for what is only a precaution.
+/// A failover waits for this answer, so the limit is short: the check is only a precaution.
 const WITHIN: Duration = Duration::from_secs(3);
 /// Route 53 answers five requests a second for the whole account.
 const TRIES: u32 = 5;
 
 impl Route53 {
-    /// Name and type of the sets of `record`, and of its token, that nobody may change.
-    /// `None`: not known. This agent's role may not ask, or no answer came.
+    /// The name and type of each protected set of `record` and of its token. `None` if that is unknown, because this
+    /// agent's role may not ask or no answer came.
     pub(super) async fn protected(&self, zone_id: &str, record: &str) -> Option<BTreeSet<(String, String)>> {
         let asked = async {
             for _ in 0..TRIES {
@@ -37,7 +37,7 @@ impl Route53 {
 
     async fn ask_for_protections(&self, zone_id: &str, record: &str) -> Option<String> {
         let request = self.client.list_resource_record_sets().hosted_zone_id(zone_id).start_record_name(record);
-        // To the SDK an answer that it does not expect is a reason to ask again.
+        // The SDK would retry on an answer that it does not expect, so retries are turned off.
         let once = Config::builder().retry_config(RetryConfig::disabled());
         match request.customize().config_override(once).mutate_request(to_protections).send().await {
             Ok(_) => Some(String::new()),
@@ -48,11 +48,11 @@ impl Route53 {
 
 fn to_protections(request: &mut HttpRequest) {
     let uri = request.uri().replacen("/rrset?", "/rrsetprotection?", 1);
-    // It differs from a valid one by a word.
+    // This cannot fail: the URI differs from a valid one by only one word.
     let _ = request.set_uri(uri);
 }
 
-/// To the SDK every answer is an error, since it expects another one.
+/// Extracts the answer from the SDK's error. The SDK expects another format, so it treats every answer as an error.
 fn answer(error: &SdkError<ListError, HttpResponse>) -> Option<String> {
     let response = error.raw_response()?;
     let text = response.body().bytes().map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Is replication behind by no more than may be lost? Asked of the region that is left, which may be dead: then there
-//! is nothing to measure, and nothing to wait for.
+//! Checks that the replication lag is within the allowed loss. The lag is read in the old region; if that is down,
+//! there is nothing to measure and nothing to wait for.
 
 use std::time::Duration;
 

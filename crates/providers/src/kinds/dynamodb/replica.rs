@@ -41,7 +41,7 @@ pub(super) fn observe(found: &Table, table: &str, here: &RegionId, from: &Region
             Some(State::Passing) => {
                 return Observation::Pending { note: format!("the replica of {table} in {from} is {status}") };
             }
-            // A region that is gone is why this is done.
+            // A lost region is the reason for the failover, so it does not block it.
             Some(State::Stuck) if status == "REGION_DISABLED" => {}
             Some(State::Stuck) => {
                 return blocked(format!(

@@ -36,7 +36,7 @@ pub(super) struct Workloads<'a> {
     pub own: &'a EksCluster,
 }
 
-/// What a look finds, and what another step reads of it.
+/// The result of a check, which other steps read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Recorded {
     deployments: BTreeMap<String, u32>,
@@ -76,7 +76,7 @@ impl Workloads<'_> {
         let limits = check::Limits {
             autoscalers: allowed(autoscalers)?,
             quotas: allowed(quotas)?,
-            // They refuse no pods: whatever the reason, that is no more than a warning.
+            // These cannot prevent pods from starting, so a failure to read them is at most a warning.
             idle_sets: idle_sets.ok(),
             rollouts: rollouts.ok(),
         };
@@ -110,7 +110,8 @@ impl Workloads<'_> {
         scale::Floor { namespace: &self.own.namespace, replicas: self.own.replicas, named: &self.own.deployments }
     }
 
-    /// A role that may not list autoscalers sees none; that they could not be read now is no such answer.
+    /// Lists deployments and autoscalers. If the role may not list autoscalers, their list is empty; a temporary read
+    /// failure is an error.
     async fn deployments(&self) -> Result<(Vec<Deployment>, Vec<Autoscaler>), ReadError> {
         let EksCluster { cluster, namespace, .. } = self.own;
         let (found, autoscalers) =
@@ -159,7 +160,8 @@ fn bounded(found: &[Deployment]) -> Option<Observation> {
     })
 }
 
-/// Tokens of two services say nothing about each other: a deployment belongs to one of them.
+/// Blocks the step if another service last scaled a deployment. Tokens of two services cannot be compared, so a
+/// deployment belongs to only one.
 fn moved_by_another(found: &[Deployment], service: &ServiceId, meant: impl Fn(&str) -> bool) -> Option<Observation> {
     let other = found.iter().filter(|one| meant(&one.name)).find_map(|one| {
         let run = one.run.as_deref()?;
@@ -176,7 +178,7 @@ fn moved_by_another(found: &[Deployment], service: &ServiceId, meant: impl Fn(&s
     })
 }
 
-/// What the token on a deployment says to whoever holds `ours`.
+/// Compares a deployment's token with `ours`. Returns an observation if the token is newer or invalid.
 fn fenced(found: &Deployment, ours: mesh_core::ids::Token) -> Option<Observation> {
     let there = found.token.as_ref()?;
     match there.parse::<mesh_core::ids::Token>() {

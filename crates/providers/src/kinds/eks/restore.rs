@@ -1,7 +1,8 @@
-//! Undo of a scaling: the sizes of before, unless someone else has changed them since.
+//! Undoes a scaling: restores the former sizes, unless someone else has changed them since.
 //!
-//! A node group carries no token, so what is there is compared with what this run left. Where the scaling was not seen
-//! to its end, what it left is not known, and a person decides: nodes that someone added in an incident are not taken away.
+//! A node group carries no token, so its current sizes are compared with those that this run set. If the end of the
+//! scaling was not observed, those are unknown and a person decides, so that nodes added during an incident are not
+//! removed.
 
 use mesh_core::execute::Observation;
 use serde_json::json;
@@ -22,7 +23,7 @@ pub(super) fn observe(
     match readiness(found) {
         Readiness::Active => {}
         Readiness::Passing => return passing(found),
-        // What ails it, with the former sizes there is nothing left to undo.
+        // The group has its former sizes, so there is nothing to undo, whatever else is wrong with it.
         Readiness::Stuck if now == before => {}
         Readiness::Stuck => return super::stuck(found),
     }
@@ -30,7 +31,8 @@ pub(super) fn observe(
         return Observation::Satisfied { read_back: read_back(found).to_string() };
     }
     let is_ours = match left {
-        // A cluster's autoscaler moves the desired size between the other two, and nothing else does so unasked.
+        // The desired size is not compared, because the cluster's autoscaler changes it between the minimum and the
+        // maximum.
         Some(left) => now.min == left.min && now.max == left.max,
         None => false,
     };

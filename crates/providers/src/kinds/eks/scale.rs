@@ -1,4 +1,4 @@
-//! At least these sizes, on an active and healthy node group. Nothing is ever lowered.
+//! Scales an active and healthy node group to at least the given sizes. Nothing is ever scaled down.
 
 use mesh_core::execute::Observation;
 

@@ -11,11 +11,11 @@ use crate::postgres::connect::{LOOKING, Sessions};
 
 /// A base backup of a large database takes hours.
 const RUN_MAX: Duration = Duration::from_secs(6 * 3600);
-/// As much of what a program said as is told.
+/// Maximum length of a program's output that is reported.
 const SAID_MAX: usize = 600;
-/// Of the server itself: pg_rewind copies the source's over them.
+/// The server's own configuration files, which pg_rewind overwrites with the source's.
 const OWN_FILES: [&str; 3] = ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"];
-/// Within a data directory.
+/// The directory of replication slots within a data directory.
 const SLOTS: &str = "pg_replslot";
 
 pub(super) struct Rebuild {
@@ -28,7 +28,7 @@ pub(super) struct Rebuild {
 }
 
 impl Rebuild {
-    /// How it was done.
+    /// Rebuilds the data directory, and returns which method was used.
     pub(super) async fn run(&self) -> Result<&'static str, String> {
         let own = self.own_files().await?;
         let directory = self.directory.display().to_string();
@@ -76,7 +76,8 @@ impl Rebuild {
         self.program("pg_basebackup", &["-D", directory, "-d", &conninfo, "-R", "-X", "stream", "-c", "fast"]).await
     }
 
-    /// The password goes by the environment, where nobody else's `ps` shows it.
+    /// The connection string, without the password. That is passed in the environment, where other users' `ps` does not
+    /// show it.
     fn conninfo(&self) -> String {
         let quoted = |value: &str| format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"));
         let PostgresInstance { host, port, user, database, .. } = &self.source;
@@ -92,10 +93,10 @@ impl Rebuild {
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).current_dir("/");
         if let Some(password) = &self.password {
             command.env("PGPASSWORD", password);
-            // From PostgreSQL 16 on: the password is proven by SCRAM, or not asked for.
+            // From PostgreSQL 16 on, this allows only SCRAM or no authentication.
             command.env("PGREQUIREAUTH", "scram-sha-256,none");
         }
-        // A server that pg_ctl starts keeps what it inherited open: a pipe would not end.
+        // A server that pg_ctl starts keeps inherited descriptors open, so a pipe would never close.
         let quiet = arguments.last() == Some(&"start");
         if quiet {
             command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -123,8 +124,8 @@ impl Rebuild {
         Ok(own)
     }
 
-    /// Slots of its time as a primary, which nobody reads any more and which keep WAL for ever. pg_rewind leaves them where it has
-    /// nothing to rewind.
+    /// Removes the slots from the server's time as a primary, which have no consumer and would retain WAL for ever.
+    /// pg_rewind leaves them if it has nothing to rewind.
     async fn drop_slots(&self) -> Result<(), String> {
         let directory = self.directory.join(SLOTS);
         let failed = |error: std::io::Error| format!("{}: {error}", directory.display());
@@ -136,7 +137,7 @@ impl Rebuild {
         Ok(())
     }
 
-    /// In place, so that they keep their owner.
+    /// Restores the server's own files by writing them in place, so that they keep their owner.
     async fn restore(&self, own: Vec<(&'static str, Vec<u8>)>) -> Result<(), String> {
         for (name, content) in own {
             let path = self.directory.join(name);
@@ -146,7 +147,7 @@ impl Rebuild {
     }
 }
 
-/// The end of what a program said.
+/// The end of a program's output.
 fn tail(said: &[u8]) -> String {
     let said = String::from_utf8_lossy(said);
     let said = said.trim();

@@ -66,7 +66,7 @@ fn registered(subject: &str, read: Result<(), ReadError>) -> Option<Finding> {
             ),
         )),
         Err(ReadError::NotFound(_)) => None,
-        // Most accounts have no such table, so a role that may not ask is nothing that has to be mended before a failover.
+        // Most accounts have no such table, so a denied request is only a warning.
         Err(ReadError::Denied(reason)) => Some(Finding::warning(
             subject,
             format!("it is not known whether a DNS controller keeps its registry there: {reason}"),

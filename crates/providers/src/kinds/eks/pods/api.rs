@@ -1,5 +1,5 @@
-//! The Kubernetes API of EKS clusters. What leaves this file is plain values; `kube` is named here and beside it in
-//! [`super::failure`] alone.
+//! The Kubernetes API of EKS clusters. This file returns only plain values; `kube` is used only here and in
+//! [`super::failure`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -87,7 +87,7 @@ impl Api {
         Err(ReadError::Unreadable(format!("{what}: more than {}", found.len())))
     }
 
-    /// Outer error: it could not be tried. Inner error: it was.
+    /// The outer error means that the request could not be attempted; the inner error, that the attempt failed.
     pub(super) async fn send(
         &self,
         cluster: &str,
@@ -106,7 +106,7 @@ impl Api {
         let answer =
             exchange.await.unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {:?}", self.call_timeout))));
         if matches!(answer, Err(Failure::NeverSent(_))) {
-            // The endpoint may be another by now.
+            // The endpoint may have changed.
             self.kept().remove(cluster);
         }
         Ok(answer)

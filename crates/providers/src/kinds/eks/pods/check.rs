@@ -1,5 +1,5 @@
-//! Are the deployments there, how do they stand, and may they have the replicas that a failover wants? Asked before anything
-//! is touched.
+//! Checks, before anything is changed, that the deployments exist, what state they are in, and whether they may have
+//! the replicas that a failover needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use super::quota::{Amounts, Quota};
 use super::scale::{Floor, Unready, capped};
 use crate::images;
 
-/// What may refuse more pods, or needs more than a failover does; `None`: it could not be read.
+/// Objects that may prevent more pods, or that need more than a failover does. A field is `None` if it could not be
+/// read.
 pub(super) struct Limits {
     pub autoscalers: Option<Vec<Autoscaler>>,
     pub quotas: Option<Vec<Quota>>,
@@ -85,7 +86,7 @@ pub(super) fn observe(floor: &Floor<'_>, found: &[Deployment], limits: &Limits, 
 fn warnings(recorded: &Recorded, floor: &Floor<'_>, meant: &[Unready<'_>], unread: &[&str]) -> Vec<String> {
     let mut warnings = Vec::new();
     let (idle, busy): (Vec<_>, Vec<_>) = recorded.deployments.iter().partition(|(_, replicas)| **replicas == 0);
-    // With none at work the whole standby waits to be started.
+    // Warn only if some deployments are running. If all are idle, the whole standby is meant to be started.
     if floor.named.is_empty() && !idle.is_empty() && !busy.is_empty() {
         warnings.push(format!(
             "a failover also starts deployments that have no pods today: {}; if one is meant to have none (a Rollout's \
@@ -124,7 +125,7 @@ fn warnings(recorded: &Recorded, floor: &Floor<'_>, meant: &[Unready<'_>], unrea
     warnings
 }
 
-/// Scaling nothing at all must not pass for having scaled everything.
+/// Blocks the step if deployments are missing, so that scaling nothing does not count as success.
 pub(super) fn missing<'a>(
     namespace: &str,
     found: &[Deployment],

@@ -2,8 +2,8 @@
 
 use mesh_core::execute::CallResult;
 
-/// All accepted: accepted. None applied: as the worst of them. Some applied and others not is in doubt as a whole: what
-/// remains is seen by the next look.
+/// If all patches were accepted, so is the call. If no patch was applied, the worst result counts. If only some were
+/// applied, the result is unknown, and the next observation shows what remains.
 pub(super) fn combine(results: Vec<CallResult>) -> CallResult {
     let (mut accepted, mut not_applied, mut rejected, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for result in results {

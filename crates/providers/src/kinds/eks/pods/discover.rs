@@ -11,7 +11,7 @@ use mesh_core::survey::{DEPLOYMENTS_MAX, NAMESPACES_MAX};
 use super::api::Api;
 use crate::aws::error::ReadError;
 
-/// One page of so many: a cluster with more is drafted by hand.
+/// Only one page of this size is read; a cluster with more deployments is drafted by hand.
 const LISTED_MAX: u32 = 500;
 
 impl Api {

@@ -54,7 +54,7 @@ impl Failure {
 
     pub(super) fn call_result(self, what: &str) -> CallResult {
         match self {
-            // 409: it has changed since it was looked at. 429: turned away unread.
+            // 409: the object changed after it was observed. 429: the request was throttled without being processed.
             Self::Answered { code: code @ (409 | 429), message } => {
                 CallResult::NotApplied { reason: format!("{what}: {code} {message}") }
             }

@@ -1,4 +1,4 @@
-//! Deployments, and what tells why their pods are not ready, as plain values.
+//! Deployments, and the objects that explain why their pods are not ready, as plain values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,11 @@ use crate::images;
 /// Argo Rollouts labels its pods with it, and names their replica set `ROLLOUT-HASH`.
 const ROLLOUT_HASH: &str = "rollouts-pod-template-hash";
 
-/// Whose mutation was the last, as `GENERATION.INTENT`: a fencing token.
+/// The annotation with the fencing token of the last mutation, as `GENERATION.INTENT`.
 pub(super) const TOKEN: &str = "failover-mesh/token";
-/// The run that made it.
+/// The annotation with the run that made the last mutation.
 pub(super) const RUN: &str = "failover-mesh/run";
-/// The replicas that it set.
+/// The annotation with the number of replicas that the last mutation set.
 pub(super) const REPLICAS: &str = "failover-mesh/replicas";
 const FIELD_MANAGER: &str = "failover-mesh";
 /// Field managers that apply manifests from Git again and again.
@@ -40,10 +40,10 @@ const KEEPERS: [(&str, &str); 6] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deployment {
     pub name: String,
-    /// As asked for.
+    /// The desired number of replicas.
     pub replicas: u32,
     pub paused: bool,
-    /// The controller has seen what is asked for.
+    /// The controller has observed the current specification.
     pub observed: bool,
     pub updated: u32,
     pub ready: u32,
@@ -54,9 +54,9 @@ pub(crate) struct Deployment {
     pub set_by_run: Option<u32>,
     /// Why no pods can be made, if so: a quota, an admission rule.
     pub replica_failure: Option<String>,
-    /// What one pod of it takes of a quota.
+    /// The quota that one of its pods uses.
     pub each_pod: Amounts,
-    /// Who has the number of replicas in Git and puts it back.
+    /// The GitOps tool that manages the number of replicas and would revert a change.
     pub kept_by: Option<&'static str>,
     /// Regions whose registries its images come from.
     pub images_from: BTreeSet<String>,
@@ -73,7 +73,7 @@ pub(crate) struct Autoscaler {
 /// A pod that does not start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WaitingPod {
-    /// Of which deployment, as far as its owner tells.
+    /// The deployment that it belongs to, according to its owner.
     pub deployment: Option<String>,
     pub unschedulable: bool,
     pub reason: String,
@@ -191,7 +191,8 @@ fn images_from(pod: Option<&PodSpec>) -> BTreeSet<String> {
     images::regions(containers.filter_map(|container| container.image.as_deref()))
 }
 
-/// Manifests without a number of replicas leave it alone, so only the owner of that field counts.
+/// The GitOps tool that owns the `replicas` field. Only that owner counts, because manifests without the field leave it
+/// unchanged.
 fn keeper(found: &ApiDeployment) -> Option<&'static str> {
     let owns_replicas = |entry: &&ManagedFieldsEntry| {
         entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer("/f:spec/f:replicas").is_some())
@@ -224,7 +225,7 @@ fn waiting(found: &Pod) -> Option<WaitingPod> {
         (None, None) => "not ready".to_owned(),
     };
     let reason = match unscheduled {
-        // What the scheduler says names what is lacking; its reason is always the same word.
+        // Use the scheduler's message, which names what is lacking. Its reason is always the same word.
         Some(condition) => text(None, condition.message.as_deref().or(condition.reason.as_deref())),
         None => {
             let containers = status.container_statuses.as_deref().unwrap_or_default();

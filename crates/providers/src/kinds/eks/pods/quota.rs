@@ -7,13 +7,14 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use mesh_core::execute::Observation;
 
-/// By the name that a quota has for it: `pods`, `requests.cpu`, `limits.memory`. In billionths, the finest that Kubernetes writes.
+/// Amounts by their name in a quota: `pods`, `requests.cpu`, `limits.memory`. The unit is billionths, the finest that
+/// Kubernetes uses.
 pub(crate) type Amounts = BTreeMap<String, i128>;
 
 const ONE: i128 = 1_000_000_000;
 /// Digits of a quantity, the point aside: more than Kubernetes keeps.
 const DIGITS_MAX: usize = 20;
-/// Scopes of pods that a deployment has none of, or of which its template alone does not tell.
+/// Quota scopes that never apply to a deployment's pods, or that cannot be determined from its template.
 const OTHER_SCOPES: [&str; 3] = ["Terminating", "BestEffort", "CrossNamespacePodAffinity"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +60,7 @@ impl Quota {
     }
 }
 
-/// What one pod takes of a quota. A container without a request may get one from a LimitRange, which is not known here.
+/// The quota that one pod uses. A container without a request may get one from a LimitRange, which is not known here.
 pub(super) fn of_pod(spec: Option<&PodSpec>) -> Amounts {
     let mut all = Amounts::from([("pods".to_owned(), ONE)]);
     let Some(spec) = spec else { return all };
@@ -73,7 +74,7 @@ pub(super) fn of_pod(spec: Option<&PodSpec>) -> Amounts {
             *all.entry(name).or_default() += amount;
         }
     }
-    // They run one after the other, before the rest.
+    // Init containers run one at a time before the others, so only the largest counts.
     for (name, amount) in before.into_iter().flat_map(of_container) {
         let sum = all.entry(name).or_default();
         *sum = (*sum).max(amount);

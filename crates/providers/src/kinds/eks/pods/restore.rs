@@ -1,4 +1,5 @@
-//! Undo of a scaling: the replicas of before, where they are still what this run set. Who set them since is not undone.
+//! Undoes a scaling: restores the former replicas where they are still what this run set. A later change by someone
+//! else is kept.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +67,7 @@ enum Whose {
     ChangedSince,
 }
 
-/// What an autoscaler made of our number is not a person's decision.
+/// Determines who set the current number of replicas. A change by an autoscaler does not count as a person's decision.
 fn whose(job: &Job, deployment: &Deployment, before: u32, autoscaled: bool) -> Whose {
     if deployment.token.is_none() || deployment.run.as_deref() != Some(job.run.as_str()) {
         return Whose::NeverOurs;

@@ -1,4 +1,4 @@
-//! At least so many replicas of each deployment, updated and ready. Nothing is ever lowered.
+//! Scales each deployment to a minimum number of updated and ready replicas. Nothing is ever scaled down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::aws::error::ReadError;
 
 pub(super) struct Floor<'a> {
     pub namespace: &'a str,
-    /// Of every deployment, if none is named.
+    /// The number of replicas for every deployment, if no deployment is named.
     pub replicas: u32,
     pub named: &'a BTreeMap<String, u32>,
 }
@@ -21,7 +21,7 @@ pub(super) struct Floor<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Seen<'a> {
     Clear(Observation),
-    /// Asked for, and not there yet: the pods tell why.
+    /// The replicas were requested but are not ready yet; the pods show why.
     Unready(Vec<Unready<'a>>),
 }
 
@@ -50,7 +50,8 @@ impl Floor<'_> {
     }
 }
 
-/// `broken`: what lacked pods before anything was touched; it is scaled like the rest, and nothing waits for it.
+/// `broken` names the deployments that already lacked pods before the run. They are scaled like the rest, but not
+/// waited for.
 pub(super) fn observe<'a>(
     token: Token,
     floor: &Floor<'_>,
@@ -99,7 +100,7 @@ fn is_stopped(one: &Unready<'_>) -> bool {
     one.deployment.paused && one.deployment.observed && one.deployment.updated < one.floor
 }
 
-/// An autoscaler takes back at once what is above its maximum.
+/// Blocks the step if an autoscaler's maximum is below the wanted replicas, because it would scale down again at once.
 pub(super) fn capped(one: &Unready<'_>) -> Option<Observation> {
     let autoscaler = one.autoscaler.filter(|autoscaler| autoscaler.max < one.floor)?;
     Some(Observation::Blocked {
