@@ -71,11 +71,11 @@ fn authorize<B>(request: &http::Request<B>, denials: &Denials) -> Result<(Peer, 
     let peer = peer.ok_or_else(|| Status::unauthenticated("the connection has no identity"))?;
     let caller = effective_caller(&peer.identity, request.headers())?;
     if let Some(reason) = denials.refusal(&peer.identity) {
-        // Who asked a removed coordinator is not at fault, and asks another one.
+        // A client that asked via a removed coordinator is not at fault, so it gets an error that makes it try another.
         let passed_on = request.headers().contains_key(ON_BEHALF_OF);
         return Err(if passed_on { Status::unavailable(reason) } else { Status::permission_denied(reason) });
     }
-    // Whoever passed it on may not have heard yet that the caller is denied.
+    // The coordinator that forwarded the request may not know yet that the caller is denied.
     if let Some(reason) = denials.refusal(&caller) {
         return Err(Status::permission_denied(reason));
     }

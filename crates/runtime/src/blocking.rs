@@ -1,4 +1,4 @@
-//! Work that waits for the disk, off the threads that answer.
+//! Runs work that waits for the disk outside the threads that answer requests.
 //!
 //! A simulation has one thread, whose time stands still while it works: there the work is done at once, so that its end
 //! does not depend on how busy the machine is.
@@ -14,12 +14,12 @@ thread_local! {
 #[error("the work was not brought to its end")]
 pub struct Unfinished;
 
-/// From now on this thread does such work itself.
+/// Makes this thread run blocking work inline from now on.
 pub fn at_once_on_this_thread() {
     AT_ONCE.set(true);
 }
 
-/// What `work` comes to. It goes on when this is dropped.
+/// Runs blocking `work` and returns its result. The work continues if this future is dropped.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Unfinished> {
     match AT_ONCE.get() {
         true => Ok(work()),

@@ -21,19 +21,19 @@ pub use reach::REACH_WITHIN;
 /// Coordinators of one mesh.
 pub const COORDINATORS_MAX: usize = 16;
 
-/// What tonic says of a connection that ended under a call.
+/// tonic's message for a connection that ended during a call.
 const TRANSPORT_ERROR: &str = "transport error";
 const ROUND_PAUSE_MIN: Duration = Duration::from_millis(100);
 const ROUND_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// For a coordinator to find a leader though most others cannot be reached from here. It outlasts two elections of 1.5 s;
-/// without a majority none ever succeeds.
+/// How long the reachable coordinators get to find a leader when most cannot be reached from here. It outlasts two
+/// elections of 1.5 s; without a majority no election succeeds.
 const MINORITY_WITHIN: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallLimits {
-    /// For one coordinator to answer.
+    /// The time limit for one coordinator's answer.
     pub per_try: Duration,
-    /// For all attempts together: long enough for a new leader to be elected.
+    /// The time limit for all attempts together, long enough for a new leader to be elected.
     pub total: Duration,
 }
 
@@ -47,9 +47,9 @@ impl Default for CallLimits {
 pub struct Attempt {
     pub address: String,
     pub said: String,
-    /// When no connection came about.
+    /// Set if no connection could be made.
     pub connect: Option<ConnectError>,
-    /// Did the coordinator itself say it?
+    /// Whether the error came from the coordinator itself.
     pub answered: bool,
 }
 
@@ -58,13 +58,13 @@ pub enum CallError {
     /// A coordinator answered with a refusal that another would repeat.
     #[error("{}", .status.message())]
     Refused { address: String, status: Status },
-    /// None could answer in time. One line for each coordinator, its last answer.
+    /// No coordinator could answer in time. `attempts` holds the last answer of each.
     #[error("no coordinator could answer within {} ms: {}", .within.as_millis(), said(.attempts))]
     Unavailable { within: Duration, attempts: Vec<Attempt> },
 }
 
 impl CallError {
-    /// What a person can do about it, where no connection came about.
+    /// Advice for a person, if no connection could be made.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Refused { .. } => None,
@@ -102,7 +102,7 @@ pub struct MeshClient {
 #[derive(Debug)]
 struct Inner {
     targets: Vec<(String, Channel)>,
-    /// The one that answered last.
+    /// The index of the coordinator that answered last.
     preferred: AtomicUsize,
     identities: Arc<Identities>,
     /// Has any coordinator accepted a connection? Known only if the client fails fast.
@@ -150,8 +150,8 @@ impl MeshClient {
     /// Calls one coordinator after another until one answers, beginning with the one that did so last.
     ///
     /// The next is tried when a coordinator cannot be reached, says `UNAVAILABLE`, loses the connection or lets the
-    /// time run out. So a call may arrive more than once: every call of the mesh bears that. For a streaming call the
-    /// limits end with the response headers.
+    /// time run out. So a call may arrive more than once: every call of the mesh is safe to repeat. For a streaming
+    /// call the limits end with the response headers.
     pub async fn call<T, F, Fut>(&self, call: F) -> Result<T, CallError>
     where
         F: Fn(Channel) -> Fut,
@@ -234,7 +234,7 @@ enum Round<T> {
     Answered(T),
     Refused(CallError),
     Unavailable,
-    /// Each coordinator failed in a way that waiting does not mend.
+    /// Each coordinator failed in a way that waiting does not fix.
     Hopeless,
 }
 
@@ -246,11 +246,11 @@ fn note(attempts: &mut Vec<Attempt>, attempt: Attempt) {
     }
 }
 
-/// Did no coordinator answer, or one that could not? Another one may.
+/// Whether the call failed because this coordinator was unreachable or unable to answer, so that another may succeed.
 pub fn may_try_another(status: &Status) -> bool {
     // A transport error is the status's source when the call or its answer got lost on the way.
     let lost = std::error::Error::source(status).is_some_and(|source| source.is::<tonic::transport::Error>());
-    // Of one that got lost behind a coordinator that passed it on, only code and words arrive.
+    // If a call is lost beyond a forwarding coordinator, only its code and message arrive here.
     let lost_behind = status.code() == Code::Unknown && status.message() == TRANSPORT_ERROR;
     status.code() == Code::Unavailable || lost || lost_behind
 }

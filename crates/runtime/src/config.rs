@@ -25,7 +25,7 @@ pub fn load<T: DeserializeOwned>(path: impl AsRef<Path>) -> Result<T, ConfigErro
     parse(path, &text)
 }
 
-/// As [`load`], of text that was read already.
+/// Like [`load`], for text that was already read.
 pub fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigError> {
     toml::from_str(text).map_err(|err| {
         let at = err.span().map_or(0, |span| span.start);

@@ -1,4 +1,4 @@
-//! Why a connection to a coordinator did not come about, and what a person can do about it.
+//! Why a connection to a coordinator failed, and what a person can do about it.
 
 use std::error::Error;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// What to do about it, in one sentence.
+    /// Advice on how to fix the error, in one sentence.
     pub fn hint(&self) -> &'static str {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } => {
@@ -54,7 +54,7 @@ impl ConnectError {
         }
     }
 
-    /// Will it stay so, however long one waits?
+    /// Whether the error is permanent, so that waiting does not help.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Timeout { .. } | Self::ServerCertificateNotYetValid { .. } => false,
@@ -98,7 +98,7 @@ impl ConnectError {
                 let until = Duration::from_secs(not_before.as_secs().saturating_sub(time.as_secs()));
                 Self::ServerCertificateNotYetValid { address, until }
             }
-            // An authority of the same name with another key signs what ours did not.
+            // A bad signature means an authority with the same name as ours but a different key.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::UnknownAuthority { address },
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 Self::Tls { address, reason: "the certificate is not a coordinator's".to_owned() }
@@ -130,7 +130,7 @@ fn refusal_of(alert: AlertDescription) -> Option<&'static str> {
     })
 }
 
-/// The cause of a failed call, when it is that no connection came about.
+/// The cause of a failed call, if it failed to connect.
 pub fn connect_error(status: &Status) -> Option<&ConnectError> {
     let mut source = status.source();
     while let Some(err) = source {

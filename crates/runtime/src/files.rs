@@ -1,4 +1,4 @@
-//! Files that are replaced whole or not at all, also by a power cut.
+//! Atomic file replacement that survives a power cut.
 
 use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -26,8 +26,8 @@ pub fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
     written.and_then(|()| sync_directory_of(path))
 }
 
-/// Makes a directory that only its owner can read, durably: one that a power cut takes back takes its files with it. An
-/// existing directory is closed to others, unless it belongs to another user (a mounted volume can).
+/// Durably creates a directory that only its owner can read; a directory lost in a power cut would take its files with
+/// it. An existing directory is made private too, unless it belongs to another user, as a mounted volume can.
 pub fn private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(MODE_PRIVATE_DIR).create(path)?;
     if std::fs::metadata(path)?.permissions().mode() & MODE_OTHERS != 0 {
@@ -47,7 +47,8 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_directory_of(to)
 }
 
-/// Raises this process's soft limit of open files to `wanted`, as far as the hard one allows. Returns what holds now.
+/// Raises this process's soft limit of open files to `wanted`, as far as the hard one allows. Returns the resulting
+/// limit.
 pub fn raise_limit(wanted: u64) -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let allowed = limit.maximum.unwrap_or(u64::MAX).min(wanted);

@@ -25,9 +25,9 @@ pub const CONNECTIONS_MAX: usize = 11_000;
 pub const HANDSHAKES_MAX: usize = 128;
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 256;
 pub const HEADERS_MAX: u32 = 16 * 1024;
-/// After this a connection is verified anew, against the certificates and authorities of then.
+/// After this time a connection is replaced, and so verified against the current certificates and authorities.
 pub const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60 * 60);
-/// What calls and streams of an aged connection have left.
+/// The time that calls and streams get to finish once a connection has reached its maximum age.
 pub const CONNECTION_AGE_GRACE: Duration = Duration::from_secs(60);
 /// A silent peer is found dead after interval + timeout.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);

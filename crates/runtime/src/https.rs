@@ -1,8 +1,8 @@
 //! Serves browsers over HTTPS. Every request carries a [`Visitor`]: who the client's certificate says that it is, if it showed
 //! one of our mesh.
 //!
-//! Nobody who merely reaches the port may keep people from the page. Where too many connections are open, the oldest one of the
-//! address that has the most makes room.
+//! A client that can merely reach the port must not be able to lock people out. When too many connections are open, the
+//! oldest connection of the address with the most is closed.
 
 use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv6Addr};
@@ -33,9 +33,9 @@ const CONNECTIONS_MAX: usize = 256;
 const PER_ADDRESS_MAX: usize = 64;
 /// From the end of an answer to the next request: a page asks every few seconds.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// A connection begins anew after this time, with the certificates of then.
+/// A connection is closed after this time, so that the next one uses the current certificates.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60 * 60);
-/// After a failed accept, mostly for want of file descriptors.
+/// The pause after a failed accept, which usually means a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ struct Open {
 /// Serves until `stop`; open connections are cut then.
 pub async fn serve(listener: TcpListener, tls: Arc<BrowserTls>, routes: Router, stop: CancellationToken) {
     let mut serving = JoinSet::new();
-    // In the order in which they came.
+    // Oldest first.
     let mut open: Vec<Open> = Vec::new();
     loop {
         while serving.try_join_next().is_some() {}
@@ -75,7 +75,7 @@ pub async fn serve(listener: TcpListener, tls: Arc<BrowserTls>, routes: Router, 
     }
 }
 
-/// What counts as one address: of IPv6 the /64, out of which one machine can choose any.
+/// The key by which connections are counted. For IPv6 it is the /64, because one machine can choose any address in it.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
@@ -108,7 +108,7 @@ async fn converse(stream: TcpStream, tls: TlsAcceptor, routes: Router) {
     });
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
-    // What goes wrong here is the browser's affair: it asks again.
+    // Errors here need no handling, because the browser retries.
     match timeout(CONNECTION_AGE_MAX, server.serve_connection(TokioIo::new(stream), answer)).await {
         Ok(Ok(())) | Err(_) => {}
         Ok(Err(error)) => tracing::debug!(%error, "a browser's connection ended"),

@@ -36,7 +36,7 @@ pub struct Peer {
     pub address: SocketAddr,
 }
 
-/// What a certificate says of itself.
+/// The identity and other facts that a certificate states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     pub identity: Identity,

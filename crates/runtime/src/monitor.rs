@@ -1,7 +1,7 @@
-//! An optional HTTP listener for whoever watches a program: `/metrics` in Prometheus' text format, `/healthz`, `/readyz`.
+//! An optional HTTP listener for monitoring a program: `/metrics` in Prometheus' text format, `/healthz`, `/readyz`.
 //!
 //! The two checks answer different questions. `/healthz`: does the process work? A supervisor may restart it if not.
-//! `/readyz`: can it do its part now? That depends on others (a leader, a quorum), so a restart never mends it.
+//! `/readyz`: can it do its part now? That depends on others (a leader, a quorum), so a restart never fixes it.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -23,14 +23,14 @@ pub use crate::telemetry::MetricsConfig;
 
 pub mod ask;
 
-/// A program that cannot say this soon how it is does not work.
+/// A program that cannot report its health within this time counts as broken.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Requests that are worked on at a time. Each takes a thread; the others wait.
 const REQUESTS_MAX: usize = 4;
 
 /// The program, as the checks see it.
 pub trait Watched: Send + Sync + 'static {
-    /// Touches what the program cannot work without. It hangs if that hangs.
+    /// Accesses the resources that the program cannot work without, and hangs if one of them hangs.
     fn touch(&self);
 
     /// Can it do its part now? The error is the reason why not.
@@ -61,7 +61,7 @@ impl Monitor {
         Ok(Self { shared: Some(shared), _serving: Some(AbortOnDropHandle::new(serving)) })
     }
 
-    /// The program runs: from here on it answers for itself.
+    /// Marks the program as started. From now on `watched` answers the checks.
     pub fn watch(&self, watched: Arc<dyn Watched>) {
         if let Some(shared) = &self.shared {
             let _ = shared.watched.set(watched);
@@ -107,7 +107,7 @@ fn unavailable(reason: &str) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response()
 }
 
-/// Asks the program off the threads that answer others: it may have to wait for a lock.
+/// Asks the program on a blocking thread, because it may have to wait for a lock.
 async fn within<T: Send + 'static>(shared: &Shared, ask: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     let asked = async {
         let _one = shared.requests.acquire().await;

@@ -14,14 +14,14 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
-/// The way out.
+/// Makes outgoing connections.
 #[async_trait]
 pub trait Net: Debug + Send + Sync {
     /// A connection to `address` (`HOST:PORT`).
     async fn connect(&self, address: &str) -> io::Result<Box<dyn Socket>>;
 }
 
-/// The way in.
+/// Accepts incoming connections.
 #[async_trait]
 pub trait Listener: Send + Sync + 'static {
     async fn accept(&self) -> io::Result<(Box<dyn Socket>, SocketAddr)>;
@@ -56,7 +56,7 @@ impl Net for Tcp {
 impl Listener for TcpListener {
     async fn accept(&self) -> io::Result<(Box<dyn Socket>, SocketAddr)> {
         let (tcp, address) = Self::accept(self).await?;
-        // A connection that is gone already says so where it is read.
+        // If the connection is already gone, the first read reports it.
         let _ = tcp.set_nodelay(true);
         Ok((Box::new(tcp), address))
     }

@@ -22,7 +22,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub const ROOT_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 pub const ISSUING_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// Programs renew by themselves at two thirds of it.
+/// Programs renew automatically after two thirds of this lifetime.
 pub const PROGRAM_LIFETIME: Duration = DAY;
 /// People renew by asking for a new one.
 pub const PERSON_LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -78,7 +78,7 @@ pub fn write_pair(certificate: &Path, key: &Path, chain_pem: &str, key_pem: &str
     files::replace(certificate, chain_pem.as_bytes(), files::MODE_PUBLIC)
 }
 
-/// What the first certificate of a PEM text says.
+/// The subject of the first certificate in a PEM text.
 pub fn inspect(chain_pem: &str) -> Result<Subject, PkiError> {
     let leaf = first_certificate(chain_pem)?;
     crate::identity::subject_of(&leaf).map_err(|err| PkiError::Crypto(err.to_string()))
@@ -96,13 +96,13 @@ pub fn is_for_key(chain_pem: &str, key_pem: &str) -> Result<bool, PkiError> {
     Ok(certificate.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
 }
 
-/// Should people hear that the certificate was not renewed? Renewal begins with a third of the lifetime left, and half of that
+/// Whether the renewal is overdue. Renewal begins with a third of the lifetime left, and is overdue when half of that
 /// has passed. The log, the notice and `doctor` all follow this rule.
 pub fn is_overdue(subject: &Subject, now: Timestamp) -> bool {
     subject.not_after.since(now) < lifetime(subject) / 6
 }
 
-/// From its making, not from the earlier moment that it is dated back to.
+/// When the certificate was issued, as opposed to its backdated start of validity.
 pub(crate) fn begin(subject: &Subject) -> Timestamp {
     subject.not_before.plus(BACKDATE).min(subject.not_after)
 }

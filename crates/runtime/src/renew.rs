@@ -28,7 +28,7 @@ use crate::tls::{Identities, TlsError, TlsFiles, pending_key};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// Between looks at the clock: the wall clock may be set, and someone may replace the files by hand.
+/// The interval between checks of the expiry, because the wall clock may be set and the files may be replaced by hand.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 /// Never more often than this, however short the certificates are.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
@@ -90,7 +90,7 @@ where
     }
 }
 
-/// Asks the coordinators, through `Pki.Renew`, until one signs: not each needs to have an issuing key.
+/// Asks the coordinators, through `Pki.Renew`, until one signs: not every coordinator has an issuing key.
 pub async fn through(client: &MeshClient, csr: Vec<u8>) -> Result<String, RenewError> {
     let renewed = client.call(|channel| {
         let request = RenewRequest { csr: csr.clone() };

@@ -1,4 +1,4 @@
-//! Log lines that would repeat for as long as an outage lasts, and fill a disk with it.
+//! Rate-limits log lines that would repeat throughout an outage and fill the disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +17,7 @@ pub struct Seldom(Mutex<BTreeMap<String, Logged>>);
 #[derive(Debug)]
 struct Logged {
     at: Instant,
-    /// How often it was kept back since.
+    /// How often the line was suppressed since it was last logged.
     kept_back: u64,
 }
 
@@ -26,7 +26,7 @@ impl Seldom {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// How often `line` was kept back since it was last logged, if it is to be logged now.
+    /// If `line` should be logged now, returns how often it was suppressed since it was last logged.
     pub fn log(&self, line: &str) -> Option<u64> {
         self.log_at(line, Instant::now())
     }

@@ -1,8 +1,8 @@
 //! A program under systemd (`Type=notify`, sd_notify(3)): it says when it serves, and feeds the watchdog for as long as its main
 //! loops make progress. Without systemd all of this does nothing.
 //!
-//! A loop says [`beat`] with each round and [`rest`] when it has nothing to go round for. A program whose loop stands still is not
-//! fed any more: systemd ends it and starts it anew. No loop waits for a leader or a provider between two beats, so that an outage
+//! A loop calls [`beat`] in each round, and [`rest`] when it becomes idle. If a loop stalls, the watchdog is no longer
+//! fed, and systemd restarts the program. No loop waits for a leader or a provider between two beats, so an outage
 //! restarts nothing.
 
 use std::collections::BTreeMap;
@@ -22,11 +22,11 @@ use crate::monitor::Watched;
 const SOCKET: &str = "NOTIFY_SOCKET";
 const WATCHDOG_MICROS: &str = "WATCHDOG_USEC";
 const WATCHDOG_PID: &str = "WATCHDOG_PID";
-/// Rounds last seconds at most. One that lasts this long never ends.
+/// Rounds last seconds at most. A round that lasts this long is considered stuck.
 const ROUND_MAX: Duration = Duration::from_secs(30);
-/// As the health check: a program that cannot say this soon how it is does not work.
+/// The same limit as the health check's: a program that cannot answer within this time counts as broken.
 const TOUCH_WITHIN: Duration = Duration::from_secs(5);
-/// Of the time that systemd waits for: one lost message must not end the program.
+/// The watchdog is notified this many times per timeout, so that one lost message does not end the program.
 const FED_TIMES: u32 = 3;
 
 /// The loops of this process, and when each began its last round.
@@ -37,7 +37,7 @@ pub fn beat(name: &'static str) {
     loops().insert(name, Instant::now());
 }
 
-/// The loop waits for something that may never come.
+/// Marks the loop as idle, so that the watchdog does not expect beats from it.
 pub fn rest(name: &'static str) {
     loops().remove(name);
 }
@@ -108,7 +108,7 @@ impl Systemd {
         }
     }
 
-    /// That nobody hears it changes nothing: systemd then does what it does without.
+    /// Sends a state to systemd. A failure is only logged; systemd then acts as if no message was sent.
     pub fn say(&self, state: &str) {
         if let Err(error) = self.tell(state) {
             tracing::warn!(%error, state, "systemd cannot be told");

@@ -1,5 +1,5 @@
-//! JSON lines on stderr and, where an endpoint is configured, spans and metrics to an OTLP collector. Whoever scrapes gets
-//! the same metrics from [`crate::monitor`].
+//! JSON lines on stderr and, where an endpoint is configured, spans and metrics to an OTLP collector. The same metrics
+//! can be scraped from [`crate::monitor`].
 
 mod propagate;
 pub mod runs;
@@ -25,8 +25,8 @@ pub use propagate::{extract, inject, span_of};
 /// Overrides the configured level, in the syntax of `tracing_subscriber`'s `EnvFilter`.
 pub const LEVEL_ENV: &str = "MESH_LOG";
 
-/// openraft says at `info` whatever it tries again, and at `warn` every heartbeat that a dead node does not answer: without a
-/// quorum that is 25 lines a second. A configured level can name it all the same, as in `info,openraft=info`.
+/// openraft logs every retry at `info`, and at `warn` every heartbeat that a dead node does not answer: without a
+/// quorum that is 25 lines a second. A configured level can still enable it, as in `info,openraft=info`.
 const QUIET: &str = "openraft=error";
 
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const SERIES_MAX: usize = 10_000;
 const PER_SERVICE: &str = "mesh.service.";
 
-/// What is scraped. Like the subscriber and the meter provider, it belongs to the whole process.
+/// The registry of metrics for scraping. Like the subscriber and the meter provider, it belongs to the whole process.
 static REGISTRY: OnceLock<prometheus::Registry> = OnceLock::new();
 
 /// The `[log]` table of a configuration file.
@@ -68,7 +68,7 @@ pub enum TelemetryError {
     Twice,
 }
 
-/// Sends what is left when dropped.
+/// Flushes the remaining spans and metrics when dropped.
 #[derive(Debug, Default)]
 #[must_use = "spans and metrics are flushed when it is dropped"]
 pub struct Guard {
@@ -96,7 +96,7 @@ pub fn init(config: &LogConfig, service_name: &'static str) -> Result<Guard, Tel
     init_scraped(config, &MetricsConfig::default(), service_name, &[])
 }
 
-/// As [`init`]. Where metrics are scraped, each has these labels.
+/// Like [`init`]. If metrics are scraped, each gets these labels.
 pub fn init_scraped(
     config: &LogConfig,
     scraped: &MetricsConfig,
@@ -135,7 +135,8 @@ pub fn init_scraped(
     Ok(Guard { provider, meters })
 }
 
-/// Spans alone, of a program whose output is for people. It must be called inside a tokio runtime with threads of its own.
+/// Sets up only spans, for a program whose output is for people. It must be called inside a multi-threaded tokio
+/// runtime.
 pub fn init_spans(endpoint: &str, service_name: &'static str) -> Result<Guard, TelemetryError> {
     let provider = exporter(endpoint, service_name)?;
     let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer(service_name));
@@ -170,7 +171,7 @@ fn exporter(endpoint: &str, service_name: &'static str) -> Result<SdkTracerProvi
     Ok(provider.with_batch_exporter(exporter).with_resource(resource(service_name)).build())
 }
 
-/// Pushed, scraped, both, or none.
+/// Sets up metrics for pushing, scraping or both. Returns `None` if neither is configured.
 fn meters(
     endpoint: Option<&str>,
     registry: Option<&prometheus::Registry>,

@@ -1,4 +1,4 @@
-//! The process's own certificate, key and trusted authorities, kept equal to the files.
+//! The process's own certificate, key and trusted authorities, kept in sync with the files.
 //!
 //! All TLS settings are built from one consistent reading of the three files and swapped as a whole. Acceptors and
 //! connectors take the current settings for each new connection, so a renewed certificate or a changed set of
@@ -84,15 +84,15 @@ pub struct Identities {
 }
 
 impl Identities {
-    /// Reads the files; refuses a certificate of another mesh. An expired one is accepted here, so that a person can
-    /// be told of it when connecting and a program can start and have it replaced.
+    /// Reads the files; refuses a certificate of another mesh. An expired one is accepted here, so that a person gets a
+    /// clear error when connecting and a program can start and have it replaced.
     ///
     /// Inside a tokio runtime the files are looked at every [`RELOAD_EVERY`] for as long as the result lives.
     pub fn load(files: &TlsFiles, mesh: &str) -> Result<Arc<Self>, TlsError> {
         Self::load_over(files, mesh, Tcp::shared())
     }
 
-    /// As [`Identities::load`], for connections that are made over `net`.
+    /// Like [`Identities::load`], for connections that are made over `net`.
     pub fn load_over(files: &TlsFiles, mesh: &str, net: Arc<dyn Net>) -> Result<Arc<Self>, TlsError> {
         let denials = Arc::default();
         let material = load::read(files, mesh, &denials)?;

@@ -10,13 +10,13 @@ use crate::connect_error::ConnectError;
 use crate::grpc::still_valid;
 use crate::tls::Identities;
 
-/// For the nearest coordinator to accept a TCP connection. That takes one round trip, and the longest between two regions
-/// is about 300 ms; TLS and the answer itself have the limits of the call.
+/// The time limit for the nearest coordinator to accept a TCP connection. That takes one round trip, and the longest
+/// between two regions is about 300 ms; TLS and the answer itself have the limits of the call.
 pub const REACH_WITHIN: Duration = Duration::from_secs(1);
 /// A coordinator that is being restarted refuses connections for a moment.
 const TRY_EVERY: Duration = Duration::from_millis(100);
 
-/// The place in `addresses` of the first coordinator that accepts a connection, or what became of each.
+/// The index in `addresses` of the first coordinator that accepts a connection, or the failure of each.
 pub async fn nearest(addresses: &[&str], identities: &Identities) -> Result<usize, Vec<Attempt>> {
     let mut asked: FuturesUnordered<_> = addresses
         .iter()

@@ -1,4 +1,4 @@
-//! Accepts TCP connections and makes verified ones of them.
+//! Accepts TCP connections and verifies them with TLS.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use crate::identity::{Peer, subject_of};
 use crate::net::{Listener, Socket};
 use crate::tls::Identities;
 
-/// After a failed accept, mostly for want of file descriptors.
+/// The pause after a failed accept, which usually means a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection whose other end has shown a certificate of our mesh.
@@ -68,7 +68,7 @@ pub(super) async fn accept(
                     let cut = Box::pin(cut.cancelled_owned());
                     let _ = accepted.send(Ok(Verified { stream, peer, cut, _permit: permit })).await;
                 }
-                // Somebody looked whether anything listens here.
+                // A client only checked whether the port is open.
                 Err(err) if err.kind() == io::ErrorKind::UnexpectedEof => {
                     tracing::debug!(%address, "a connection was closed before it began");
                 }

@@ -26,7 +26,7 @@ pub fn connect(address: &str, identities: &Arc<Identities>) -> Result<Channel, C
     connect_within(address, identities, CONNECT_TIMEOUT)
 }
 
-/// As [`connect`], with another bound on TCP and TLS together.
+/// Like [`connect`], with a different time limit for TCP and TLS together.
 pub fn connect_within(address: &str, identities: &Arc<Identities>, timeout: Duration) -> Result<Channel, ConnectError> {
     channel(address, identities, timeout, names::coordinator())
 }
@@ -44,7 +44,7 @@ fn channel(
 ) -> Result<Channel, ConnectError> {
     let address: Arc<str> = address.strip_prefix("https://").unwrap_or(address).into();
     let unreachable = |reason: String| ConnectError::Unreachable { address: address.to_string(), reason };
-    // The scheme is tonic's business only; the connector speaks TLS whatever it says.
+    // The scheme matters only to tonic; the connector always uses TLS.
     let endpoint = Endpoint::from_shared(format!("http://{address}"));
     let endpoint = endpoint.map_err(|_| unreachable("not an address, expected HOST:PORT".to_owned()))?;
     if endpoint.uri().port_u16().is_none() {
@@ -75,7 +75,7 @@ async fn open(
     let material = identities.current();
     let failed = |err: io::Error| ConnectError::from_io(address, &err);
     let tcp = identities.net().connect(address).await.map_err(failed)?;
-    // Not sent: the identity in the server's certificate is what counts.
+    // The server name is not sent; only the identity in the server's certificate counts.
     let mut stream = TlsConnector::from(Arc::clone(&material.client)).connect(server, tcp).await.map_err(failed)?;
     await_acceptance(&mut stream).await.map_err(failed)?;
     let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());

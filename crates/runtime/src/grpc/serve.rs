@@ -22,7 +22,7 @@ use crate::tls::Identities;
 
 /// Verified connections that the server has not taken up yet.
 const ACCEPTED_MAX: usize = 64;
-/// For connections that were cut to be gone.
+/// How long to wait for cut connections to close.
 const CUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]

@@ -18,7 +18,7 @@ pub enum Check {
     Ready,
 }
 
-/// For a program that does nothing but ask: says the answer, and ends with 0 for yes and 1 for no.
+/// Prints the answer, and returns exit code 0 for yes and 1 for no.
 pub async fn run(address: &str, check: Check) -> ExitCode {
     match ask(address, check).await {
         Ok(said) => {
@@ -32,7 +32,7 @@ pub async fn run(address: &str, check: Check) -> ExitCode {
     }
 }
 
-/// What the program says, in one line; as an error if it says no, or nothing.
+/// Returns the program's one-line answer. A negative or missing answer is an error.
 pub async fn ask(address: &str, check: Check) -> Result<String, String> {
     match timeout(WITHIN, answer(address, check)).await {
         Ok(Ok(answer)) => read(&answer),

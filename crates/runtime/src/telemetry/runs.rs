@@ -1,7 +1,7 @@
 //! The trace of a run, from the command to each call outside.
 //!
-//! Its ids follow from the names of the mesh, the run and the step. So every program that takes part knows them without being told,
-//! a new leader continues the trace of the one before, and neither the replicated state nor its hash has anything of it.
+//! A trace's ids are derived from the names of the mesh, the run and the step. So every program can compute them, a new
+//! leader continues the previous leader's trace, and nothing about traces is in the replicated state or its hash.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -20,7 +20,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 /// Which mesh this process belongs to. Two of them may send their spans to one place.
 static MESH: OnceLock<String> = OnceLock::new();
-/// Where spans go that are made afterwards.
+/// The provider for spans that are created after the fact.
 static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 
 thread_local! {
@@ -33,11 +33,11 @@ thread_local! {
 pub enum Place<'a> {
     Run(&'a RunId),
     Step(&'a RunId, &'a StepId),
-    /// An attempt at a step: what an agent does is below it.
+    /// An attempt at a step. The agent's spans are its children.
     Intent(&'a RunId, IntentSeq),
 }
 
-/// Something that is over, as the replicated state has it.
+/// A finished span, built from the replicated state.
 #[derive(Clone, Debug)]
 pub struct Past<'a> {
     pub place: Place<'a>,
@@ -50,7 +50,7 @@ pub struct Past<'a> {
     pub failed: Option<String>,
 }
 
-/// The first mesh that is named counts.
+/// Sets the mesh's name. Only the first call has an effect.
 pub fn of_mesh(mesh: &str) {
     let _ = MESH.set(mesh.to_owned());
 }
@@ -64,7 +64,7 @@ pub fn are_exported() -> bool {
     PROVIDER.get().is_some()
 }
 
-/// Puts a new span there. Fails where spans are not exported: then there is nothing to connect.
+/// Makes `place` the parent of a new span. Does nothing if spans are not exported.
 pub fn join(span: &Span, place: &Place<'_>) {
     let _ = span.set_parent(context(place));
 }
@@ -113,7 +113,7 @@ fn id<const N: usize>(of: &str) -> [u8; N] {
     hash.first_chunk().copied().unwrap_or([1; N])
 }
 
-/// Random, unless the next span has a place.
+/// Generates random ids, unless the next span has a place in a run's trace.
 #[derive(Debug, Default)]
 pub(super) struct Ids(RandomIdGenerator);
 

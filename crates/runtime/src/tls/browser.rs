@@ -1,4 +1,4 @@
-//! TLS for browsers: they show a client certificate of the mesh, or none.
+//! TLS for browsers, for which a client certificate of the mesh is optional.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +20,7 @@ pub struct Pair {
     pub key: PathBuf,
 }
 
-/// The settings of a listener for browsers, kept equal to the files.
+/// The settings of a listener for browsers, kept in sync with the files.
 #[derive(Debug)]
 pub struct BrowserTls {
     files: TlsFiles,
@@ -29,7 +29,7 @@ pub struct BrowserTls {
 }
 
 impl BrowserTls {
-    /// `pair`: None, and the listener shows the process's own certificate.
+    /// Without `pair`, the listener presents the process's own certificate.
     pub fn load(identities: &Identities, pair: Option<&Pair>) -> Result<Self, TlsError> {
         let mut files = identities.files().clone();
         if let Some(pair) = pair {

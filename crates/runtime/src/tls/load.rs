@@ -72,7 +72,8 @@ pub(super) fn read(files: &TlsFiles, mesh: &str, denials: &Arc<Denials>) -> Resu
     Ok(Material { subject, authority_not_after, server: Arc::new(server), client: Arc::new(client), contents })
 }
 
-/// Of the chain the first to end counts; of the trusted roots the last, since several stand there while one is replaced.
+/// When the authorities expire. In the chain the earliest expiry counts; among the trusted roots the latest, because
+/// several are listed while one is being replaced.
 fn authority_end(chain: &[CertificateDer<'_>], contents: &Contents) -> Timestamp {
     let issuing = chain.iter().skip(1).filter_map(|one| not_after(one));
     let roots = CertificateDer::pem_slice_iter(&contents.authorities).filter_map(Result::ok);
@@ -160,8 +161,8 @@ fn server_settings(
     Ok(config)
 }
 
-/// For browsers: HTTP/1.1, and a client certificate is welcome but not needed. `files`: the pair may be of another authority
-/// than ours, which browsers know.
+/// The TLS settings for browsers: HTTP/1.1, with an optional client certificate. The pair in `files` may come from
+/// another authority, one that browsers trust.
 pub(super) fn browser_settings(files: &TlsFiles, mesh: &str) -> Result<ServerConfig, TlsError> {
     let contents = contents(files)?;
     let chain = certificates("certificate", &files.certificate, &contents.certificate, CHAIN_MAX)?;

@@ -20,7 +20,7 @@ pub(crate) fn agent(name: &str) -> ServerName<'static> {
         text.extend(label.iter().map(|byte| format!("{byte:02x}")));
         text.push('.');
     }
-    // What is too long for a DNS name is the name of no agent either.
+    // A name that is too long for DNS cannot be an agent's name either.
     ServerName::try_from(text + AGENTS).unwrap_or_else(|_| ServerName::try_from(AGENTS).expect("a DNS label"))
 }
 

@@ -1,7 +1,7 @@
-//! A certificate is accepted when an authority of ours signed it, it is valid now, and its identity is of our mesh;
-//! a server must also be a coordinator or the very agent that was asked for, and not be denied. A denied client is let in
-//! and told so with each call: an alert could not say why. Host names do not count: addresses change,
-//! identities do not.
+//! A certificate is accepted when an authority of ours signed it, it is valid now, and its identity is of our mesh; a
+//! server must also be a coordinator or the very agent that was asked for, and not be denied. A denied client may
+//! connect, and each of its calls is refused with the reason, which a TLS alert could not give. Host names do not
+//! count: addresses change, identities do not.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl ClientVerifier {
         Ok(Self { chain, mesh: mesh.to_owned(), is_needed: true })
     }
 
-    /// Verifies a certificate that is shown, and lets those in who show none.
+    /// Verifies a client's certificate if it presents one, and also admits clients without one.
     pub fn optional(self) -> Self {
         Self { is_needed: false, ..self }
     }
@@ -140,7 +140,8 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Who was asked for must answer. Two agents that advertise one address must not count as two, so the name is looked at.
+/// Checks that the server is the one that was asked for. An agent's name is compared too, so that one agent cannot
+/// answer for two that advertise the same address.
 fn wanted(found: Identity, name: &ServerName<'_>) -> Result<(), IdentityError> {
     let expected = if *name == names::coordinator() { Role::Coordinator } else { Role::Agent };
     if found.role != expected {
