@@ -1,4 +1,4 @@
-//! How long a plan will take: as long as its steps took in an earlier run, and else at most as long as they may.
+//! Estimates a plan's duration from an earlier run of its steps, or else from their time limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use mesh_core::run::{Run, WorkState};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// Each step as it was in this run.
+    /// Each step is assumed to take as long as in this run.
     AsIn { run: RunId, took: Duration },
-    /// The time limits of the steps that wait for one another.
+    /// The sum of the time limits along the longest chain of steps.
     AtMost(Duration),
 }
 
@@ -31,12 +31,12 @@ pub fn took(run: &Run, step: &StepId) -> Option<Duration> {
     (work.state == WorkState::Done).then(|| end.since(start))
 }
 
-/// The service has moved before its clients have.
+/// The steps up to the end of the move. Steps that only follow the clients are left out.
 fn awaited(plan: &Plan) -> impl Iterator<Item = &Step> {
     plan.steps.iter().filter(|step| !plan.follows_move(step))
 }
 
-/// The longest way through the steps; none if the length of one is not known.
+/// The duration of the longest chain of steps; `None` if the duration of a step is unknown.
 pub fn critical_path(plan: &Plan, length: impl Fn(&Step) -> Option<Duration>) -> Option<Duration> {
     let mut ends: BTreeMap<&StepId, Duration> = BTreeMap::new();
     for step in awaited(plan) {

@@ -1,4 +1,4 @@
-//! What the mesh makes of a service.
+//! The mesh's judgement of a service.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json as value};
 
 use crate::json as shapes;
 
-/// The judgement that a run came of; none if a person asked for it.
+/// The judgement that started a run; `None` if a person started it.
 pub fn cause(run: &Run) -> Option<&JudgementRecord> {
     match &run.cause {
         Cause::Asked | Cause::DespiteFreeze { .. } => None,

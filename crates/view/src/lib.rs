@@ -36,7 +36,7 @@ where
     C::try_from(message).map_err(Unreadable::of)
 }
 
-/// Each of a list, checked.
+/// Converts and checks each message of a list.
 pub fn all<W, C>(messages: Vec<W>) -> Result<Vec<C>, Unreadable>
 where
     C: TryFrom<W>,

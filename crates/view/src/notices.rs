@@ -1,4 +1,4 @@
-//! Who was notified of what through which channel, and what came of it.
+//! Who was notified of what through which channel, and with what result.
 
 use mesh_core::attention::Kind;
 use mesh_core::fleet::Service;
@@ -49,7 +49,7 @@ impl State {
     }
 }
 
-/// Of these services, newest first.
+/// The notices of the wanted services, newest first.
 pub fn all(view: &View, wanted: &dyn Fn(&ServiceId) -> bool) -> Vec<Line> {
     let services = view.services.iter().filter(|(id, _)| wanted(id));
     let mut all: Vec<Line> = services.flat_map(|(_, service)| lines(service, |_| true)).collect();
@@ -74,14 +74,14 @@ pub fn json(lines: &[Line]) -> Value {
     json!({ "notices": lines, "unknown": unknown(lines), "marked": marked(lines) })
 }
 
-/// Of one service, without events of AWS Health.
+/// The notices of one service, without AWS Health events.
 pub fn lines(service: &Service, wanted: impl Fn(Kind) -> bool) -> Vec<Line> {
     let episodes = service.episodes.iter().filter(|(kind, _)| wanted(**kind));
     let noted = episodes.map(|(kind, episode)| Noted { service, kind: *kind, event: None, episode });
     noted.flat_map(of_episode).collect()
 }
 
-/// The end of an alert is no notice of its own.
+/// The lines of one episode. The end of an alert is not listed as a separate notice.
 fn of_episode(noted: Noted<'_>) -> Vec<Line> {
     let told = noted.episode.told.iter().filter(|(step, _)| !notice::is_end(step));
     told.map(|(step, telling)| line(&noted, step, telling)).collect()
@@ -115,7 +115,7 @@ fn result(telling: &Telling) -> (State, String) {
     }
 }
 
-/// Of AWS Health, by the channels of these services.
+/// The notices of AWS Health events that go to the wanted services' channels.
 fn of_aws<'v>(view: &'v View, wanted: &'v dyn Fn(&ServiceId) -> bool) -> impl Iterator<Item = Line> + 'v {
     view.aws_events.iter().flat_map(move |(id, event)| {
         let notes = event.notes.iter().filter(|(service, _)| wanted(service));

@@ -10,19 +10,19 @@ use mesh_core::time::Timestamp;
 
 use crate::expected::{critical_path, took};
 
-/// Of fewer runs nobody can say what is unusual.
+/// The minimum number of earlier runs needed to call a step unusually slow.
 const SLOW_NEEDS: usize = 4;
 
-/// Of each step the times that it took, the shortest first.
+/// The past durations of each step, shortest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pace(BTreeMap<StepId, Vec<Duration>>);
 
-/// What is left of a run.
+/// The estimated remaining time of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// If no step takes longer than usual from here on.
+    /// The estimate if no remaining step takes longer than usual.
     Usually(Duration),
-    /// The time limits of the steps that wait for one another: one of them has never been done before.
+    /// The sum of the time limits along the longest chain of steps, used if a step has never run before.
     AtMost(Duration),
 }
 
@@ -44,15 +44,15 @@ impl Pace {
         times.get(times.len() / 2).copied()
     }
 
-    /// Longer than three quarters of the earlier runs needed?
+    /// Whether the step has taken longer than in three quarters of the earlier runs.
     pub fn is_slow(&self, step: &StepId, taken: Duration) -> bool {
         let times = self.0.get(step).map(Vec::as_slice).unwrap_or_default();
         times.len() >= SLOW_NEEDS
             && times.get(times.len() * 3 / 4).is_some_and(|third_quartile| taken > *third_quartile)
     }
 
-    /// Until the run is done, if no step takes longer than usual from here on. None: it stands still, a step has never been done
-    /// before, or all that is left should have been done by now.
+    /// The time until the run is done, if no remaining step takes longer than usual. `None` if the run is halted, a
+    /// step has never run before, or the estimate has already passed.
     pub fn left(&self, run: &Run, now: Timestamp) -> Option<Duration> {
         if run.state != RunState::Running || run.paused.is_some() {
             return None;
@@ -70,7 +70,7 @@ impl Pace {
     }
 }
 
-/// The longest way through the steps that have not ended; none if the length of one is not known.
+/// The duration of the longest chain of unfinished steps; `None` if the duration of a step is unknown.
 fn remaining(run: &Run, now: Timestamp, length: impl Fn(&Step) -> Option<Duration>) -> Option<Duration> {
     critical_path(&run.plan, |step| {
         let work = &run.steps.get(&step.id)?.forward;

@@ -1,7 +1,8 @@
 //! The pages of a coordinator, as HTML without anything from elsewhere. `maud` escapes whatever is put into them.
 //!
-//! A page is whole as it arrives. Its script only exchanges `<main>` for a newer one, says when none comes, and copies
-//! commands. So that a quiet mesh costs nothing, `<main>` holds nothing that changes with time alone.
+//! A page is complete as delivered. Its script only replaces `<main>` with a newer one, shows when no update arrives,
+//! and copies commands. `<main>` holds nothing that changes only because time passes, so that an idle mesh causes no
+//! updates.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -22,7 +23,7 @@ use crate::text;
 const STYLE: &str = include_str!("page/style.css");
 const SCRIPT: &str = include_str!("page/script.js");
 
-/// What stands around every page.
+/// The data for the frame around every page.
 #[derive(Clone, Debug)]
 pub struct Around {
     pub mesh: String,
@@ -34,7 +35,7 @@ pub struct Around {
     pub known: Known,
 }
 
-/// How good what is shown is.
+/// How reliable the data shown is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
     /// A majority of the coordinators has confirmed it just now.
@@ -79,7 +80,7 @@ pub fn policy() -> String {
     )
 }
 
-/// A page for somebody who is signed in. `main`: of [`content`].
+/// A page for somebody who is signed in. `main` comes from [`content`].
 pub fn whole(around: &Around, title: &str, tab: Tab, main: &str) -> String {
     let body = html! {
         header {
@@ -121,7 +122,7 @@ fn document(title: &str, is_live: bool, body: &Markup) -> String {
     page.into_string()
 }
 
-/// What the script exchanges.
+/// The part of the page that the script replaces on each refresh.
 pub fn content(around: &Around, body: &Markup) -> String {
     html! { (doubt(around)) (body) }.into_string()
 }
@@ -152,7 +153,7 @@ pub(crate) fn command(does: &str, command: &str) -> Markup {
     html! { div.command { p { (does) ":" } pre { code { (command) } } } }
 }
 
-/// A sentence of the mesh. What stands between backticks is a command.
+/// Renders a message of the mesh. Text between backticks is shown as a command.
 pub(crate) fn words(text: &str) -> Markup {
     html! {
         @for (nth, part) in text.split('`').enumerate() {
@@ -161,7 +162,7 @@ pub(crate) fn words(text: &str) -> Markup {
     }
 }
 
-/// `03:12:05 UTC`; of another day with its date.
+/// `03:12:05 UTC`; with the date if it is not today.
 pub fn clock(at: Timestamp, now: Timestamp) -> String {
     let (at, now) = (at.to_string(), now.to_string());
     match (at.split_once(' '), now.split_once(' ')) {

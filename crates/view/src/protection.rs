@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use crate::text;
 
-/// What the leader last found, and when.
+/// The result and time of the leader's last check of the standbys.
 #[derive(Clone, Debug)]
 pub struct Looked {
     pub protection: Protection,
     pub at: Timestamp,
 }
 
-/// What is known now. A single bad look is no more than a reason to look again.
+/// The current protection status. A single bad result only triggers another check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
     Protected {
@@ -26,7 +26,7 @@ pub enum Known {
     Unprotected {
         since: Timestamp,
     },
-    /// Never to be taken for protected.
+    /// Protection is unknown, which must never be treated as protected.
     Unknown {
         because: String,
     },

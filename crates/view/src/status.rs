@@ -31,19 +31,19 @@ pub struct View {
     pub agents: Vec<v1::AgentStatus>,
     pub membership: v1::Membership,
     pub signals: Vec<Signal>,
-    /// Signals of more agents than are shown.
+    /// The number of signals that were left out of the answer.
     pub signals_left_out: u32,
-    /// What the leader makes of each service, in short.
+    /// The leader's judgement of each service, shortened.
     pub judgements: BTreeMap<ServiceId, JudgementRecord>,
     /// Whether a standby of each service could take over, by the leader's last look.
     pub looked: BTreeMap<ServiceId, Looked>,
-    /// Of the whole mesh; it may have expired.
+    /// The freeze of the whole mesh; it may have expired.
     pub freeze: Option<Freeze>,
-    /// What needs a person, most urgent first.
+    /// The items that need a person, most urgent first.
     pub attention: Vec<Item>,
-    /// The runs that have not ended, with what keeps them.
+    /// The runs that have not ended, with what they wait for.
     pub runs: BTreeMap<ServiceId, (RunState, Vec<Wait>)>,
-    /// Of AWS Health, newest first.
+    /// AWS Health events, newest first.
     pub aws_events: Vec<(String, AwsEvent)>,
 }
 
@@ -57,7 +57,7 @@ impl View {
         self.attention.iter().filter(|item| item.service == *service).cloned().collect()
     }
 
-    /// What AWS said of the regions that the service uses, if it may explain what was seen then.
+    /// The AWS Health events in the service's regions that may explain what was observed at `then`.
     pub fn aws_says(&self, service: &Service, then: Timestamp) -> Vec<String> {
         let events: Vec<&AwsEvent> = self.aws_events.iter().map(|(_, event)| event).collect();
         let line = |event: &AwsEvent| {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// Of those whose sessions a fence ended.
+/// Maximum number of applications named among those whose sessions a fence ended.
 const APPLICATIONS_MAX: usize = 4;
 
 /// `350 ms`, `4.2 s`, `5 min`, `2 min 05 s`, `1 h 03 min`.
@@ -116,7 +116,7 @@ pub fn left_behind(left: &LeftBehind) -> String {
     }
 }
 
-/// What was left behind, where it is, and what closes the entry.
+/// Describes the data that was left behind, where it is, and how to close the entry.
 pub fn left_behind_in_full(left: &LeftBehind) -> String {
     let mut out = format!("{}: {}\n", left.run, left_behind(left));
     for copy in &left.copies {
@@ -147,7 +147,7 @@ pub fn clip(text: &str, max: usize) -> String {
     clipped
 }
 
-/// What a look noted in its evidence for people: it stops nothing.
+/// The warnings in a check's evidence. They are for people and stop nothing.
 pub fn warnings(evidence: &str) -> Vec<String> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
     let texts = found.get(WARNINGS).and_then(Value::as_array).into_iter().flatten();
@@ -171,7 +171,7 @@ pub fn ended_clients(evidence: &str) -> Option<String> {
     (all > 0).then(|| format!("{all} sessions ended: {}{more}", named.join(", ")))
 }
 
-/// What people are or were notified of, and who was; a line each, the newest first.
+/// The current and past notices and who was notified, one line each, newest first.
 pub fn episodes(episodes: &Episodes) -> Vec<String> {
     let mut newest: Vec<&Episode> = episodes.values().collect();
     newest.sort_by_key(|episode| std::cmp::Reverse(episode.at));

@@ -1,4 +1,4 @@
-//! How something is, as a shape, a colour and always a word beside them.
+//! A status mark: a shape and a colour, always with a word beside them.
 
 use maud::{Markup, html};
 use mesh_core::decide::Conclusion;

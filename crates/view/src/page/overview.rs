@@ -22,16 +22,16 @@ use crate::text;
 const DETAILED_MAX: usize = 12;
 /// Names in one region: a thousand of them are 50 kB.
 const NAMES_MAX: usize = 1000;
-/// With more, a region has the whole width.
+/// A region with more names than this gets the whole width.
 const NAMES_IN_A_COLUMN: usize = 60;
-/// What is asked of people, in full.
+/// Maximum number of items that need a person and are shown in full.
 const ITEMS_MAX: usize = 20;
 /// Observers that see a check fail, of one service.
 const OBSERVERS_MAX: usize = 6;
 /// Longest reason of one observer.
 const REASON_MAX: usize = 160;
 
-/// What else the page shows, beside the status.
+/// The data that the page shows besides the status.
 #[derive(Debug, Default)]
 pub struct Beside {
     /// The runs that are going.
@@ -133,7 +133,7 @@ fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>) -> Markup {
 
 fn needs(view: &View) -> Markup {
     let down: Vec<Markup> = view.services.iter().filter_map(|(id, service)| move_it(view, id, service)).collect();
-    // What is down comes before a standby that is not ready, or a drill that is due.
+    // Outages are listed before a standby that is not ready or a drill that is due.
     let (urgent, later): (Vec<&Item>, Vec<&Item>) = view.attention.iter().partition(|item| item.kind <= Kind::Down);
     let needed = |items: Vec<&Item>| items.into_iter().map(|item| need(item, view.now)).collect::<Vec<_>>();
     let all = [needed(urgent), down, needed(later)].concat();
@@ -294,7 +294,7 @@ fn failing(signals: &[&Signal], now: Timestamp) -> Markup {
 /// A coordinator that lives has answered a heartbeat within this time.
 const HEARD_WITHIN_MS: u64 = 5_000;
 
-/// Only a leader knows.
+/// Whether a member has missed its heartbeats. Only the leader has this information.
 fn is_silent(member: &v1::Member) -> bool {
     member.last_heard_ms_ago.is_some_and(|ms| ms > HEARD_WITHIN_MS)
 }

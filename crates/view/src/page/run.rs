@@ -1,4 +1,4 @@
-//! A run: its steps as a graph over time, what keeps it, what it needs, and how long it will still take.
+//! A run: its steps as a graph over time, what it waits for, what it needs, and how long it will still take.
 
 use maud::{Markup, html};
 use mesh_core::attention::{Item, Wait};
@@ -14,7 +14,7 @@ use crate::text;
 
 /// Width of the graph, in its own units.
 const GRAPH_WIDTH: u64 = 1000;
-/// What is still to be seen of a step that took no time.
+/// The minimum width of a bar, so that a step that took no time is still visible.
 const BAR_MIN: u64 = 6;
 /// Longest reason of one step.
 const REASON_MAX: usize = 400;
@@ -26,7 +26,7 @@ const TIMELINE_MAX: usize = 300;
 pub struct Going {
     pub run: Run,
     pub waits: Vec<Wait>,
-    /// What it needs of people.
+    /// The items of this run that need a person.
     pub attention: Vec<Item>,
     /// None: it stands still, has moved its service, or has ended.
     pub left: Option<Left>,
@@ -129,7 +129,7 @@ fn progress(seen: &Going, now: Timestamp) -> Markup {
     }
 }
 
-/// Several steps may wait for the same.
+/// The reasons for waiting, without repeats: several steps may wait for the same thing.
 fn sentences(seen: &Going, now: Timestamp) -> Vec<String> {
     let mut sentences: Vec<String> = seen.waits.iter().map(|wait| wait.sentence(&seen.run.id, now)).collect();
     sentences.dedup();

@@ -18,7 +18,7 @@ use crate::text;
 const SIGNALS_MAX: usize = 200;
 const REASON_MAX: usize = 300;
 
-/// `judged`: what the leader makes of it now, with every rule; none without a quorum.
+/// `judged` is the leader's current judgement, with every rule; `None` without a quorum.
 pub fn service(
     view: &View,
     id: &ServiceId,

@@ -19,7 +19,7 @@ pub fn enter(mesh: &str, person: &str, token: &str) -> String {
     document(&format!("Sign in · mesh {mesh}"), false, &body)
 }
 
-/// `reason`: why what was shown does not help any more.
+/// `reason` says why the visitor's link or session is no longer valid.
 pub fn signed_out(mesh: &str, reason: &str) -> String {
     let body = html! {
         main.alone-page {
