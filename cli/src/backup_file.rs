@@ -19,10 +19,10 @@ use v1::snapshot_record::Record;
 use crate::commands::audit::read_length;
 
 const CHECKSUM_BYTES: u64 = 32;
-/// As a coordinator reads it.
+/// The format version, the same as a coordinator's.
 const FORMAT: u32 = 3;
 const BLOCK_BYTES: usize = 1024 * 1024;
-/// Of one record: the largest run that the core can hold.
+/// Maximum size of one record: the largest run that the core can hold.
 const RECORD_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Contents {
     pub members: Vec<(u64, String)>,
 }
 
-/// What is in the file, or what is wrong with it.
+/// Verifies a backup file and returns a summary of its contents.
 pub fn verify(path: &Path) -> Result<Contents, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
     let length = file.metadata().map_err(|error| error.to_string())?.len();
@@ -87,7 +87,7 @@ fn checksum(reader: &mut impl Read, body: u64) -> Result<Hash32, String> {
     }
 }
 
-/// The history in it begins at the beginning.
+/// Whether the file's history starts with the first record.
 fn is_whole(header: &v1::SnapshotHeader) -> bool {
     let beginning = v1::ChainPoint { segments: 0, records: 0, index: 0, hash: GENESIS.0.to_vec() };
     header.base.as_ref().is_none_or(|base| *base == beginning)
@@ -112,7 +112,7 @@ fn described(header: &v1::SnapshotHeader) -> Result<Contents, String> {
     })
 }
 
-/// Everything is decoded as a coordinator would: what it could not read is found here, not at three in the morning.
+/// Decodes a record as a coordinator would, so that unreadable data is found now and not during a restore.
 fn count(contents: &mut Contents, record: Record, state_hash: &mut Vec<u8>) -> Result<(), String> {
     let text = |error: mesh_proto::DecodeError| error.to_string();
     match record {

@@ -1,5 +1,5 @@
-//! Are buckets and tables as the manifest says? Each function turns an answer of AWS into a finding, with the command that mends it.
-//! What could not be looked at is unknown, never wrong and never right.
+//! Are buckets and tables as the manifest says? Each function turns an answer of AWS into a finding, with the command
+//! that fixes it. Anything that could not be read is reported as unknown, not as wrong or right.
 
 use mesh_copy::CallError;
 use mesh_copy::inspect::{Arrival, Blocked, Described, Missing, Rule};
@@ -8,7 +8,7 @@ use mesh_core::survey::Finding;
 
 use crate::render::text;
 
-/// What AWS says of a thing that does not exist.
+/// The error codes with which AWS reports that a resource does not exist.
 const NONE: [&str; 3] = ["NoSuchBucket", "NotFound", "ResourceNotFoundException"];
 
 /// A bucket or a table, for people and for commands.
@@ -26,7 +26,7 @@ impl Named<'_> {
         format!("{} {} {what}", self.kind, self.name).trim_end().to_owned()
     }
 
-    /// Nobody knows, except where AWS says that there is no such thing.
+    /// The finding for a failed call: a problem if AWS says that the resource does not exist, otherwise unknown.
     pub fn failed(&self, what: &str, error: &CallError) -> Finding {
         if NONE.contains(&error.code()) {
             return Finding::problem(self.subject(what), format!("there is no such {}", self.kind), self.deploy);
@@ -34,7 +34,7 @@ impl Named<'_> {
         unknown(self.subject(what), error)
     }
 
-    /// A bucket's name is the same in every region: one in the wrong place answers, too.
+    /// Checks the bucket's region. Bucket names are global, so a bucket in the wrong region answers too.
     pub fn place(&self, found: &RegionId) -> Option<Finding> {
         let text = format!("is in {found}, not in {}", self.region);
         (found != self.region).then(|| Finding::problem(self.subject(""), text, self.deploy))
@@ -103,7 +103,7 @@ impl Named<'_> {
         })
     }
 
-    /// A rule is only for what is written after it.
+    /// Checks for older objects that the replica lacks. A replication rule applies only to objects written after it.
     pub fn older_objects(&self, answer: Result<Missing, CallError>, replica: &str) -> Finding {
         let what = "older objects";
         match answer {
@@ -186,10 +186,10 @@ impl Named<'_> {
     }
 }
 
-/// Right, or what is wrong and what mends it.
+/// The finding's text, or the problem and its remedy.
 type Verdict = Result<String, (String, String)>;
 
-/// Denied, throttled or not answered: that says nothing about the thing itself.
+/// The finding for a call that was denied, throttled or not answered, which says nothing about the resource.
 pub fn unknown(subject: impl Into<String>, error: &CallError) -> Finding {
     let mend = match error.missing_permission() {
         Some(permission) => format!("your credentials need the permission {permission}"),

@@ -1,4 +1,4 @@
-//! The commands. Each asks the mesh, prints, and says with which exit code.
+//! The commands. Each asks the mesh, prints, and returns an exit code.
 
 pub mod agents;
 pub mod arm;
@@ -59,7 +59,7 @@ use crate::profile;
 pub struct Context {
     pub output: Output,
     pub profile: Option<PathBuf>,
-    /// For one call to be answered by any coordinator, if a person chose a limit.
+    /// The time limit for one call to any coordinator, if a person set one.
     pub timeout: Option<Duration>,
 }
 
@@ -71,7 +71,7 @@ impl Context {
     }
 }
 
-/// Where a command that needs no mesh notes how far it is.
+/// The directory in which a command that needs no mesh stores its progress.
 fn state_dir(command: &str, place: &str) -> Result<PathBuf, Failure> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let state = state.or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state")));

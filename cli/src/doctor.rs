@@ -1,4 +1,5 @@
-//! What is missing or wrong, from the ground up. Each part turns what was seen into findings and asks nothing itself.
+//! Finds what is missing or wrong, starting with the basics. Each part turns observations into findings and makes no
+//! requests itself.
 
 use mesh_core::survey::{Answer, Finding, Level};
 use serde_json::{Value, json};
@@ -25,7 +26,7 @@ impl Part {
     }
 }
 
-/// All parts, in the order in which they should be mended.
+/// All parts, in the order in which they should be fixed.
 #[derive(Default)]
 pub struct Report {
     pub parts: Vec<Part>,
@@ -109,7 +110,8 @@ impl Report {
             return "Nothing is missing or wrong.".to_owned();
         }
         let in_the_way = || self.all().filter(|finding| finding.level.stands_in_the_way() && !finding.mend.is_empty());
-        // Clients reach the closed region now; a standby is needed only for the next failover.
+        // A wrong name comes first, because clients are reaching the closed region now; a standby matters only for the
+        // next failover.
         let strays = |finding: &&Finding| finding.mend.contains("meshctl traffic repair");
         let first = in_the_way().find(strays).or_else(|| in_the_way().next());
         let next = first.map(|finding| format!("\nFirst, {}: {}", finding.subject, finding.mend)).unwrap_or_default();
@@ -122,7 +124,7 @@ pub fn as_json(finding: &Finding) -> Value {
     json!({ "level": level.as_str(), "subject": subject, "text": text, "mend": mend })
 }
 
-/// One finding with what mends it.
+/// One finding with its remedy.
 pub fn line(finding: &Finding, paint: Paint) -> String {
     let mut out = format!("  {} {}: {}\n", mark(finding.level, paint), finding.subject, finding.text);
     if !finding.mend.is_empty() && finding.level != Level::Ok {
@@ -140,7 +142,7 @@ fn mark(level: Level, paint: Paint) -> String {
     }
 }
 
-/// What agents found, theirs first who could not be asked.
+/// The agents' findings, including one for each agent that could not be asked.
 pub fn of_survey(answers: Vec<Surveyed>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for Surveyed { region, agent, answer } in answers {

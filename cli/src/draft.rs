@@ -1,5 +1,5 @@
-//! A manifest from what exists. What cannot be known is left as a blank, `<what belongs here>`, which no manifest with
-//! one left is valid; whatever was decided where something else was possible is said in a comment.
+//! Drafts a manifest from existing resources. Unknown values are left as blanks, `<what belongs here>`, and a manifest
+//! with a blank is invalid. Every choice among alternatives is explained in a comment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ mod traffic;
 
 pub use place::{Place, PlaceError, is_exchanged, place};
 
-/// What is drafted from.
+/// The input for a draft.
 pub struct Seen<'a> {
     pub service: &'a ServiceId,
     /// Resources that a person named as the service's.
@@ -90,7 +90,7 @@ fn head(pair: &Pair<'_>, writer: &str) -> String {
     )
 }
 
-/// What could not be seen is said where it is missed.
+/// A comment for the draft that lists what could not be read.
 fn gaps(seen: &Seen<'_>) -> String {
     let mut out = String::new();
     let gaps = seen.inventories.values().flat_map(Inventory::all_gaps);

@@ -65,7 +65,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// What a gRPC status means for the caller's exit code.
+/// Maps a gRPC status to an exit code.
 pub fn exit_of(code: Code) -> Exit {
     match code {
         Code::Ok => Exit::Ok,
@@ -93,7 +93,7 @@ impl From<Status> for Failure {
         let exit = exit_of(status.code());
         let said = if status.message().is_empty() { status.code().description() } else { status.message() };
         let failure = Self::new(exit, said);
-        // A coordinator that says itself what to do knows better.
+        // Add no hint if the coordinator's message already names a command.
         if said.contains("`meshctl ") {
             return failure;
         }

@@ -14,7 +14,8 @@ mod operations;
 /// Characters without white space that a managed policy may have (IAM user guide, "IAM and AWS STS quotas").
 pub const POLICY_CHARACTERS_MAX: usize = 6_144;
 
-/// `protect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. So much of it always stays.
+/// `protect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of the
+/// name are always kept.
 const NAME_KEPT: usize = 40;
 
 /// Who the policy is for.
@@ -24,7 +25,7 @@ pub struct Holder<'a> {
     pub account: &'a str,
 }
 
-/// What may be done to which resources, by the name of the statement.
+/// The allowed actions and their resources, by the name of the statement.
 #[derive(Default)]
 struct Grants {
     /// `Describe…` and `Get…` of everything in a region: AWS knows no narrower permission for most of them.
@@ -128,7 +129,7 @@ impl Grants {
             match check.probe {
                 Probe::Cloudwatch { .. } => self.look_elsewhere(&["cloudwatch:GetMetricData"]),
                 Probe::Alarm { .. } => self.look_elsewhere(&["cloudwatch:DescribeAlarms"]),
-                // What it needs comes with the resource.
+                // The permissions for `aws-status` are granted with the resource.
                 Probe::AwsStatus { .. }
                 | Probe::Http { .. }
                 | Probe::Tcp { .. }
@@ -163,7 +164,7 @@ impl Grants {
                     "route53:GetHealthCheckStatus",
                     "route53:ListHealthChecks",
                 ]),
-                // Their servers are none of AWS.
+                // These name servers are not AWS services, so they need no permission.
                 Steer::Rfc2136 | Steer::MeshDns => continue,
             }
             // doctor looks for the table of a DNS controller that would put the names back.
@@ -235,7 +236,8 @@ impl Grants {
     }
 }
 
-/// The beginning of an instance's name. RDS takes capitals in a name and keeps it without; IAM compares letter by letter.
+/// The beginning of an instance's name. It is in lower case, as RDS stores it, because IAM's comparison is
+/// case-sensitive.
 fn kept(instance: &str) -> String {
     instance.to_lowercase().chars().take(NAME_KEPT).collect()
 }
@@ -246,7 +248,7 @@ fn normalized(record: &str) -> String {
     record.replace('*', "\\052")
 }
 
-/// What IAM counts of a document.
+/// The size of a policy as IAM counts it, without whitespace.
 pub fn characters(policy: &Value) -> usize {
     policy.to_string().chars().filter(|character| !character.is_whitespace()).count()
 }

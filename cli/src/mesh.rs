@@ -69,12 +69,12 @@ pub struct StepCheck {
     pub agent: String,
 }
 
-/// What a person says that a start is to pass over.
+/// The obstacles that a person chooses to override when starting a run.
 #[derive(Clone, Copy, Default)]
 pub struct Despite<'a> {
     /// Overrides of safety rules.
     pub approvals: &'a [Approval],
-    /// Why, though the service is frozen.
+    /// The reason for starting although the service is frozen.
     pub freeze: Option<&'a str>,
 }
 
@@ -96,7 +96,7 @@ pub struct Seen {
     pub run: Run,
     /// Why steps make no progress.
     pub waits: Vec<Wait>,
-    /// What it needs of people.
+    /// The items of this run that need a person.
     pub attention: Vec<Item>,
     /// The mesh's time.
     pub now: Timestamp,
@@ -269,7 +269,7 @@ impl Mesh {
         Ok(answer.await?.version)
     }
 
-    /// The run, and whether it was going already.
+    /// Starts a run. Returns its id, and whether it was already running.
     pub async fn start_run(&self, plan: &Plan, hash: &Hash32, despite: &Despite<'_>) -> Result<(RunId, bool), Failure> {
         let request = v1::StartRunRequest {
             plan: Some(plan.into()),
@@ -317,7 +317,7 @@ impl Mesh {
         self.see(run).await.map(|seen| seen.run)
     }
 
-    /// The run with what keeps it.
+    /// The run, with what it waits for.
     pub async fn see(&self, run: &RunId) -> Result<Seen, Failure> {
         let request = v1::GetRunRequest { run: run.to_string() };
         let answer = self.call(|mut client| {
@@ -362,12 +362,12 @@ impl Mesh {
         answer.keys.into_iter().map(named).collect()
     }
 
-    /// Lets the mesh change things outside for a service, or no longer.
+    /// Allows or forbids the mesh to change a service's resources.
     pub async fn set_armed(&self, service: &ServiceId, armed: bool) -> Result<(), Failure> {
         self.arm(v1::SetArmedRequest { service: service.to_string(), armed, ..Default::default() }).await
     }
 
-    /// Says which region writes. Unless it is to be `despite_problems`, agents look at the databases first.
+    /// Names the region that writes. Without `despite_problems`, agents check the databases first.
     pub async fn name_writer(
         &self,
         service: &ServiceId,
@@ -488,7 +488,7 @@ impl Mesh {
                     let answer = answer.into_inner();
                     return Ok((answer.url, Duration::from_millis(answer.valid_ms)));
                 }
-                // Its configuration has no page. Another one's may.
+                // This coordinator serves no web page, but another may.
                 Err(CallError::Refused { address, status }) if status.code() == Code::FailedPrecondition => {
                     tried.push(address);
                     let next = self.client.addresses().find(|next| !tried.iter().any(|known| known == next));
@@ -569,7 +569,7 @@ fn planned(planned: v1::PlannedService) -> Result<Planned, Failure> {
     let plan: Plan = present(planned.plan, "plan")?;
     let hash = <[u8; 32]>::try_from(planned.plan_hash.as_slice()).map(Hash32);
     let hash = hash.map_err(|_| Failure::answer("plan_hash is no SHA-256"))?;
-    // What the operator confirms is what is shown: the hash must be of this very plan.
+    // The operator confirms the plan that is shown, so the hash must belong to exactly this plan.
     if mesh_proto::plan_hash(&plan) != hash {
         return Err(Failure::answer("the plan does not have the hash it came with"));
     }
@@ -586,7 +586,7 @@ where
     C::try_from(message).map_err(Failure::answer)
 }
 
-/// What a call that did not succeed means to the operator.
+/// Turns a failed call into an error for the operator.
 pub fn call_failure(error: CallError) -> Failure {
     match error {
         CallError::Refused { status, .. } => Failure::from(status),

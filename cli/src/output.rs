@@ -8,18 +8,18 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::render::fold::fold;
 
-/// Where there is no terminal to ask.
+/// The width if there is no terminal.
 const WIDTH_DEFAULT: usize = 80;
 /// Nothing is laid out for less.
 const WIDTH_MIN: usize = 30;
-/// What a shell reports of a program that SIGPIPE has ended (128 + 13).
+/// The exit status that a shell reports for a program ended by SIGPIPE (128 + 13).
 const CLOSED_PIPE: i32 = 141;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Output {
     pub json: bool,
     pub paint: Paint,
-    /// Are long sentences broken? Not in a pipe or a log, where somebody searches for them.
+    /// Whether long lines are wrapped. They are not in a pipe or a log, where people search for them.
     folds: Folds,
 }
 
@@ -29,7 +29,7 @@ struct Folds {
     stderr: bool,
 }
 
-/// How text looks: ANSI colours or none, and how many columns there are for a line.
+/// Text style: whether to use ANSI colours, and the width of a line in columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Paint {
     pub on: bool,
@@ -109,7 +109,7 @@ impl Output {
         put(&mut std::io::stderr().lock(), &text);
     }
 
-    /// What went wrong, for a person; with `--json` also as a value on stdout.
+    /// Prints a failure for a person; with `--json` also as a value on stdout.
     pub fn failure(&self, failure: &Failure) {
         self.note(&format!("{} {failure}", self.paint.red("error:")));
         if let Some(hint) = &failure.hint {

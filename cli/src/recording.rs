@@ -1,7 +1,7 @@
-//! What a mesh saw of one service, moment by moment: JSON lines that `record` writes and `replay` reads.
+//! A recording of one service's signals and state over time: JSON lines that `record` writes and `replay` reads.
 //!
-//! A leader keeps what it sees in memory only, so this is what it says when it is asked, once a second: the newest signals,
-//! who was heard when, and its judgement, whose views say since when each observer's failures count.
+//! A leader keeps observations only in memory, so a recording holds its answers to a request each second: the newest
+//! signals, when each agent was heard, and its judgement, whose views show from when each observer's failures count.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -19,7 +19,8 @@ use mesh_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub const FORMAT: &str = "mesh-recording/1";
-/// One moment: 8,192 signals of the longest text would be more, and is no recording of one service.
+/// Maximum size of one moment. Only 8,192 signals with the longest text would exceed it, which one service does not
+/// have.
 pub const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Earlier measurements of lag that are kept of one observer, as a coordinator does.
 const LAGS_MAX: usize = 64;
@@ -31,7 +32,7 @@ pub struct Moment {
     pub format: String,
     /// The leader's time.
     pub at: Timestamp,
-    /// Only when it is another than the moment before.
+    /// Present only if it differs from the previous moment's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<State>,
     pub agents: Vec<Heard>,
@@ -39,12 +40,12 @@ pub struct Moment {
     pub judgement: JudgementRecord,
 }
 
-/// What is replicated of the service and matters to a judgement.
+/// The part of a service's replicated state that a judgement depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
     pub manifest: Manifest,
     pub applied_at: Timestamp,
-    /// Of older recordings: the epoch.
+    /// The Unix epoch in older recordings, which lack this field.
     #[serde(default)]
     pub checks_since: Timestamp,
     pub active: RegionId,
@@ -53,9 +54,9 @@ pub struct State {
     pub automatic_at: Option<Timestamp>,
     pub acknowledged_at: Option<Timestamp>,
     pub freeze: Option<Freeze>,
-    /// Of the whole mesh.
+    /// The freeze of the whole mesh.
     pub mesh_freeze: Option<Freeze>,
-    /// What people had been notified of.
+    /// The notices that people had received.
     #[serde(default)]
     pub episodes: Episodes,
     #[serde(default)]
@@ -127,7 +128,7 @@ impl State {
     }
 }
 
-/// Evidence of one moment after the other. Lags of earlier moments stay known, as with a leader.
+/// Builds the evidence for successive moments. Lags of earlier moments are kept, as a leader keeps them.
 #[derive(Default)]
 pub struct Eyes {
     lags: BTreeMap<(AgentId, RegionId, String), VecDeque<Sight>>,
@@ -180,7 +181,7 @@ fn sight(signal: &Signal, view: Option<&View>, at: Timestamp, heard_at: Timestam
         (Reading::Failing { since, .. }, _) => Some(*since),
         _ => None,
     };
-    // By the observer's wall clock: a leader counts ages instead, of which it tells nobody.
+    // Use the observer's wall clock. The leader uses ages instead, but does not report them.
     let observed_at = signal.at.min(at);
     Sight { signal: std::sync::Arc::new(signal.clone()), observed_at, failing_since, heard_at, alternations: 0 }
 }
@@ -190,7 +191,8 @@ fn view<'a>(judgement: &'a JudgementRecord, signal: &Signal) -> Option<&'a View>
     of_region.views.iter().find(|view| view.observer == signal.observer && view.subject == signal.subject)
 }
 
-/// That it doubts itself is in its views; of what, matters to nobody who counts votes.
+/// Reconstructs an observer's self-doubt from its views. The kind of doubt is not recorded and does not affect the
+/// votes.
 fn doubt(judgement: &JudgementRecord, agent: &AgentId) -> Option<Doubt> {
     let mut views = judgement.regions.values().flat_map(|region| &region.views);
     views.any(|view| view.observer == *agent && view.because.starts_with(DOUBTS)).then_some(Doubt::TimersSlip)

@@ -1,5 +1,5 @@
-//! What a run came to, for people who were not there: figures against the objectives, who decided what, and what is still
-//! open. Pure: how it looks is in [`crate::render::report`].
+//! The result of a run, for people who were not there: figures against the objectives, who decided what, and what is
+//! still open. This module is pure; [`crate::render::report`] renders it.
 
 use mesh_core::attention::Item;
 use mesh_core::decide::Conclusion;
@@ -22,15 +22,15 @@ pub struct Report {
     pub run: Run,
     /// The mesh's time when it was made.
     pub at: Timestamp,
-    /// Of the manifest as it is now. None: the service was removed.
+    /// The objectives of the current manifest. `None` if the service was removed.
     pub objectives: Option<Objectives>,
     /// None: the run has moved no database.
     pub standby: Option<Standby>,
-    /// What the service needs of people now, most urgent first.
+    /// The items of the service that need a person now, most urgent first.
     pub open: Vec<Item>,
-    /// What the old region accepted and the new one does not have.
+    /// The writes that the old region accepted and the new one does not have.
     pub left_behind: Option<LeftBehind>,
-    /// Of the run's oldest attempts and lines, how many the answer left out.
+    /// How many of the run's oldest attempts and lines the answer left out.
     pub left_out: u32,
     pub head: Option<AuditHead>,
 }
@@ -91,7 +91,7 @@ impl Report {
         bars
     }
 
-    /// What the steps found and left as it was, each with its step: it stopped nothing, and may need a person now.
+    /// The warnings that the steps reported, each with its step. They stopped nothing, but may need a person now.
     pub fn warnings(&self) -> Vec<String> {
         let of_steps = self.run.plan.steps.iter().filter_map(|step| {
             let outcome = self.run.work(&step.id, Direction::Forward)?.intents.last()?.outcome.as_ref()?;

@@ -26,7 +26,7 @@ struct PrivateFile {
     private_key: String,
 }
 
-/// What is enrolled.
+/// The public key file that is enrolled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublicKeyFile {
@@ -45,7 +45,7 @@ struct ApprovalFile {
     signature: String,
 }
 
-/// A private key in hand.
+/// A loaded private key.
 pub struct Signer {
     pub key: KeyId,
     pub owner: String,

@@ -1,4 +1,4 @@
-//! Terraform, carried out so that it can be killed at any moment: the same command goes on.
+//! Runs Terraform so that it can be killed at any moment; running the same command again continues the work.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -20,9 +20,9 @@ use turn::{Turn, make_private, private};
 mod lock;
 mod turn;
 
-/// For somebody else's change.
+/// How long Terraform waits for someone else's lock.
 const LOCK_TIMEOUT: &str = "-lock-timeout=60s";
-/// Of `plan -detailed-exitcode`.
+/// The exit code of `plan -detailed-exitcode` if there are changes.
 const DIFFERS: i32 = 2;
 const SAID_MAX: u64 = 64 * 1024;
 const LINES_MAX: usize = 20;
@@ -37,7 +37,7 @@ pub struct Terraform {
     pub shows: bool,
 }
 
-/// What `apply` may do.
+/// The changes that `apply` is allowed to make.
 #[derive(Clone, Copy)]
 pub struct Allowed {
     pub delete: bool,
@@ -51,12 +51,12 @@ pub struct Applied {
 }
 
 struct Ended {
-    /// None: it was killed.
+    /// The exit code; `None` if Terraform was killed.
     code: Option<i32>,
     said: String,
 }
 
-/// What `show -json` prints of a plan.
+/// A plan as `show -json` prints it.
 #[derive(Deserialize)]
 struct Planned {
     #[serde(default)]
@@ -75,7 +75,7 @@ struct Change {
 }
 
 impl Terraform {
-    /// `confirm` gets the number of resources. None: nothing differs.
+    /// Applies the configuration. `confirm` gets the number of changed resources. Returns `None` if nothing differs.
     pub async fn apply(
         &self,
         part: &Part,
@@ -158,7 +158,7 @@ impl Terraform {
         self.run(&words(&["force-unlock", "-force", lock]), self.shown()).await?.well("force-unlock")
     }
 
-    /// For commands that change nothing: `apply` has done this already, unless it never ran here.
+    /// Initializes Terraform for read-only commands, unless `apply` has already done that here.
     async fn be_ready(&self) -> Result<(), Failure> {
         if self.home.join("data").is_dir() {
             return Ok(());
@@ -183,7 +183,7 @@ impl Terraform {
         let path = self.home.join(format!("{name}.tfstate"));
         self.run(&words(&["state", "pull"]), into(&path)?).await?.well("state pull")?;
         let text = std::fs::metadata(&path).map_err(|error| Failure::file(&path, "read", &error))?;
-        // Of a new workspace it prints an empty line.
+        // For a new workspace Terraform prints an empty line.
         if text.len() > 1 {
             return Ok(Some(path));
         }
@@ -232,7 +232,7 @@ impl Terraform {
     async fn run(&self, arguments: &[OsString], stdout: Stdio) -> Result<Ended, Failure> {
         let mut command = Command::new(&self.program);
         command.args(arguments).current_dir(&self.directory).stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped());
-        // Data of its own: nobody who works in the directory selects another workspace under it.
+        // Use a separate data directory, so that someone working in the directory cannot switch the workspace.
         command.env("TF_DATA_DIR", self.home.join("data")).env("TF_INPUT", "0").env("TF_IN_AUTOMATION", "1");
         if let Some(workspace) = &self.workspace {
             // These two refuse the variable, or a workspace that does not exist yet.
@@ -284,7 +284,7 @@ async fn heard(pipe: Option<ChildStderr>) -> String {
     let Some(mut pipe) = pipe else { return String::new() };
     let mut said = Vec::new();
     let _ = (&mut pipe).take(SAID_MAX).read_to_end(&mut said).await;
-    // A full pipe would stop it.
+    // Keep reading, because a full pipe would block Terraform.
     let _ = copy(&mut pipe, &mut sink()).await;
     String::from_utf8_lossy(&said).into_owned()
 }

@@ -25,7 +25,7 @@ pub enum When {
 pub struct WhenError;
 
 impl When {
-    /// The first such time after `now`. None: it is over, or never.
+    /// The first such time after `now`. `None` if the time has passed or is "never".
     pub fn after(&self, now: Timestamp) -> Option<Timestamp> {
         let today = UtcDateTime::from_unix_timestamp(i64::try_from(now.as_millis() / 1000).ok()?).ok()?;
         let next = |clock: &Time, is_day: &dyn Fn(Weekday) -> bool| {

@@ -1,5 +1,5 @@
-//! `agents retire`: nothing waits any more for an agent that is gone for good. `agents replace`: another takes its place under its
-//! name.
+//! `agents retire` stops the mesh from waiting for an agent that is gone for good. `agents replace` lets a new agent
+//! take its name.
 
 use mesh_core::ids::AgentId;
 use serde_json::json;

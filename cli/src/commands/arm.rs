@@ -17,9 +17,9 @@ use crate::mesh::Mesh;
 use crate::output::Paint;
 use crate::prompt::confirm;
 
-/// Leases last for a minute at most, and promises that prolong them as long.
+/// Leases last a minute at most, and so do the promises that extend them.
 const ARMED_WITHIN: Duration = Duration::from_secs(180);
-/// Databases that answer are looked at, and closed, sooner.
+/// Reachable databases are checked and closed within this time.
 const CLOSED_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(1);
 
@@ -34,7 +34,8 @@ pub async fn arm(context: &Context, args: &Arm) -> Outcome {
     let of_agents = agents::agents(&mesh.status(false).await?, std::iter::once(&service.manifest));
     found.extend(of_agents.into_iter().filter(|finding| finding.level.stands_in_the_way()));
     let stopping: Vec<&Finding> = found.iter().filter(|finding| finding.level.stands_in_the_way()).collect();
-    // One that may not write before its writer is named was armed before: it does not wait for a standby.
+    // An unconfirmed service was armed before and may not write until its writer is named, so a missing standby does
+    // not stop it.
     if !stopping.is_empty() && !args.despite_problems && !service.unconfirmed {
         return Err(not_ready(id, &stopping));
     }
@@ -57,7 +58,7 @@ pub async fn arm(context: &Context, args: &Arm) -> Outcome {
     done(context, &service, true, true)
 }
 
-/// The region that writes, in a person's own words: nobody else knows after a restore.
+/// The region that the person names as the writer. After a restore the mesh cannot know it.
 fn named<'a>(context: &Context, args: &'a Arm, service: &'a Service) -> Result<&'a RegionId, Failure> {
     let id = &service.manifest.service;
     let cause = match &service.newer {
@@ -82,7 +83,7 @@ fn named<'a>(context: &Context, args: &'a Arm, service: &'a Service) -> Result<&
     Ok(writer)
 }
 
-/// Agents look at the databases first. What they find is shown before it is set aside.
+/// Names the writer. Agents check the databases first, and any problems are shown before the person overrides them.
 async fn name_writer(context: &Context, mesh: &Mesh, args: &Arm, writer: &RegionId) -> Result<(), Failure> {
     let id = &args.service;
     let refused = match mesh.name_writer(id, writer, false).await {
@@ -95,7 +96,8 @@ async fn name_writer(context: &Context, mesh: &Mesh, args: &Arm, writer: &Region
     mesh.name_writer(id, writer, true).await
 }
 
-/// The named region gets its right once no other can have one from before.
+/// Waits until the service is armed. The named region gets its write right once no other region can still hold an older
+/// one.
 async fn until_armed(context: &Context, mesh: &Mesh, id: &ServiceId) -> Result<(), Failure> {
     let deadline = Instant::now() + ARMED_WITHIN;
     let (mut told, mut armed_at) = (false, None);
@@ -135,7 +137,8 @@ async fn until_armed(context: &Context, mesh: &Mesh, id: &ServiceId) -> Result<(
     }
 }
 
-/// An agent that does not answer may let another region write, or promise it that nobody else does.
+/// The error for a service that is not armed yet. A silent agent may still let another region write, or promise it
+/// exclusive access.
 async fn not_armed_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Failure> {
     let (id, writer) = (&service.manifest.service, &service.active);
     let status = mesh.status(false).await?;
@@ -147,7 +150,7 @@ async fn not_armed_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Failur
     ))
 }
 
-/// A service that could not fail over is not armed: its people would rely on it.
+/// A service that could not fail over is not armed: people would rely on a failover that does not work.
 fn not_ready(id: &ServiceId, stopping: &[&Finding]) -> Failure {
     let lines = stopping.iter().map(|finding| findings::line(finding, Paint::PLAIN).trim().to_owned());
     Failure::refused(format!("{id} was not armed: a failover would be stopped"))

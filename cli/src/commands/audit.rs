@@ -40,7 +40,7 @@ pub async fn audit(context: &Context, command: AuditCommand) -> Outcome {
         AuditCommand::Verify { file: Some(file), head } => verdict(context, verify_file(&file, head)?),
         AuditCommand::Verify { file: None, head } => {
             let mut stream = context.mesh()?.audit(0).await?;
-            // The mesh keeps every record: its chain begins at the beginning.
+            // The mesh keeps every record, so its chain must start with the first.
             let mut chain = Chain { whole: true, known: head, ..Chain::default() };
             while let Some(record) = stream.next().await? {
                 if !chain.take(&record) {
@@ -53,7 +53,7 @@ pub async fn audit(context: &Context, command: AuditCommand) -> Outcome {
     }
 }
 
-/// Whatever was ever in a manifest is in the audit: it is for its owner's eyes only.
+/// Creates a file that only its owner can read, because the audit holds everything that was ever in a manifest.
 fn private_file(path: &Path) -> std::io::Result<File> {
     File::options().write(true).create_new(true).mode(MODE_PRIVATE).open(path)
 }
@@ -100,16 +100,16 @@ async fn erase(context: &Context, records: BTreeSet<u64>, approvals: &[PathBuf],
     Ok(Exit::Ok)
 }
 
-/// A check under way: where it stands, and the first break.
+/// A verification in progress: its position, and the first break.
 #[derive(Debug, Default)]
 pub struct Chain {
     pub head: ChainHead,
-    /// The first record must be the first of all.
+    /// The chain must start with the very first record.
     whole: bool,
     first: Option<u64>,
-    /// It began in the middle: what came before is not in the file.
+    /// The file starts in the middle of the chain.
     begins_later: bool,
-    /// A head that someone kept, until a record with it has come.
+    /// A head that someone saved earlier. Cleared when a record with that hash is found.
     known: Option<Hash32>,
     /// Records whose command was taken out of the history.
     without_content: u64,
@@ -135,7 +135,7 @@ impl Chain {
         self.broken.is_none()
     }
 
-    /// Nothing follows.
+    /// Finishes the verification after the last record.
     fn end(&mut self) {
         if let Some(known) = self.known.filter(|_| self.broken.is_none()) {
             let reason = format!("no record has the head {known}: the chain was cut off before it, or replaced");
@@ -144,7 +144,7 @@ impl Chain {
     }
 }
 
-/// A file that was exported from a later index has no first record to start from: its own link is taken.
+/// The head to start from. For a file exported from a later index, the first record's link is trusted.
 fn start(first: &AuditRecord) -> ChainHead {
     let previous = <[u8; 32]>::try_from(first.previous.as_slice()).map_or(GENESIS, Hash32);
     if previous == GENESIS {

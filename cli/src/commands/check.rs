@@ -42,7 +42,7 @@ pub async fn check(context: &Context, args: &Check) -> Outcome {
         report.add(title, looks.findings().await?);
     }
     context.output.either(&report.json(), || report.render(true, context.output.paint))?;
-    // Two is for scripts: nothing is known to be wrong.
+    // Exit code 2 lets scripts distinguish unknown results from known problems.
     Ok(match (report.count(Level::Problem), report.count(Level::Unknown)) {
         (0, 0) => Exit::Ok,
         (0, _) => Exit::Usage,
@@ -118,7 +118,7 @@ impl Looks<'_> {
         Ok(found)
     }
 
-    /// The manifest was refused if it asks fewer people than it wants.
+    /// Reports how many approvals the procedure asks for. A manifest with too few was already refused.
     fn approvals(&self) -> Vec<Finding> {
         let named = self.environment.procedure.as_ref();
         let procedure = named.and_then(|name| self.manifest.procedures.iter().find(|one| one.name == *name));
@@ -132,7 +132,7 @@ impl Looks<'_> {
             .collect()
     }
 
-    /// The outer error is the person's, the inner one AWS's.
+    /// The outer error is a mistake of the user; the inner one comes from AWS.
     async fn account(&self, region: &RegionId) -> Result<Result<Account, Finding>, Failure> {
         let own = match Account::load(region).await {
             Ok(own) => own,
@@ -210,7 +210,7 @@ impl Looks<'_> {
         let rules = bucket.replication().await;
         let mut found = vec![named.replication(rules.as_deref().map_err(Clone::clone), replica)];
         let rule = rules.as_deref().unwrap_or_default().iter().find(|rule| rule.target == replica);
-        // Without a rule, everything would be missing for one reason.
+        // Check older objects only if there is a rule; without one, all would be missing for the same reason.
         if let Some(rule) = rule {
             let missing = bucket.missing_in(other, &rule.prefix, OBJECTS_LOOKED_AT).await;
             found.push(named.older_objects(missing, replica));

@@ -18,11 +18,11 @@ use crate::profile::{self, Profile};
 use crate::prompt::confirm;
 use crate::render::status;
 
-/// For one coordinator to say whether it is in a mesh: it answers from memory.
+/// The limits for asking one coordinator whether it is in a mesh. It answers from memory.
 const EACH: CallLimits = CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
 /// Founding ends with the election of the first leader.
 const FOUNDING: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: Duration::from_secs(30) };
-/// For every coordinator to start.
+/// How long to wait for all coordinators to start.
 const STARTING: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
@@ -48,8 +48,8 @@ pub async fn coordinator(context: &Context, command: CoordinatorCommand) -> Outc
     }
 }
 
-/// A coordinator that has lost its disk looks like a new one. So everyone that the profile names is asked, and one that is
-/// in a mesh, or cannot be asked, means that none is founded.
+/// A coordinator that has lost its disk looks like a new one. So every coordinator in the profile is asked, and no mesh
+/// is founded if one of them is in a mesh or does not answer.
 async fn found(context: &Context) -> Outcome {
     let profile = profile::load(context.profile.as_deref())?;
     let deadline = Instant::now() + context.timeout.unwrap_or(STARTING);

@@ -14,7 +14,7 @@ use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::render::copy as render;
 
-/// Between two lines of progress: for somebody who watches, and in a log.
+/// The interval between progress lines, on a terminal and in a log.
 const WATCHED_EVERY: Duration = Duration::from_secs(5);
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
 const MIB: u64 = 1024 * 1024;
@@ -164,7 +164,7 @@ async fn verify_bucket(context: &Context, args: &Bucket) -> Outcome {
     Ok(if compared.equal { Exit::Ok } else { Exit::Failed })
 }
 
-/// Shows how far the work is until it ends. None: somebody pressed Ctrl-C.
+/// Shows progress until the work ends. Returns `None` if the user pressed Ctrl-C.
 async fn watched<T>(
     context: &Context,
     name: &str,

@@ -1,4 +1,4 @@
-//! `doctor`: looks at everything in the order in which it would have to be mended, and goes on past what is broken.
+//! `doctor`: checks everything in the order in which it would have to be fixed, and continues after failures.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::mesh::Mesh;
 use crate::profile::{self, Profile};
 use crate::render::status::View;
 
-/// One coordinator about itself: it answers from memory.
+/// The limits for asking one coordinator about itself. It answers from memory.
 const EACH: CallLimits = CallLimits { per_try: Duration::from_secs(3), total: Duration::from_secs(3) };
 
 pub async fn doctor(context: &Context, args: &Doctor) -> Outcome {
@@ -147,7 +147,7 @@ async fn of_mesh(
     }
 }
 
-/// What one coordinator knows of the services by itself; whatever else would be asked has nobody to answer it.
+/// Reports what one coordinator knows about the services locally. The other checks need a leader and are skipped.
 fn without_quorum(report: &mut Report, chosen: &[&Service], draft: Option<Draft<'_>>) {
     let unasked = || {
         let text = "agents, keys and AWS resources were not checked: the mesh has no leader";
@@ -161,7 +161,7 @@ fn without_quorum(report: &mut Report, chosen: &[&Service], draft: Option<Draft<
     report.add("Not looked at", vec![unasked()]);
 }
 
-/// What agents see of a stored service.
+/// Has agents examine a stored service.
 pub async fn examine(mesh: &Mesh, service: &Service) -> Vec<Finding> {
     match mesh.examine(&service.manifest.service).await {
         Ok(answers) => of_survey(answers),
@@ -192,7 +192,7 @@ async fn of_draft(
     findings
 }
 
-/// A manifest beside a mesh that cannot be asked.
+/// Checks a manifest without the mesh.
 fn alone(path: &Path, read: Result<(mesh_core::manifest::Manifest, String), Failure>) -> Vec<Finding> {
     match read {
         Ok((manifest, _)) => {

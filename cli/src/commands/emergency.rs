@@ -102,7 +102,7 @@ fn shown(context: &Context, plan: &Plan) -> String {
     render::render(plan, &plan_hash(plan), &expected(plan, None), false, context.output.paint)
 }
 
-/// What a signature means.
+/// The statement that a person confirms by signing.
 fn accepted(plan: &Plan) -> String {
     format!(
         "By signing you confirm that the coordinators are lost, and accept that {from} is closed only if an agent \
@@ -186,7 +186,7 @@ async fn run(context: &Context, files: &[PathBuf], at: &AgentAt, yes: bool) -> O
     Ok(exit)
 }
 
-/// What was shown so far.
+/// The progress that has been shown so far.
 struct Watched<'a> {
     context: &'a Context,
     at: &'a AgentAt,
@@ -195,13 +195,13 @@ struct Watched<'a> {
 }
 
 impl Watched<'_> {
-    /// The exit code, once nothing more happens without a person.
+    /// Shows the run. Returns the exit code once the run cannot progress without a person.
     fn show(&mut self, answer: v1::EmergencyRunResponse) -> Result<Option<Exit>, Failure> {
         let output = &self.context.output;
         let run = answer.run.and_then(|seen| seen.run).ok_or_else(|| Failure::answer("no run"))?;
         let run = Run::try_from(run).map_err(Failure::answer)?;
         self.tell_once(&answer.joined, &answer.silent, Duration::from_millis(answer.leases_left_ms));
-        // What helps a run of the coordinators does not help here.
+        // The remedies for a held run need coordinators, so they are not shown here.
         let plain = |run: &Run| {
             if let RunState::Held { .. } = run.state {
                 Run { state: RunState::Running, ..run.clone() }
@@ -227,7 +227,7 @@ impl Watched<'_> {
         }
         match state {
             RunState::Done => Ok(Some(Exit::Ok)),
-            // The consent is there: it counts when the last lease has ended.
+            // The consent was given, and takes effect when the last lease has ended.
             RunState::Held { need: mesh_core::run::Need::Consent { .. }, .. }
             | RunState::Running
             | RunState::Unwinding => Ok(None),

@@ -11,7 +11,7 @@ use crate::args::EventsSetup;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 
-/// Needs no mesh: that holds no credentials that could create rules and queues.
+/// Needs no mesh, because the mesh holds no credentials that could create rules and queues.
 pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
     let regions = &args.regions;
     if regions.len() < 2 {
@@ -37,7 +37,7 @@ pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Errors of `aws` go to stderr. Its answers would spoil `--json`.
+/// Runs the script. Errors of `aws` go to stderr; its stdout is dropped, because it would corrupt `--json`.
 fn apply(script: &str) -> Result<(), Failure> {
     let ended = Command::new("sh").args(["-c", script]).stdin(Stdio::null()).stdout(Stdio::null()).status();
     match ended.map_err(|error| Failure::failed(format!("cannot run sh: {error}")))?.success() {
@@ -47,12 +47,12 @@ fn apply(script: &str) -> Result<(), Failure> {
     }
 }
 
-/// What the cost is reckoned for.
+/// The number of agents per region that the cost estimate assumes.
 const AGENTS_A_REGION: u32 = 2;
 const EVENTS_A_MONTH: u32 = 1_000;
 /// An agent asks its queue once in this time, if nothing is in it.
 const POLL_SECONDS: u32 = 20;
-/// Of us-east-1 in 2026: dollars for a million of each.
+/// Prices in us-east-1 in 2026, in dollars per million.
 const SQS_REQUESTS: f64 = 0.40;
 const SNS_REQUESTS: f64 = 0.50;
 const TABLE_WRITES: f64 = 0.625;
@@ -82,7 +82,7 @@ fn backup_of(region: &str) -> Option<&'static str> {
     }
 }
 
-/// The regions whose events reach the mesh in no other region that is named.
+/// Warns about regions whose events would not reach the mesh through any other named region.
 fn missing(regions: &[RegionId]) -> Vec<String> {
     let is_named = |name: &str| regions.iter().any(|region| region.as_str() == name);
     let alone = regions.iter().filter_map(|region| Some((region, backup_of(region.as_str())?)));
@@ -97,7 +97,7 @@ fn missing(regions: &[RegionId]) -> Vec<String> {
         .collect()
 }
 
-/// Can be run again: everything that is there stays, or becomes as it is here.
+/// Builds the script. It is idempotent: existing resources are kept or updated.
 fn script(regions: &[RegionId], queue: &str, table: Option<&str>) -> String {
     let mut out = format!(
         "#!/bin/sh\n# AWS Health events of {} for the mesh. It can be run again.\n#   meshctl events setup … --apply\n\

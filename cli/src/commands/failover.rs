@@ -36,7 +36,7 @@ pub async fn failover(context: &Context, args: &Failover) -> Outcome {
     run_plans(context, &mesh, &plans, &what, &how).await
 }
 
-/// What the person has said beforehand.
+/// The options that the person gave on the command line.
 pub(super) struct How<'a> {
     pub yes: bool,
     pub verbose: bool,
@@ -82,7 +82,7 @@ pub async fn rejoin(context: &Context, region: &RegionId, services: &[ServiceId]
 
 pub(super) async fn run_plans(context: &Context, mesh: &Mesh, plans: &Plans, what: &str, how: &How<'_>) -> Outcome {
     let output = &context.output;
-    // The plan is what the person decides on: not data, so it never mixes with `--json`.
+    // The plan is for the person and goes to stderr, so it never mixes with `--json`.
     output.note(&print_plans(mesh, plans, how.verbose, output.paint).await);
     if plans.planned.iter().any(|planned| planned.existing_run.is_none()) {
         ask(plans, what, how.yes)?;
@@ -110,7 +110,7 @@ pub(super) async fn run_plans(context: &Context, mesh: &Mesh, plans: &Plans, wha
     finish(context, plans, &ended)
 }
 
-/// One wave, to its end. None: the person stopped watching.
+/// Starts one wave and follows it to its end. Returns `None` if the person stopped watching.
 pub(super) async fn followed(
     context: &Context,
     mesh: &Mesh,

@@ -20,9 +20,9 @@ use screen::Screen;
 
 /// Elapsed times are shown in seconds.
 const REDRAW_EVERY: Duration = Duration::from_secs(1);
-/// Without a word from any coordinator for so long, watching ends; the run does not.
+/// Watching ends if no coordinator answers for this long. The run continues.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
-/// Earlier runs by which the usual times of steps are known, and those among which they are looked for.
+/// Maximum number of earlier runs from which the usual durations of steps are computed.
 const FORMER_MAX: usize = 8;
 const RUNS_LOOKED_AT: u32 = 50;
 /// A failover whose target cannot take over goes on to another standby within this time, if one is ready.
@@ -38,7 +38,7 @@ pub enum Followed {
     Interrupted,
 }
 
-/// Does nothing more happen in this run without a person? A switchover that is held opens its old region again.
+/// Whether the run cannot progress without a person. A held switchover can: it reopens its old region.
 pub fn is_settled(run: &Run) -> bool {
     let held = matches!(run.state, RunState::Held { .. });
     run.state.is_terminal() || (held && gives_back::due(run, run.started_at).is_none())
@@ -106,7 +106,7 @@ async fn redraw(screen: &Screen<'_>) {
     }
 }
 
-/// Never ends. Reads earlier runs while the run goes on: nobody waits for them, and without them nothing is missing.
+/// Reads earlier runs in the background, for estimates that are optional. Never returns.
 async fn learn(mesh: &Mesh, screen: &Screen<'_>, runs: &[RunId]) {
     if screen.redraws() {
         for run in runs {
@@ -189,7 +189,7 @@ async fn follow_one(
     }
 }
 
-/// An error that another coordinator would not answer differently, or too long a silence.
+/// Fails on an error that every coordinator would repeat, or after too long a silence.
 fn give_up(failure: &Failure, heard: Instant, run: &RunId) -> Result<(), Failure> {
     let passing = matches!(failure.exit, Exit::Unreachable | Exit::Failed);
     if passing && heard.elapsed() < SILENCE_MAX {

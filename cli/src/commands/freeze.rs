@@ -48,7 +48,7 @@ fn said(service: Option<&ServiceId>, frozen: &Frozen) -> String {
 pub async fn unfreeze(context: &Context, service: Option<&ServiceId>) -> Outcome {
     let mesh = context.mesh()?;
     mesh.unfreeze(service).await?;
-    // It is ended, whether what else is frozen can be told or not.
+    // The freeze has ended, even if the status with the other freezes cannot be read.
     let view = mesh.status(false).await.ok().and_then(|status| View::of(status).ok());
     let still = view.map(|view| still_frozen(&view, service)).unwrap_or_default();
     context.output.either(&json!({ "service": service, "frozen": false, "still_frozen": still }), || {
@@ -59,7 +59,7 @@ pub async fn unfreeze(context: &Context, service: Option<&ServiceId>) -> Outcome
     Ok(Exit::Ok)
 }
 
-/// The other freezes that concern whoever ended this one, each with what ends it.
+/// The other freezes that still apply after this one ended, each with the command that ends it.
 fn still_frozen(view: &View, ended: Option<&ServiceId>) -> Vec<String> {
     let lasts = |freeze: &Option<Freeze>| freeze.clone().filter(|freeze| freeze.until > view.now);
     let said = |what: &str, freeze: &Freeze, end: &str| {

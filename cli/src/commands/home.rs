@@ -52,7 +52,7 @@ pub async fn switchover(context: &Context, args: &Switchover) -> Outcome {
     run_plans(context, &mesh, &plans, &format!("switch over to {}", target.to), &how).await
 }
 
-/// Both runs go on without this command. Given again, it attaches to the one that is going.
+/// Both runs continue without this command. Running it again attaches to the active run.
 pub async fn failback(context: &Context, args: &Failback) -> Outcome {
     let mesh = context.mesh()?;
     let id = &args.service;
@@ -127,8 +127,8 @@ async fn schedule(context: &Context, mesh: &Mesh, plans: &Plans, when: &When, ve
     scheduled(context, &services, at, &lines)
 }
 
-/// Before the old region is made a standby again, which can take hours: nobody has to watch it. If that is not done in time, the
-/// mesh notifies people.
+/// Schedules the move home before the old region is made a standby again, which can take hours, so that nobody has to
+/// watch. If the standby is not ready in time, the mesh notifies people.
 async fn schedule_home(
     context: &Context,
     mesh: &Mesh,
@@ -162,7 +162,7 @@ fn scheduled(context: &Context, services: &[&ServiceId], at: Timestamp, lines: &
     Ok(Exit::Ok)
 }
 
-/// The mesh starts what is scheduled at its time, and waits for no other service.
+/// Refuses services of later waves, because a scheduled move starts at its time without waiting for other services.
 fn in_one_wave(later: &[ServiceId]) -> Result<(), Failure> {
     if later.is_empty() {
         return Ok(());
@@ -173,7 +173,7 @@ fn in_one_wave(later: &[ServiceId]) -> Result<(), Failure> {
         .hint("schedule each wave at its own time: give the command with only its services"))
 }
 
-/// Without names: whatever is scheduled to go there.
+/// Cancels scheduled switchovers to `to`; all of them if `services` is empty.
 async fn cancel(context: &Context, mesh: &Mesh, services: &[ServiceId], to: &RegionId) -> Outcome {
     let view = View::of(mesh.status(false).await?)?;
     let goes = |service: &Service| service.scheduled.as_ref().is_some_and(|scheduled| scheduled.to == *to);
@@ -191,8 +191,8 @@ async fn cancel(context: &Context, mesh: &Mesh, services: &[ServiceId], to: &Reg
     Ok(Exit::Ok)
 }
 
-/// Nothing is rebuilt in a region while the mesh closes it and keeps what only that region has. False: the person stopped
-/// watching.
+/// Waits until the mesh has closed the region and saved the data that only it has; nothing is rebuilt there before
+/// that. Returns false if the person stopped watching.
 async fn until_closed(
     context: &Context,
     mesh: &Mesh,
@@ -213,7 +213,7 @@ fn home(service: &Service) -> Result<&RegionId, Failure> {
     service.manifest.primary().ok_or_else(|| Failure::answer("the manifest has no primary region"))
 }
 
-/// What the service's run does, if one is going. One that only watches clients is in nobody's way.
+/// The kind of the service's current run, if any. A run that only watches clients blocks nothing and is ignored.
 async fn going(mesh: &Mesh, service: &Service) -> Result<Option<PlanKind>, Failure> {
     let Some(run) = &service.current_run else { return Ok(None) };
     let run = mesh.run(run).await?;

@@ -1,4 +1,5 @@
-//! `import`: drafts a manifest from what the agents find, or from a runbook. Asks nothing, and sends nothing but the question.
+//! `import`: drafts a manifest from what the agents find, or from a runbook. It does not prompt, and sends only the
+//! survey request.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -85,7 +86,7 @@ fn given(
     Ok(place)
 }
 
-/// A file that a person has worked on is not written over.
+/// Writes the draft, but never overwrites a file, which a person may have edited.
 pub(super) fn save(path: &Path, yaml: &str) -> Result<(), Failure> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
     let refuse = |error: std::io::Error| match error.kind() {

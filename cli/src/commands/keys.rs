@@ -140,8 +140,8 @@ pub fn approval(context: &Context, command: ApprovalCommand) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Two people do not sign in the same second, and the writes of a region that is not known to be down go on meanwhile. Without
-/// this their approvals would lapse before they count.
+/// The time allowed for the second signature. A region that is not known to be down keeps writing meanwhile, so without
+/// this margin the approvals would lapse before they count.
 const SECOND_PERSON_WITHIN: Duration = Duration::from_secs(120);
 
 pub async fn approve(context: &Context, args: &Approve) -> Outcome {
@@ -204,7 +204,7 @@ pub(super) async fn sign(
     mesh.approve(&run.id, &approval).await
 }
 
-/// The question of a procedure that was named, or the first one that this person may answer; with what they sign.
+/// The procedure's question that was named, or else the first that this person may answer, with the subject to sign.
 pub(super) fn what_is_asked(run: &Run, named: Option<&StepId>, owner: &str) -> Result<(String, String), Failure> {
     let may_answer = |question: &Question| question.by.is_empty() || question.by.contains(owner);
     let fits =
@@ -255,7 +255,8 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
     ))
 }
 
-/// A run that closes a region on its return never gives up by itself.
+/// Describes what the person confirms as gone. A run that closes a returning region never gives up without this
+/// confirmation.
 fn what_is_gone(run: &Run, id: &StepId) -> Result<String, Failure> {
     let left = |step: &&Step| run.steps.get(&step.id).is_some_and(|work| !work.forward.state.is_settled());
     let Some(step) = run.plan.step(id).filter(left) else {
@@ -274,7 +275,8 @@ fn what_is_gone(run: &Run, id: &StepId) -> Result<String, Failure> {
     ))
 }
 
-/// The key of whoever asks: a command that is printed for everybody names none.
+/// The caller's key: the given file, or else the profile's. The commands that the mesh prints for everybody name no
+/// key.
 pub fn approval_key(context: &Context, given: Option<&Path>) -> Result<PathBuf, Failure> {
     if let Some(path) = given {
         return Ok(path.to_owned());
@@ -328,7 +330,7 @@ fn what_is_approved(run: &Run) -> Result<String, Failure> {
     ))
 }
 
-/// Names that nobody could look at, since Route 53 or their server was lost with the region.
+/// The names that could not be checked, because Route 53 or their server was lost with the region.
 fn names_left(run: &Run) -> String {
     let unseen = run.plan.steps.iter().filter_map(|step| {
         let (Action::Route53Check { record, .. } | Action::DnsCheck { record, .. }) = &step.action else { return None };
@@ -343,7 +345,7 @@ fn names_left(run: &Run) -> String {
     }
 }
 
-/// Mode `fence`: is it the release that is signed, and not the acceptance of a loss?
+/// In mode `fence`: whether the signature is for the release rather than for accepting a loss.
 fn is_release(run: &Run) -> bool {
     match &run.state {
         RunState::Held { need, .. } => matches!(need, Need::Approval { .. }),

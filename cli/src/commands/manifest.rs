@@ -39,7 +39,7 @@ pub fn validate(context: &Context, path: &Path) -> Outcome {
     Ok(if diagnostics.is_empty() { Exit::Ok } else { Exit::Failed })
 }
 
-/// Warns of what must not be kept in a history that everybody reads.
+/// Warns about suspected secrets, which must not be stored in a history that everybody can read.
 fn secrets(context: &Context, source: &str, path: &Path) -> Vec<Diagnostic> {
     let found = mesh_manifest::secrets::suspected(source, &path.display().to_string());
     found.iter().for_each(|warning| context.output.note(&format!("warning: {warning}")));
@@ -100,7 +100,7 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
         Some(run) => mesh.run(run).await.ok(),
         None => None,
     };
-    // One that only watched clients has ended.
+    // A run that only watched clients has ended by now.
     if let Some(run) = current.filter(|run| !run.state.is_terminal()).map(|run| run.id) {
         context.output.note(&format!(
             "{run} continues with its old plan. If it waits for records that you have corrected, two people can skip \
@@ -118,7 +118,7 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// A valid manifest with its source, or every reason why it is none.
+/// Loads a manifest and its source text, or fails with every reason why it is invalid.
 pub(super) fn load(path: &Path) -> Result<(Manifest, String), Failure> {
     let source = read(path)?;
     match mesh_manifest::parse(&source, &path.display().to_string()) {

@@ -132,7 +132,7 @@ async fn cutover(context: &Context, id: &ServiceId, signing: &Signing, no_wait: 
         return Err(Failure::refused(format!("{id} has already moved to {}", seen.run.plan.to))
             .hint(format!("`meshctl migrate status {id}` shows what is left")));
     }
-    // Given again, it comes back to the cutover that is going.
+    // Running the command again attaches to the cutover in progress.
     let has_begun = migration::run_of(&seen.run, MOVE).is_some();
     let run = if has_begun { seen.run } else { answer(context, &mesh, &seen, CUTOVER, signing).await?.0 };
     if no_wait {

@@ -17,7 +17,7 @@ use crate::render::text;
 const POLL: Duration = Duration::from_millis(300);
 /// An agent tries for a minute, and another one after it.
 const TEST_MAX: Duration = Duration::from_secs(150);
-/// A notice that was refused counts as given up if no other agent tries it within this time.
+/// A notice that was refused counts as failed if no other agent tries it within this time.
 const REFUSED_FOR: Duration = Duration::from_secs(5);
 
 pub async fn list(context: &Context, service: Option<&ServiceId>) -> Outcome {

@@ -133,7 +133,7 @@ pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
     let root = Authority::load(&files.ca, &files.ca_key).map_err(|error| {
         refuse(error).hint("copy ca.key back into this directory: only the root can issue a new authority")
     })?;
-    // What the root issued would end with it, and nothing below it can be renewed.
+    // Certificates expire with their root, so nothing can be renewed under an expired root.
     if root.not_after() <= unix_now() {
         return Err(Failure::refused(format!("the root of mesh {} has ended, too", root.mesh())).hint(
             "all programs trust only this root: create a new one with `meshctl pki init` in another directory, and \

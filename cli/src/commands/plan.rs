@@ -19,9 +19,9 @@ use crate::plan_file;
 use crate::render::rehearsal::Forecast;
 use crate::render::{json as shapes, plan as render, rehearsal};
 
-/// For more services than this the earlier runs are not looked at: a person waits for the plan.
+/// With more services than this, earlier runs are not read, because a person is waiting for the plan.
 const FORMER_MAX: usize = 16;
-/// Earlier runs among which one that was done is looked for.
+/// The number of earlier runs that are searched for a completed one.
 const RUNS_LOOKED_AT: u32 = 20;
 
 pub async fn failover(context: &Context, target: &Away, verbose: bool, save: Option<&Path>) -> Outcome {
@@ -37,7 +37,7 @@ pub async fn failover(context: &Context, target: &Away, verbose: bool, save: Opt
     Ok(Exit::Ok)
 }
 
-/// Refuses when there is no plan, or none for a service that was named.
+/// Refuses when there is no plan, or no plan for a service that was named.
 pub fn nothing_to_do(plans: &Plans, named: &[ServiceId]) -> Result<(), Failure> {
     let reasons = |wanted: &dyn Fn(&str) -> bool| -> Vec<String> {
         let skipped = plans.skipped.iter().filter(|skipped| wanted(&skipped.service));
@@ -88,7 +88,7 @@ async fn expectations(mesh: &Mesh, plans: &Plans) -> Vec<Expected> {
     join_all(each).await
 }
 
-/// The last run of the same kind that was done. Without it the time limits are shown, so no error is worth a word.
+/// The last completed run of the same kind. Errors are ignored, because the time limits can be shown instead.
 async fn former(mesh: &Mesh, plan: &Plan) -> Option<mesh_core::run::Run> {
     let runs = mesh.runs(Some(&plan.service), RUNS_LOOKED_AT).await.ok()?;
     let done = runs.iter().find(|run| run.state == RunState::Done.name() && run.kind == plan.what())?;

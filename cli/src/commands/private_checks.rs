@@ -1,7 +1,7 @@
 //! `traffic private-checks`: the `aws` commands that create Route 53's health checks of agents without a public address.
 //!
-//! AWS's Rust SDK lacks `CreateHealthCheckSource` and `EndpointType`. `traffic setup` finds the checks by what they ask.
-//! `tests/facts.py` compares the names in these commands with AWS's service model.
+//! AWS's Rust SDK lacks `CreateHealthCheckSource` and `EndpointType`. `traffic setup` finds the checks by their
+//! endpoints. `tests/facts.py` compares the names in these commands with AWS's service model.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddrV4};
@@ -34,7 +34,8 @@ pub fn print(context: &Context, path: &Path) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// The source lies in the other region: a check runs only in the region of its source, and has to outlive the one that it asks.
+/// The commands for one region. The source is in the other region, because a check runs only in its source's region and
+/// must survive the region that it probes.
 fn of_region(manifest: &Manifest, region: &RegionId) -> Vec<String> {
     let endpoints = manifest.traffic.iter().filter_map(|record| record.health_endpoints.get(region));
     // Route 53 refuses a private check of a public address; `traffic setup` creates a public one.

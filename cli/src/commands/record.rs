@@ -1,4 +1,4 @@
-//! `record`: what the leader says of a service, a line a second.
+//! `record`: writes the leader's view of a service, one line per second.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -34,7 +34,7 @@ pub async fn record(context: &Context, args: &Record) -> Outcome {
                 moments += 1;
                 missed.clear();
             }
-            // A gap is no reason to lose what comes after it; said once.
+            // Keep recording after a gap, and report the error once.
             Err(failure) if moments > 0 => {
                 let said = failure.to_string();
                 if said != missed {

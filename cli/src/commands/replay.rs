@@ -18,7 +18,7 @@ use crate::failure::{Failure, Outcome};
 use crate::recording::{Eyes, FORMAT, LINE_BYTES_MAX, Moment, State};
 use crate::render::replay as render;
 
-/// What came of a moment, as far as two policies can differ in it.
+/// The decision at one moment, reduced to what can differ between two policies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     Nothing,
@@ -43,7 +43,7 @@ impl Decision {
     }
 }
 
-/// From one moment to another both policies decided otherwise, and the same all the time.
+/// A period in which the two policies decided differently, and neither decision changed.
 #[derive(Clone, Debug)]
 pub struct Difference {
     pub from: Timestamp,
@@ -57,7 +57,7 @@ pub struct Replayed {
     pub moments: usize,
     pub from: Timestamp,
     pub until: Timestamp,
-    /// Moments at which the recorded policy comes to what the leader had come to.
+    /// The number of moments at which the recorded policy reproduces the leader's decision.
     pub agree: usize,
     /// First moment at which each would have acted.
     pub acts: Option<Timestamp>,
@@ -65,7 +65,7 @@ pub struct Replayed {
     pub differences: Vec<Difference>,
     /// Why it ends before the recording does.
     pub ends: Option<String>,
-    /// Checks of the changed manifest of which nothing was recorded.
+    /// Checks of the changed manifest that have no data in the recording.
     pub unseen: Vec<String>,
 }
 
@@ -118,7 +118,7 @@ fn run(mut lines: impl BufRead, path: &Path, changed: Option<&Manifest>) -> Resu
     Ok(replayed)
 }
 
-/// What each policy has notified people of by then: of each outage once.
+/// The notices that each policy has sent so far, one per outage.
 #[derive(Default)]
 struct Notes {
     recorded: Episodes,
@@ -126,7 +126,7 @@ struct Notes {
 }
 
 impl Notes {
-    /// What people had been notified of before the recording began counts for both.
+    /// Notices from before the recording began count for both policies.
     fn hear(&mut self, before: Option<&State>, news: &State) {
         if before.is_none() {
             *self = Self { recorded: news.episodes.clone(), changed: news.episodes.clone() };
@@ -169,7 +169,7 @@ impl Replayed {
         if matches!(was, Decision::Act(_)) {
             self.acts.get_or_insert(moment.at);
         }
-        // A policy that has acted decides in another world from then on.
+        // Once a policy has acted, the rest of the recording no longer applies to it.
         let over = self.acts.is_some_and(|at| at < moment.at) || self.acts_changed.is_some_and(|at| at < moment.at);
         if matches!(is, Decision::Act(_)) {
             self.acts_changed.get_or_insert(moment.at);

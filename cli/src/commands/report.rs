@@ -1,4 +1,4 @@
-//! `report`: what a run came to, for people who were not there.
+//! `report`: the result of a run, for people who were not there.
 
 use mesh_core::fleet::Service;
 use mesh_core::ids::Hash32;
@@ -13,10 +13,10 @@ use crate::render::report as render;
 use crate::render::status::View;
 use crate::report::{AuditHead, Report, standby};
 
-/// Log entries that are searched for the newest record. Some have none, as those by which a new leader begins; few follow one
-/// another.
+/// The number of log entries searched for the newest audit record. Some entries, such as a new leader's first, have no
+/// record, but only a few in a row.
 const LOOK_BACK: u64 = 32;
-/// The newest runs of the service, among which those after the reported one are looked for.
+/// The number of the service's newest runs that are searched for runs after the reported one.
 const LATER_RUNS: u32 = 100;
 
 pub async fn report(context: &Context, args: &Asked) -> Outcome {
@@ -43,11 +43,11 @@ pub async fn report(context: &Context, args: &Asked) -> Outcome {
 async fn gather(mesh: &Mesh, args: &Asked) -> Result<Report, Failure> {
     let (run, left_out, _) = mesh.why(&args.run).await?;
     let view = View::of(mesh.status(false).await?)?;
-    // A report without the audit's head is worth more than none.
+    // A report without the audit's head is better than no report.
     let head = newest_record(mesh, view.applied_index).await.unwrap_or_default();
     let service = view.services.get(&run.plan.service);
     let left_behind = |service: &Service| service.left_behind.iter().find(|left| left.run == run.id).cloned();
-    // What followed the run.
+    // The service's later runs.
     let runs = mesh.runs(Some(&run.plan.service), LATER_RUNS).await.unwrap_or_default();
     Ok(Report {
         objectives: service.map(|service| service.manifest.objectives.clone()),

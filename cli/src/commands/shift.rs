@@ -1,4 +1,4 @@
-//! `shift`: another part of a service's clients to each destination, and what really arrives there.
+//! `shift`: changes the share of a service's clients that each destination gets, and shows the measured shares.
 
 use mesh_core::ids::ServiceId;
 use mesh_core::shift::Shares;
@@ -50,7 +50,7 @@ async fn show(context: &Context, id: &ServiceId) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Whatever is wrong is a finding: it is shown beside something else.
+/// Measures the shares. Errors become findings, because this is shown beside other output.
 pub async fn measured(mesh: &Mesh, id: &ServiceId) -> Vec<Finding> {
     match mesh.measure(id).await {
         Ok(answers) => doctor::of_survey(answers),

@@ -19,9 +19,9 @@ use crate::render::simulate::{Answer, BySecond, render};
 
 /// A file of a few lines.
 const ASSUMPTIONS_BYTES_MAX: u64 = 64 * 1024;
-/// Of the runs, one in so many is played with a second fault too, if nobody says anything of it.
+/// By default, one in this many runs is also simulated with a second fault.
 const SECOND_SHARE: u64 = 10;
-/// Where nothing ever moved there is no time within which a second fault would meet anything.
+/// The window for a second fault if no simulated run moved or detected anything.
 const SECOND_WITHIN: Duration = Duration::from_secs(60);
 const TOLD_EVERY: Duration = Duration::from_secs(5);
 
@@ -75,7 +75,7 @@ fn list(context: &Context, given: &Given) -> Outcome {
     Ok(Exit::Ok)
 }
 
-// What is assumed.
+// Assumptions.
 
 fn assumed(args: &Simulate) -> Result<Assumed, Failure> {
     let mut assumed = Assumed::default();
@@ -155,7 +155,7 @@ fn second(given: &Given, args: &Simulate, scenario: &Scenario) -> Result<Option<
     }
 }
 
-/// At a moment up to which most runs without one were over.
+/// Simulates a second fault, within the time by which most runs without one had finished.
 fn with_second(
     args: &Simulate,
     given: &Arc<Given>,

@@ -86,7 +86,7 @@ fn keys() -> mpsc::Receiver<Event> {
     keys
 }
 
-/// Where a key leads. None: out.
+/// The position after a key press. `None` means quit.
 fn pressed(place: Place, key: KeyEvent, services: usize) -> Option<Place> {
     let interrupts = key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');
     let last = services.saturating_sub(1);
@@ -118,7 +118,7 @@ fn pressed(place: Place, key: KeyEvent, services: usize) -> Option<Place> {
     }
 }
 
-/// What was seen last stays, with the reason why nothing newer is there.
+/// Refreshes the data periodically. On failure the last data stays, with the reason why it is out of date.
 async fn keep_looking(mesh: Mesh, sender: watch::Sender<Shown>) {
     let mut paces = BTreeMap::new();
     loop {

@@ -24,7 +24,8 @@ pub async fn ui(context: &Context, qr: bool) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Two modules a character. What is light is drawn, since a terminal is dark.
+/// Draws a QR code with two modules per character. The light modules are drawn, because a terminal's background is
+/// dark.
 fn code(text: &str) -> Result<String, Failure> {
     let code = QrCode::encode_text(text, QrCodeEcc::Low);
     let code = code.map_err(|_| Failure::failed(format!("{text} is too long for a QR code")))?;

@@ -1,4 +1,4 @@
-//! `watch` without a run: what the mesh makes of its services and does about them, a line for each change.
+//! `watch` without a run: prints a line for each change in the mesh's judgements and actions.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::render::status::{self, Shown};
 use crate::render::text;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Without a word from any coordinator for so long, watching ends.
+/// Watching ends if no coordinator answers for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 
 pub async fn watch(context: &Context, service: Option<&ServiceId>) -> Outcome {

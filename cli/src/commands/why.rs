@@ -29,7 +29,7 @@ pub async fn why(context: &Context, run: &RunId) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// What AWS said then, or says now. It is evidence for people and decides nothing: its absence is no reason to show nothing.
+/// The AWS Health events at `then`, or now. They are only information for people, so a failure to read them is ignored.
 async fn aws_says(mesh: &Mesh, service: &ServiceId, then: Option<Timestamp>) -> Vec<String> {
     let Some(view) = mesh.status(false).await.ok().and_then(|status| View::of(status).ok()) else { return Vec::new() };
     view.services.get(service).map(|found| view.aws_says(found, then.unwrap_or(view.now))).unwrap_or_default()
@@ -42,7 +42,7 @@ fn lines(aws: &[String]) -> String {
 pub async fn why_not(context: &Context, service: &ServiceId, to: Option<&RegionId>) -> Outcome {
     let mesh = context.mesh()?;
     let WhyNot { judged, passed_on, attention } = mesh.why_not_in_full(service, to).await?;
-    // What people were notified of is beside the judgement: its absence is no reason to show neither.
+    // The notices only supplement the judgement, so a failure to read them is ignored.
     let episodes = mesh.find_service(service).await.ok().flatten().map(|service| service.episodes).unwrap_or_default();
     let aws = aws_says(&mesh, service, None).await;
     let beside = judgement::Beside { attention, episodes, aws_health: aws, passed_on };

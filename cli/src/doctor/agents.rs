@@ -1,4 +1,4 @@
-//! The agents: in each region of a service two, and one elsewhere that sees both.
+//! Checks the agents: two in each region of a service, and one in another region that observes both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use mesh_core::survey::Finding;
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 
-/// With one alone, its restart leaves its region without hands.
+/// With only one agent, nothing can be done in its region while it restarts.
 const PER_REGION: usize = 2;
 
 pub fn agents<'a>(status: &v1::GetStatusResponse, manifests: impl Iterator<Item = &'a Manifest>) -> Vec<Finding> {

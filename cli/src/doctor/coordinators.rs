@@ -1,4 +1,4 @@
-//! The coordinators: each by itself, then together.
+//! Checks the coordinators: each one alone, then as a group.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::render::text;
 
-/// Nodes that differ by more put wrong times into the record; the wait for late calls has five minutes to spare.
+/// A larger clock difference puts wrong times into the audit. The wait for late calls has a margin of five minutes.
 const SKEW_SEEN: Duration = Duration::from_secs(2);
 const SKEW_MAX: Duration = Duration::from_secs(60);
-/// A member that the leader has not heard of for so long is down.
+/// A member that the leader has not heard from for this long counts as down.
 const SILENT: Duration = Duration::from_secs(10);
-/// Entries behind the leader that are more than what is on its way.
+/// A lag of this many entries is more than can be in transit from the leader.
 const BEHIND: u64 = 1000;
 
-/// What one coordinator said of itself, and between which two moments of ours.
+/// One coordinator's own status, and the local times at which it was asked and answered.
 pub struct Seen {
     pub address: String,
     pub answer: Result<v1::GetStatusResponse, Failure>,
@@ -82,14 +82,14 @@ fn certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding>
 
 /// The issuing authority lives for a year: time enough to find who keeps the root's key.
 const AUTHORITY_SOON: Duration = Duration::from_secs(60 * 24 * 60 * 60);
-/// Once it has ended, certificates end within a day, and nobody can be asked any more.
+/// Once the authority has expired, all certificates expire within a day, and no coordinator can be reached.
 const AUTHORITY_LAST: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Does the issuing authority end soon?
 pub fn authority(subject: &str, now: Timestamp, status: &v1::GetStatusResponse) -> Option<Finding> {
     let until = Timestamp::from_millis(status.authority_until);
     let left = until.since(now);
-    // An older coordinator does not say.
+    // An older coordinator does not report this.
     if status.authority_until == 0 || left >= AUTHORITY_SOON {
         return None;
     }

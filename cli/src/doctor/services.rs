@@ -21,7 +21,7 @@ pub fn none() -> Finding {
     )
 }
 
-/// What needs a person now, with the command that helps first.
+/// The finding for an item that needs a person, with its first remedy.
 pub fn attention(item: &Item) -> Finding {
     let mend = item.remedies.first().map(|remedy| remedy.command.clone()).unwrap_or_default();
     // The service works all the same.
@@ -58,7 +58,7 @@ pub fn stored(service: &Service) -> Vec<Finding> {
     findings
 }
 
-/// What follows from the manifest alone.
+/// The findings that follow from the manifest alone.
 pub fn advice(manifest: &Manifest) -> Vec<Finding> {
     let stay = manifest.regions.keys().flat_map(|region| stay_connected(manifest, region));
     let stay = stay.map(|text| Finding::ok("connected clients", text));
@@ -103,8 +103,8 @@ pub fn drill(service: &Service, now: Timestamp) -> Option<Finding> {
     Some(Finding::warning("drill", text, format!("meshctl drill {}", service.manifest.service)))
 }
 
-/// What the leader found when it last looked whether a standby could take over. That none could stands above, among what
-/// needs a person.
+/// The result of the leader's last check of whether a standby could take over. A negative result is omitted, because it
+/// is already listed among the items that need a person.
 pub fn standby(service: &Service, looked: Option<&Looked>, now: Timestamp) -> Option<Finding> {
     looked?;
     let known = protection::known(service, looked)?;

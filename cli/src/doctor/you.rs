@@ -1,4 +1,4 @@
-//! The one who asks: profile, certificate, role.
+//! Checks the user's own profile, certificate and role.
 
 use std::path::Path;
 use std::time::Duration;

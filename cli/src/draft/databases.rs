@@ -1,4 +1,5 @@
-//! The service's databases. A failover fences and promotes them, so each one that is not surely its own is a question.
+//! The service's databases. A failover fences and promotes them, so a person must decide about each one that may not
+//! belong to the service.
 
 use mesh_core::resource_id::ResourceId;
 use mesh_core::survey::alike::{Claim, claim};
@@ -10,21 +11,21 @@ use super::{Pair, text};
 #[derive(Default)]
 pub struct Databases<'a> {
     pub entries: Vec<Entry<'a>>,
-    /// Why the writer cannot be told, each a sentence; empty: it can.
+    /// Why the writer cannot be determined, one sentence per reason. Empty if it can.
     pub doubts: Vec<String>,
-    /// What is not the service's.
+    /// The databases that do not belong to the service.
     pub others: Vec<&'a str>,
 }
 
 pub struct Entry<'a> {
     pub primary: &'a Database,
     pub replica: &'a Database,
-    /// By what it is the service's.
+    /// Why the database is considered the service's.
     pub why: String,
 }
 
 impl<'a> Databases<'a> {
-    /// `declared`: entries that move DB clusters, so that their instances need none.
+    /// `declared`: entries that move DB clusters, so that their instances need no entry.
     pub fn of(pair: &Pair<'a>, declared: &Found<'_>) -> Self {
         let (mut found, mut possible) = (Self::default(), Vec::new());
         for database in pair.here.databases.seen() {
@@ -92,7 +93,8 @@ fn is_beside_its_source(database: &Database) -> bool {
     region.is_some() && source(database).map(|source| source.region) == region
 }
 
-/// A replica beside its primary is none that a failover needs.
+/// Explains why a database has no replica in the standby region. A replica in its primary's own region is irrelevant to
+/// a failover and is skipped.
 fn without_replica(pair: &Pair<'_>, database: &Database) -> Option<String> {
     let name = &database.instance;
     match source(database) {

@@ -1,4 +1,4 @@
-//! Resources of the kinds that declare their own keys: what the agents found is as a manifest has it.
+//! Drafts resources of the kinds that declare their own keys. The agents report them in the manifest's form.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +14,11 @@ type Keys = BTreeMap<String, Written>;
 #[derive(Default)]
 pub struct Found<'a> {
     pub entries: Vec<Entry<'a>>,
-    /// Why the writer cannot be told, each a sentence.
+    /// Why the writer cannot be determined, one sentence per reason.
     pub doubts: Vec<String>,
-    /// What is not surely the service's, by kind.
+    /// The resources that may not belong to the service, by kind.
     pub others: Vec<(&'static str, Vec<&'a str>)>,
-    /// Comments about what has no partner.
+    /// Comments about resources without a counterpart in the other region.
     pub notes: String,
 }
 
@@ -48,7 +48,8 @@ impl<'a> Found<'a> {
                     names.map(|name| claim(pair.service, pair.named, &name, &BTreeMap::new())).collect();
                 let is_own = claims.iter().any(|claim| matches!(claim, Claim::Own(_)));
                 let is_possible = claims.contains(&Claim::Possible);
-                // A failover takes nothing from another service for its name, and scales nothing that only mentions this one.
+                // A similar name is not enough to take over a resource that may be another service's, and a mere
+                // mention of the name is not enough to scale one.
                 let is_named_after = kinship(pair.service, &thing.name) >= Kinship::Longer;
                 if is_own || is_named_after && !resource.is_taken() {
                     own.push((thing, resource));
@@ -79,7 +80,7 @@ impl<'a> Found<'a> {
             there.iter().find(|thing| thing.name == *partner)
         };
         for (thing, resource) in own {
-            // What all regions share is seen whole from each of them.
+            // A resource that all regions share is fully visible from each of them.
             let other = if resource.shared().is_some() || resource.is_multi_writer() {
                 Some(thing)
             } else {
@@ -171,7 +172,7 @@ pub fn yaml(pair: &Pair<'_>, name: &str, entry: &Entry<'_>) -> String {
     out
 }
 
-/// What follows the name of a region.
+/// The YAML that follows a region's name.
 fn of_region(pair: &Pair<'_>, kind: &Kind, value: &Written) -> String {
     let (Kind::Record(record), Written::ByName(keys)) = (kind, value) else {
         return format!(" {}\n", scalar(kind, value));

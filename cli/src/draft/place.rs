@@ -1,4 +1,4 @@
-//! Which two regions?
+//! Determines the primary and the standby region.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,8 @@ pub enum PlaceError {
     Several(String),
 }
 
-/// From where the service's databases have their replicas; else from where its names point; else from where others'
-/// databases have theirs.
+/// Determines the regions from the replicas of the service's databases; else from where its names point; else from the
+/// replicas of other databases.
 pub fn place(service: &ServiceId, inventories: &BTreeMap<RegionId, Inventory>) -> Result<Place, PlaceError> {
     let own = by_databases(inventories, |database| is_own(service, database));
     if !own.is_empty() {
@@ -69,7 +69,7 @@ fn by_databases(
     pairs
 }
 
-/// Of two regions with something in them, the one that the service's name points at serves.
+/// If two regions have resources, the primary is the one that the service's DNS name points to.
 fn by_names(service: &ServiceId, inventories: &BTreeMap<RegionId, Inventory>) -> Result<Place, PlaceError> {
     let peopled: Vec<&RegionId> =
         inventories.iter().filter(|(_, found)| holds_something(found)).map(|(region, _)| region).collect();

@@ -21,7 +21,7 @@ pub struct Resources {
     pub checks: String,
 }
 
-/// What is here and is not the service's, by kind.
+/// The resources that do not belong to the service, by kind.
 type Others<'a> = Vec<(&'static str, Vec<&'a str>)>;
 
 pub fn resources(pair: &Pair<'_>) -> Resources {
@@ -88,8 +88,8 @@ struct Unread {
     why: String,
 }
 
-/// Lists without which nobody can say that the service has nothing of that kind (invariant UnknownIsNotEmpty). Databases are a
-/// question of the writer.
+/// The lists that could not be read, so that the service may have resources of that kind (invariant UnknownIsNotEmpty).
+/// Databases are handled with the writer.
 fn unread(pair: &Pair<'_>) -> Vec<Unread> {
     let (here, there) = (pair.here, pair.there);
     let gap = |of: &Inventory, kind: &str| match kind {
@@ -192,7 +192,7 @@ fn database(pair: &Pair<'_>, names: &mut Names, Entry { primary, replica, why }:
     out
 }
 
-/// The database's ports tell a dead network from a dead application.
+/// Drafts checks of the databases' ports, which distinguish a dead network from a dead application.
 fn checks(pair: &Pair<'_>, databases: &[Entry<'_>]) -> String {
     let mut out = text::comment(
         0,
@@ -218,7 +218,8 @@ fn checks(pair: &Pair<'_>, databases: &[Entry<'_>]) -> String {
     out
 }
 
-/// Nothing but databases is closed or promoted for its name, so a longer one will do.
+/// A name that extends the service's is enough here, because only databases are closed or promoted on the basis of
+/// their name.
 fn is_named_after(service: &str, name: &str) -> bool {
     kinship(service, name) >= Kinship::Longer
 }
@@ -238,7 +239,7 @@ fn unsure(kind: &str, found: &Matches<'_>) -> String {
 
 fn clusters<'a>(pair: &Pair<'a>, names: &mut Names, others: &mut Others<'a>) -> (Vec<String>, String) {
     let (here, there) = (pair.here.clusters.seen(), pair.there.clusters.seen());
-    // A cluster that many share is named after none of them; its namespaces are.
+    // A shared cluster is not named after any one service, but its namespaces are.
     let holds_own =
         |cluster: &&Cluster| cluster.namespaces.seen().keys().any(|name| is_named_after(pair.service, name));
     let mut named = pair.named.clone();
@@ -288,7 +289,7 @@ fn cluster(pair: &Pair<'_>, names: &mut Names, here: &Cluster, there: &Cluster) 
     out
 }
 
-/// What the region that serves has now is what the other one needs.
+/// Drafts the node counts. The standby needs as many nodes as the active region has now.
 fn nodes(pair: &Pair<'_>, of_primary: Option<&NodeGroup>) -> String {
     let note =
         text::comment(10, &format!("While this region is active; the numbers are those of {} now.", pair.primary));
@@ -310,7 +311,7 @@ fn nodes(pair: &Pair<'_>, of_primary: Option<&NodeGroup>) -> String {
 
 enum Namespace {
     Known(String),
-    /// Several are possible, or none could be seen.
+    /// Several are possible, or no candidate was found.
     Open(Vec<String>),
 }
 
@@ -339,7 +340,8 @@ fn workload(namespace: &Namespace, here: &Cluster) -> String {
             let listed: Vec<String> =
                 deployments.iter().map(|(name, replicas)| format!("{}: {replicas}", text::scalar(name))).collect();
             let mut out = format!("          namespace: {}\n          replicas: {replicas}\n", text::scalar(name));
-            // All alike: then a deployment that comes later is scaled, too.
+            // List the deployments only if their numbers differ. Without a list, deployments added later are scaled
+            // too.
             if deployments.values().any(|own| *own != replicas) {
                 out.push_str(&format!("          deployments: {{ {} }}\n", listed.join(", ")));
             }

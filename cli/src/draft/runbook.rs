@@ -1,4 +1,4 @@
-//! A manifest from a runbook: what the document says, each with its line, and a blank for what it does not say.
+//! Drafts a manifest from a runbook. Each value from the document cites its line; missing values are blanks.
 
 use std::collections::BTreeSet;
 
@@ -56,7 +56,7 @@ pub fn draft(given: &Given<'_>) -> Draft {
     Draft { yaml, blanks }
 }
 
-/// How many different texts stand in angle brackets outside of comments: one answer fills all that are alike.
+/// Counts the distinct texts in angle brackets outside comments. One answer fills all blanks with the same text.
 fn blanks(yaml: &str) -> usize {
     let in_line = |line: &'_ str| -> Vec<String> {
         let starts = line.match_indices('<').filter_map(|(at, _)| line.get(at + 1..));
@@ -144,7 +144,7 @@ fn checks(import: &Import, pair: &Pair) -> String {
     out
 }
 
-/// Watched, and counted for nothing until a person says so.
+/// Drafts a check that is only observed, and does not count until a person enables it.
 fn check(watch: &Watch, pair: &Pair) -> String {
     let known = [&pair.standby, &pair.primary].into_iter().find(|region| !region.starts_with('"'));
     let region = watch.region.as_ref().or(known).unwrap_or(&pair.standby);
@@ -182,7 +182,7 @@ fn limit(limit: Option<&Limit>) -> String {
     format!("{number} # line {}: {}", said.line, said.text)
 }
 
-/// What was not converted, where a person looks for it.
+/// A comment for the draft that lists the lines that were not converted.
 fn left(import: &Import) -> String {
     let mut out = String::new();
     let mut list = |head: &str, all: &[Said]| {

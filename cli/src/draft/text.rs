@@ -22,7 +22,7 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// What a person has to fill in.
+/// A blank that a person has to fill in.
 pub fn blank(what: &str) -> String {
     format!("\"<{what}>\"")
 }
@@ -37,7 +37,7 @@ pub fn some(names: &[&str]) -> String {
     }
 }
 
-/// One or more lines; whatever AWS's names hold, none of it ends the comment.
+/// Formats a YAML comment of one or more lines. No character in AWS's names can end it.
 pub fn comment(indent: usize, text: &str) -> String {
     const WIDTH: usize = 110;
     let pad = " ".repeat(indent);

@@ -84,8 +84,8 @@ pub fn traffic(pair: &Pair<'_>, sights: &[&Sight<Vec<Zone>>]) -> Traffic {
     Traffic { verify: verify(sayable.first().copied()), yaml }
 }
 
-/// A service whose clients stay at the closed region is not moved, so this is a question and no empty list.
-/// `in_list`: other entries follow.
+/// The draft if no name was found: a blank, not an empty list, because clients would otherwise stay at the closed
+/// region. `in_list` means that other entries follow.
 fn without_names(
     pair: &Pair<'_>,
     sights: &[&Sight<Vec<Zone>>],
@@ -169,8 +169,8 @@ fn also_private(found: &Found<'_>, private: &[Found<'_>]) -> String {
     .collect()
 }
 
-/// Is the name surely the service's? The load balancer says so, or a label, unless the load balancer is named after what
-/// another label says: `billing.shop.example.com` at `billing-7` is not of `shop`.
+/// Whether the name certainly belongs to the service. Its load balancer's name or one of its labels must match, unless
+/// the load balancer is named after another label: `billing.shop.example.com` at `billing-7` does not belong to `shop`.
 fn is_own(pair: &Pair<'_>, found: &Found<'_>, region: &str) -> bool {
     let record = found.name.record.as_str();
     let targets = found.name.sets.iter().filter_map(target).filter(|target| elb::region_of(target) == Some(region));
@@ -205,7 +205,7 @@ fn record(pair: &Pair<'_>, found: &Found<'_>, all: &[Found<'_>]) -> String {
     out
 }
 
-/// Both regions' answers are there already when they are weighted or failover sets: then they change roles.
+/// Drafts the records for an active standby. Weighted or failover sets already cover both regions, so they swap roles.
 fn with_standby(pair: &Pair<'_>, found: &Found<'_>, all: &[Found<'_>]) -> String {
     let region = |set: &RecordSet| target(set).and_then(elb::region_of).map(str::to_owned);
     let roles: Vec<(Option<String>, Routing)> = found.name.sets.iter().map(|set| (region(set), set.routing)).collect();
@@ -273,7 +273,7 @@ fn counterpart(pair: &Pair<'_>, set: &RecordSet, all: &[Found<'_>]) -> Option<(S
         .filter_map(|(found, set)| {
             let target = target(set)?;
             let name = elb::name_of(target).filter(|_| elb::region_of(target) == Some(pair.standby))?;
-            // Many load balancers are called `prod`: the names that point at one say whose it is.
+            // Many load balancers are called `prod`, so the DNS names that point to one decide whose it is.
             let alike = alike::score(own, name) == 100 && is_own(pair, found, pair.standby);
             let zone = elb::zone_of(target)?;
             alike.then(|| (zone.to_owned(), target.trim_end_matches('.').to_owned(), found.name.record.clone()))

@@ -25,7 +25,7 @@ const NAMING: [(&str, &str, &str); 5] = [
 const GLOBAL: [&str; 5] = ["--region", "--output", "--query", "--profile", "--endpoint-url"];
 const ANY: &str = "*";
 
-/// What the agents of one region need for the commands that they run.
+/// The permissions that the agents of one region need for the commands that they run.
 #[derive(Debug, Default)]
 pub struct Needs {
     /// Actions, by the resources that they are allowed on.
@@ -220,7 +220,7 @@ impl Needs {
     }
 }
 
-/// The ARNs that an `aws` command names. None: it names none, or IAM does not limit the action to them.
+/// The ARNs that an `aws` command names. `None` if it names no resource, or IAM does not limit the action to them.
 fn resources(prefix: &str, action: &str, words: &[&str], holder: &Holder<'_>) -> Option<Vec<String>> {
     if prefix == "s3" {
         return Some(with_objects(option(words, "--bucket")?, holder).to_vec());

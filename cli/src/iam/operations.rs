@@ -53,7 +53,7 @@ pub fn actions(service: &str, command: &str, waits: bool) -> Option<Vec<String>>
     let operation = *row.get(usize::from(waits))?;
     let names = match RENAMED.iter().find(|(service, name, _)| (*service, *name) == (prefix, operation)) {
         Some((_, _, names)) => names.to_vec(),
-        // Its actions are the methods of HTTP.
+        // API Gateway's actions are the HTTP methods.
         None if prefix == "apigateway" => vec![row.get(3)?.trim_end_matches('#')],
         None if prefix == "sqs" || prefix == "sns" => vec![operation.trim_end_matches("Batch")],
         None => vec![operation],

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 
 /// An agent may look for 40 s, and its leader waits a little longer.
 const SURVEY: CallLimits = CallLimits { per_try: Duration::from_secs(60), total: Duration::from_secs(90) };
-/// People wait for it beside something else.
+/// Short, because a person waits for this as part of another command.
 const MEASURE: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: Duration::from_secs(20) };
 
 /// What one agent answered, or why there is no answer.
@@ -27,18 +27,18 @@ pub struct Surveyed {
 }
 
 impl Mesh {
-    /// What exists in these regions; with none given, in all that have an agent.
+    /// Discovers the resources in these regions, or in all regions with an agent if `regions` is empty.
     pub async fn discover(&self, regions: &[RegionId], service: &ServiceId) -> Result<Vec<Surveyed>, Failure> {
         let regions = regions.iter().map(RegionId::to_string).collect();
         self.survey(About::Discover(v1::SurveyRegions { regions, service: service.to_string() })).await
     }
 
-    /// Could this stored service fail over as the world is?
+    /// Asks whether this stored service could fail over now.
     pub async fn examine(&self, service: &ServiceId) -> Result<Vec<Surveyed>, Failure> {
         self.survey(About::Service(service.to_string())).await
     }
 
-    /// Could a service with this manifest?
+    /// Asks whether a service with this manifest could fail over now.
     pub async fn examine_draft(&self, manifest: &Manifest) -> Result<Vec<Surveyed>, Failure> {
         self.survey(About::Draft(manifest.into())).await
     }

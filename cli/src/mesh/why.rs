@@ -1,4 +1,4 @@
-//! Why the mesh acted or does not, and what people tell it about acting by itself.
+//! Requests that explain why the mesh acted or did not, and that control its automatic actions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,23 +15,23 @@ use mesh_proto::v1::control_drill_request::Order;
 use super::{Mesh, SLOW, all, present};
 use crate::failure::Failure;
 
-/// What a freeze came to.
+/// The result of a freeze.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frozen {
     pub until: Timestamp,
-    /// Runs that are going and stand still.
+    /// The active runs that the freeze halted.
     pub halted: Vec<String>,
-    /// Agents that have not said that they stopped. Their permission ends at the latest so long from now.
+    /// Agents that have not confirmed that they stopped. They may act until their permission ends.
     pub unacknowledged: Vec<String>,
     pub silent_after: Duration,
 }
 
-/// What the leader makes of a service now.
+/// The leader's current judgement of a service.
 pub struct WhyNot {
     pub judged: JudgementRecord,
     /// The agents that it hears via another coordinator, and which.
     pub passed_on: BTreeMap<String, String>,
-    /// What the service needs of people.
+    /// The items of the service that need a person.
     pub attention: Vec<Item>,
 }
 
@@ -47,7 +47,7 @@ impl Mesh {
         Ok((present(answer.run, "run")?, answer.left_out, all(answer.attention)?))
     }
 
-    /// What the leader makes of a service now; `to`: as if it had to go there.
+    /// The leader's current judgement of a service; with `to`, for a move to that region.
     pub async fn why_not(&self, service: &ServiceId, to: Option<&RegionId>) -> Result<JudgementRecord, Failure> {
         self.why_not_in_full(service, to).await.map(|whole| whole.judged)
     }
@@ -67,7 +67,7 @@ impl Mesh {
         })
     }
 
-    /// No service, and every service is frozen.
+    /// Freezes a service, or every service if `service` is `None`.
     pub async fn freeze(
         &self,
         service: Option<&ServiceId>,
@@ -123,7 +123,8 @@ impl Mesh {
         answer.await.map(drop)
     }
 
-    /// None: the region that could take over. The service does not leave its region later than `within` from now.
+    /// Starts a drill. Without `to`, it goes to the region that could take over. The service does not leave its region
+    /// later than `within` from now.
     pub async fn start_drill(
         &self,
         service: &ServiceId,
@@ -149,7 +150,7 @@ impl Mesh {
         answer.await.map(drop)
     }
 
-    /// Sends a test notice through each channel; the service shows what comes of it.
+    /// Sends a test notice through each channel; the results appear in the service's state.
     pub async fn test_notices(&self, service: &ServiceId) -> Result<(), Failure> {
         let request = v1::TestNoticesRequest { service: service.to_string() };
         let answer = self.call(|mut client| {
@@ -159,7 +160,7 @@ impl Mesh {
         answer.await.map(drop)
     }
 
-    /// The caller deals with what people were notified of: the reminders end.
+    /// Acknowledges the notices, which ends the reminders.
     pub async fn acknowledge_notices(&self, service: &ServiceId) -> Result<(), Failure> {
         let request = v1::AcknowledgeNoticesRequest { service: service.to_string() };
         let answer = self.call(|mut client| {

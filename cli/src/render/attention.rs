@@ -1,4 +1,4 @@
-//! What needs a person: the sentences and the commands of `mesh_core::attention`, as every view shows them.
+//! Renders the items that need a person: the sentences and commands of `mesh_core::attention`, the same in every view.
 
 use mesh_core::attention::{Item, Remedy};
 use mesh_core::time::Timestamp;
@@ -21,7 +21,7 @@ pub fn item(item: &Item, now: Timestamp, paint: Paint) -> String {
     format!("  {} for {lasted}: {}\n{}", paint.bold(item.service.as_str()), item.text, remedies(&item.remedies, "    "))
 }
 
-/// A command has no neighbour in its line, so that it works when pasted.
+/// Puts each command on its own line, so that it works when pasted.
 pub fn remedies(remedies: &[Remedy], indent: &str) -> String {
     remedies.iter().map(|Remedy { does, command }| format!("{indent}{does}:\n{indent}  {command}\n")).collect()
 }

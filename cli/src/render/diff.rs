@@ -82,7 +82,7 @@ fn walk<'a>(old: &[&'a str], new: &[&'a str], lengths: &[Vec<u32>]) -> Vec<Line<
     }
 }
 
-/// The difference with a little context; empty when there is none.
+/// The difference with a little context; empty if the texts are equal.
 pub fn render(old: &str, new: &str, paint: crate::output::Paint) -> String {
     let lines = lines(old, new);
     let changed: Vec<usize> =

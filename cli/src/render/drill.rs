@@ -1,4 +1,4 @@
-//! Drills: the way of one that begins, how it goes, and what came of the earlier ones.
+//! Renders drills: the plan of a new one, its progress, and the results of earlier ones.
 
 use mesh_core::drill::{Drill, Outcome, Stage, days};
 use mesh_core::fleet::{Service, has_databases};
@@ -9,7 +9,7 @@ use crate::output::Paint;
 use crate::render::table::Table;
 use crate::render::text;
 
-/// What follows the plan that a person has just read.
+/// Describes what the drill does after the plan that was just shown.
 pub fn way(service: &Service, to: &RegionId) -> String {
     let (id, home) = (&service.manifest.service, &service.active);
     match has_databases(service) {
@@ -33,7 +33,7 @@ pub fn stage(drill: &Drill) -> String {
     }
 }
 
-/// The drill that a command comes back to: it may be another than the one that was asked for.
+/// The message when a command attaches to a running drill, which may differ from the one that was requested.
 pub fn going(id: &ServiceId, drill: &Drill) -> String {
     format!("a drill of {id} is already running, so no other one starts: {}", stage(drill))
 }
@@ -44,7 +44,7 @@ pub fn outlasting(service: &Service) -> Option<&RunId> {
     service.current_run.as_ref().filter(|current| *current == run)
 }
 
-/// What a person reads who has just ended the drill.
+/// The message for a person who has just ended the drill.
 pub fn ended_early(service: &Service) -> String {
     let (id, active) = (&service.manifest.service, &service.active);
     let Some((run, drill)) = outlasting(service).zip(service.drills.last()) else {

@@ -1,17 +1,18 @@
-//! Long lines broken to the width of the terminal, so that what hangs together stays together.
+//! Wraps long lines to the width of the terminal, keeping related text together.
 
 use textwrap::{Options, WordSeparator, WrapAlgorithm, core::display_width};
 
 /// Stands for a space at which a line is not broken.
 pub const HARD_SPACE: &str = "\u{a0}";
 
-/// Breaks lines that are longer than `width` between words. What follows stands below the text that it belongs to, not
-/// below its label. A command is never broken: it must work when pasted.
+/// Breaks lines that are longer than `width` between words. Continuation lines are aligned with the text, not with its
+/// label. A command is never broken: it must work when pasted.
 pub fn fold(text: &str, width: usize) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         let (line, end) = line.strip_suffix('\n').map_or((line, ""), |line| (line, "\n"));
-        // After an arrow stands what mends something, often a command among words: the terminal wraps it, and a copy is whole.
+        // A line with an arrow holds a remedy, often with a command. Let the terminal wrap it, so that it can be copied
+        // whole.
         if display_width(line) <= width || line.trim_start().starts_with('→') {
             out.push_str(line);
         } else {

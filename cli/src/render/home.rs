@@ -10,7 +10,7 @@ pub fn lines(services: &BTreeMap<ServiceId, Service>) -> String {
     services.iter().filter_map(|(id, service)| Some(format!("  {}\n", line(id, service)?))).collect()
 }
 
-/// None while a run is going, too: that decides first.
+/// Also `None` during a run, which may move the service.
 pub fn line(id: &ServiceId, service: &Service) -> Option<String> {
     let home = service.manifest.primary().filter(|home| **home != service.active)?;
     let idle = service.current_run.is_none();

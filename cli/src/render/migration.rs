@@ -17,7 +17,7 @@ use crate::render::text;
 
 const REASON_MAX: usize = 200;
 
-/// What the mesh answered about it.
+/// The status of a migration, as the mesh reported it.
 pub struct Standing<'a> {
     pub run: &'a Run,
     pub waits: &'a [Wait],
@@ -130,7 +130,7 @@ impl Standing<'_> {
         format!("{standing}. Day {day} ({id}).")
     }
 
-    /// What only people can do, each with its command.
+    /// The actions that need a person, each with its command.
     fn needs(&self, paint: Paint) -> Vec<String> {
         let run = self.run;
         let mut lines = Vec::new();
@@ -166,7 +166,7 @@ impl Standing<'_> {
         lines
     }
 
-    /// What goes on without people.
+    /// The work that is in progress and needs no person.
     fn going(&self) -> Vec<String> {
         let run = self.run;
         let mut lines: Vec<String> = Vec::new();
@@ -177,7 +177,7 @@ impl Standing<'_> {
         if let Some(moving) = self.moving.filter(|run| !run.state.is_terminal()) {
             lines.push(format!("run {} moves the service: meshctl watch {}", moving.id, moving.id));
         }
-        // Waits stand in the table, with their ends.
+        // Scheduled waits are already in the table, with their end times.
         let stuck = self.waits.iter().filter(|wait| wait.until.is_none_or(|until| until <= self.now));
         lines.extend(stuck.map(|wait| format!("{}: {}", wait.step, text::clip(&wait.reason, REASON_MAX))));
         lines
@@ -268,7 +268,7 @@ fn longest(moved: &Run) -> String {
     if named.is_empty() { String::new() } else { format!(" ({})", named.join(", ")) }
 }
 
-/// What a rollback does now, for the person who decides it.
+/// Describes what a rollback would do now, for the person who decides on it.
 pub fn way_back(run: &Run) -> String {
     let (service, from, to) = (&run.plan.service, &run.plan.from, &run.plan.to);
     match migration::has_cut_over(run) {

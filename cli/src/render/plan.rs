@@ -14,7 +14,7 @@ use crate::output::Paint;
 use crate::render::fold::fold;
 use crate::render::text;
 
-/// `verbose`: of each step also what it needs, what proves it, and what undoes it.
+/// With `verbose`, also shows what each step needs, what proves it, and what undoes it.
 pub fn render(plan: &Plan, hash: &Hash32, expected: &Expected, verbose: bool, paint: Paint) -> String {
     let mut out = format!("{}, plan {}\n", heading(plan, paint), hash.short());
     for step in &plan.steps {
@@ -65,7 +65,7 @@ fn mark(step: &Step, paint: Paint) -> String {
     }
 }
 
-/// A notice cannot be taken back either, but nobody has to think twice about it.
+/// A notice cannot be undone either, but it is harmless and so is not counted.
 fn cannot_be_undone(step: &Step) -> bool {
     step.reversibility == Reversibility::OneWay && step.action.role() != Role::Notify
 }
@@ -92,7 +92,7 @@ pub fn summary(plan: &Plan, expected: &Expected, paint: Paint) -> String {
     format!("{counts} Expected loss: {loss}. Expected time: {time}.")
 }
 
-/// To minutes above two: the next run will not take as long to the second.
+/// Rounds up to minutes above two minutes, because the estimate is not accurate to the second.
 fn rounded(took: Duration) -> Duration {
     match took.as_secs() {
         0..120 => took,
@@ -143,7 +143,7 @@ fn details(step: &Step, paint: Paint) -> String {
     out
 }
 
-/// What an action does, with its parameters.
+/// Describes an action and its parameters.
 pub fn action(action: &Action) -> String {
     match action {
         Action::Rds(step) => step.details(text::duration),

@@ -25,7 +25,7 @@ pub fn changes(before: Option<&Run>, now: &Run, paint: Paint) -> Vec<String> {
     lines.chain(run_changes(before, now, paint)).collect()
 }
 
-/// Of the run itself, its steps apart.
+/// Changes of the run itself, without those of its steps.
 pub fn run_changes(before: Option<&Run>, now: &Run, paint: Paint) -> Vec<String> {
     let changes =
         [target_change(before, now, paint), pause_change(before, now, paint), state_change(before, now, paint)];
@@ -157,7 +157,7 @@ fn state_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String>
     }
 }
 
-/// What a person can do about a run that is held for this.
+/// The remedies for a run that is held for `need`.
 pub fn need_text(run: &Run, need: &Need) -> String {
     let state = RunState::Held { reason: String::new(), need: need.clone() };
     let item = held(&Run { state, ..run.clone() }, run.started_at);

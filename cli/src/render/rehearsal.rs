@@ -1,4 +1,4 @@
-//! A failover as it would go now: what each step would meet.
+//! Renders a rehearsal: what each step of a failover would find now.
 
 use mesh_core::plan::{Action, Plan, Role, Step};
 use mesh_proto::v1::CheckVerdict;
@@ -8,7 +8,7 @@ use crate::mesh::StepCheck;
 use crate::output::Paint;
 use crate::render::{plan, text};
 
-/// What could not be looked at counts as an obstacle: a rehearsal that saw nothing proves nothing.
+/// Whether a verdict fails the rehearsal. An unknown result does, because it proves nothing.
 pub const fn stops(verdict: CheckVerdict) -> bool {
     match verdict {
         CheckVerdict::Ready | CheckVerdict::Satisfied => false,
@@ -38,7 +38,7 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
         let waits = action.is_some_and(|action| action.role() == Role::CatchUp);
         is_silent && waits && check.verdict == CheckVerdict::Blocked
     };
-    // Route 53's control plane, or a zone's server, may be lost with the region: its records follow.
+    // Route 53's control plane, or a zone's server, may be lost with the region. The records are then changed later.
     let follows = |check: &&StepCheck| {
         let changes = |action: &Action| {
             matches!(action, Action::Route53Check { .. } | Action::Route53Replace { .. })
@@ -56,7 +56,7 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
     worst.max().unwrap_or(Forecast::Goes)
 }
 
-/// Also in a region that the move does not need.
+/// Whether the step queries resolvers, which it also does in regions that the move does not need.
 const fn asks_resolvers(step: &Step) -> bool {
     matches!(step.action, Action::ResolversAnswer { .. })
 }

@@ -1,4 +1,4 @@
-//! What a replay came to.
+//! Renders the result of a replay.
 
 use mesh_core::time::Timestamp;
 use serde_json::{Value, json};

@@ -52,7 +52,7 @@ fn against(name: &str, limit: Duration, against: Against) -> String {
     format!("{name} {}: {}", text::duration(limit), against.name())
 }
 
-/// For how long the service had none after its move, and the objective.
+/// How long the service had no standby after its move, and the objective.
 fn standby(report: &Report) -> Option<(String, String)> {
     let standby = report.standby.as_ref()?;
     let limit = report.objectives.as_ref().and_then(|it| it.protected_again);
@@ -96,7 +96,7 @@ fn evidence(run: &Run) -> Vec<(String, &str, String)> {
     steps.filter_map(|step| Some((step.id.to_string(), step.title.as_str(), shown(step)?))).collect()
 }
 
-/// What is worth a word beside a bar.
+/// The label for the bar of a step that is not simply done.
 fn unusual(work: &Work) -> Option<&'static str> {
     match work.state {
         WorkState::Done => None,
@@ -119,7 +119,7 @@ fn left_out(report: &Report) -> Option<String> {
     })
 }
 
-/// One line, without characters that are not shown or that turn the direction of what follows.
+/// Makes one line without invisible characters or characters that change the text direction.
 fn printable(text: &str) -> String {
     let turns = |char: char| {
         let marks = matches!(char, '\u{61c}' | '\u{200b}'..='\u{200f}');
@@ -244,7 +244,7 @@ fn read_back(run: &Run) -> String {
     if lines.is_empty() { String::new() } else { format!("\nRead back\n{}", lines.concat()) }
 }
 
-/// Of a shift: how many answers of the zone's name servers led where, for each name.
+/// For each name of a shift: how many answers of the zone's name servers led to each target.
 fn answered(run: &Run) -> Vec<String> {
     let of = |step: &Step| {
         let Action::Route53Replace { record, .. } = &step.action else { return None };

@@ -10,7 +10,7 @@ use mesh_core::time::{Timestamp, duration_millis};
 
 use crate::render::text;
 
-/// What a start would do.
+/// Describes what starting the rollout would do.
 pub fn planned(service: &Service, spec: &RolloutSpec) -> String {
     let mut out = format!("{}: rollout {} to {}\n", service.manifest.service, spec.name, spec.to);
     for (nth, stage) in spec.steps.iter().enumerate() {

@@ -6,7 +6,7 @@ use mesh_runbook::{Finding, Level, Remark, Report};
 
 use crate::output::Paint;
 
-/// So begins what is to be written as it stands.
+/// A suggestion that begins with one of these is literal text to paste.
 const CODE: [&str; 7] = ["\"", "--", "aws ", "curl ", "export ", "kubectl ", "terraform "];
 
 /// Each finding begins with `file:line:`, at which editors and terminals jump there.
@@ -40,7 +40,7 @@ fn one(paint: Paint, finding: &Finding, file: &str) -> String {
         Level::Error => paint.red("error"),
         Level::Warning => paint.yellow("warning"),
     };
-    // What can be pasted stays on one line.
+    // Text that can be pasted stays on one line.
     let is_code = CODE.iter().any(|start| instead.starts_with(start));
     let label = if is_code { "→" } else { "instead " };
     format!(

@@ -30,7 +30,7 @@ pub struct Answer<'a> {
 
 /// Runs with a second fault, by what it was.
 pub struct BySecond {
-    /// After the first fault at the latest.
+    /// The latest time of the second fault after the first, in microseconds.
     pub within: u64,
     pub all: Summary,
     pub by: BTreeMap<String, Summary>,
@@ -116,7 +116,7 @@ pub fn render(answer: &Answer<'_>, paint: Paint) -> String {
     out
 }
 
-/// What a failover that begins within seconds costs.
+/// Advice on the cost of a failover that begins within seconds.
 fn advice(given: &Given) -> String {
     let findings = profile::advice(&given.manifest);
     let lines = findings.iter().map(|finding| match finding.mend.as_str() {
@@ -127,7 +127,7 @@ fn advice(given: &Given) -> String {
     if lines.is_empty() { lines } else { format!("\nA failover within seconds\n{lines}") }
 }
 
-/// Null: not before its connections end, or it is started again.
+/// `None` if clients do not follow until their connections end or they are restarted.
 fn millis(reach: Reach) -> Option<u64> {
     match reach {
         Reach::Within(time) => Some(duration_millis(time)),
@@ -219,12 +219,12 @@ fn time_text(micros: u64) -> String {
 
 struct Bar {
     from: u64,
-    /// None: all that is longer.
+    /// `None` for the last bar, which holds all longer times.
     to: Option<u64>,
     runs: usize,
 }
 
-/// Up to the 99th of a hundred, and the rest in one.
+/// Histogram bars up to the 99th percentile, and one bar for the rest.
 fn bars(spread: &Spread) -> Vec<Bar> {
     let (Some(first), Some(last), Some(most)) = (spread.times().first(), spread.at(99), spread.longest()) else {
         return Vec::new();
@@ -246,7 +246,7 @@ fn bars(spread: &Spread) -> Vec<Bar> {
     bars
 }
 
-/// A width that a person reads: 1, 2 or 5 with zeroes, of milliseconds.
+/// Rounds up to a readable width: 1, 2 or 5 times a power of ten milliseconds.
 fn round_up(micros: u64) -> u64 {
     let mut unit = 1_000;
     loop {
@@ -277,7 +277,7 @@ fn histogram(spread: &Spread, paint: Paint) -> String {
     out
 }
 
-// What it cost.
+// Losses.
 
 fn losses(answer: &Answer<'_>, paint: Paint) -> String {
     let summary = answer.summary;
@@ -376,7 +376,7 @@ fn second_row(name: &str, of: &Summary) -> Vec<String> {
     ]
 }
 
-// What was taken for granted.
+// Assumptions.
 
 fn assumptions(given: &Given) -> String {
     let mut out = "\nAssumed (`--assume NAME=VALUE`): ".to_owned();

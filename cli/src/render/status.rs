@@ -18,10 +18,10 @@ use crate::render::protection;
 use crate::render::table::Table;
 use crate::render::{attention, home, rollout, text, why};
 
-/// The same as text.
+/// Renders the status as text.
 pub trait Shown {
     fn render(&self, paint: Paint) -> String;
-    /// What `watch` shows of each service and of the mesh, without anything that changes with time alone.
+    /// What `watch` shows of each service and of the mesh, without values that change only because time passes.
     fn lines(&self) -> BTreeMap<String, String>;
 }
 
@@ -65,7 +65,7 @@ impl Shown for View {
         }
         for item in &self.attention {
             let commands: Vec<String> = item.remedies.iter().map(|remedy| format!("`{}`", remedy.command)).collect();
-            // What is left of a limit changes with time alone.
+            // The remaining time of a limit is left out, because it changes constantly.
             let subject = format!("{} {}", item.service, item.subject);
             lines.insert(
                 format!("attention {}", item.kind.name()) + &subject,
@@ -109,7 +109,7 @@ fn service_table(view: &View, paint: Paint) -> String {
     table.render("  ", paint.width)
 }
 
-/// `maip-g2 HELD`: the word of a run that is not simply going.
+/// The service's run, followed by its state unless it is running: `maip-g2 HELD`.
 fn run(view: &View, id: &ServiceId, service: &Service) -> String {
     let Some(run) = &service.current_run else { return "-".to_owned() };
     match view.runs.get(id) {
@@ -198,7 +198,7 @@ fn verdicts(judged: &JudgementRecord, paint: Paint) -> String {
     out
 }
 
-/// What keeps the service where it is.
+/// The conditions that keep the service from moving.
 fn restraints(service: &Service, now: Timestamp) -> Vec<String> {
     let mut notes: Vec<String> =
         service.freeze.as_ref().filter(|freeze| freeze.until > now).map(frozen).into_iter().collect();
@@ -261,7 +261,7 @@ fn restraints(service: &Service, now: Timestamp) -> Vec<String> {
     notes
 }
 
-/// Names that lead clients elsewhere. While a run moves them they do so for a moment.
+/// The names that point clients to the wrong region. They are not listed during a run, when that is temporary.
 fn astray(service: &Service, signals: &[&Signal]) -> BTreeSet<String> {
     let is_due = |signal: &&&Signal| {
         let is_settled = service.armed && service.current_run.is_none();

@@ -67,7 +67,7 @@ fn natural(rows: &[&Vec<String>], columns: usize) -> Vec<usize> {
     (0..columns).map(|column| widest(rows, column, display_width)).collect()
 }
 
-/// The width of each column; none if they do not fit side by side.
+/// The width of each column; `None` if they do not fit side by side.
 fn widths(rows: &[&Vec<String>], columns: usize, room: usize) -> Option<Vec<usize>> {
     let longest_word = |cell: &str| cell.split(' ').map(display_width).max().unwrap_or(0);
     let mut widths = natural(rows, columns);

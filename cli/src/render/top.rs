@@ -1,4 +1,5 @@
-//! What the coordinators' web page shows, on a terminal: what needs a person first, then what is going on, then everything else.
+//! The coordinators' web page for a terminal: first the items that need a person, then current activity, then
+//! everything else.
 
 use mesh_core::attention::{Item, Wait};
 use mesh_core::fleet::Service;
@@ -21,7 +22,7 @@ use crate::pace::Pace;
 use crate::render::fold::fold;
 use crate::render::{live, status, text};
 
-/// Of what needs a person; `meshctl status` has all of it.
+/// Maximum number of items shown that need a person; `meshctl status` shows all.
 const ITEMS_MAX: usize = 8;
 const NOTICES_MAX: usize = 5;
 const KEYS: &str = "↑↓ choose a service   Enter look into it   PgUp PgDn scroll   q end";
@@ -31,7 +32,7 @@ pub struct Shown {
     pub view: View,
     /// The runs that are going.
     pub going: Vec<Going>,
-    /// Why what is shown is not of now.
+    /// Why the data shown is out of date.
     pub lost: Option<String>,
 }
 
@@ -41,7 +42,7 @@ pub struct Going {
     pub pace: Pace,
 }
 
-/// Where the person is.
+/// The user's position in the display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place {
     pub chosen: usize,

@@ -16,7 +16,7 @@ use crate::render::text;
 /// Widest reason of one observer.
 const REASON_LEN_MAX: usize = 80;
 
-/// What an automatic run came of.
+/// Explains why an automatic run was started.
 pub fn acted(judged: &JudgementRecord, paint: Paint) -> String {
     format!("The mesh acted automatically at {}, because:\n\n{}", text::time(judged.at), judgement(judged, paint))
 }
@@ -141,7 +141,7 @@ fn views(views: &[View], at: Timestamp, paint: Paint) -> String {
     if table.is_empty() { String::new() } else { table.render("  ", paint.width) }
 }
 
-/// One line that changes only when something else is made of the service.
+/// A summary line that changes only when the judgement changes.
 pub fn headline(judged: &JudgementRecord) -> String {
     let ill = judged.regions.iter().filter(|(_, region)| region.verdict != Verdict::Healthy);
     let ill: Vec<String> = ill

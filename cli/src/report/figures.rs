@@ -1,4 +1,5 @@
-//! The outage and the loss, against the objectives of the manifest. What nobody measured is said to be unknown.
+//! The outage and the loss, against the objectives of the manifest. Values that were not measured are reported as
+//! unknown.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use mesh_core::time::Timestamp;
 use super::Report;
 use crate::render::text;
 
-/// At most this passes between the leader's last look at the old region and the start of a run.
+/// Maximum time between the leader's last observation of the old region and the start of a run.
 const START_TAKES: Duration = Duration::from_secs(5);
 
 /// A figure beside its objective.
@@ -25,11 +26,13 @@ pub enum Against {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outage {
     pub began: Timestamp,
-    /// False: nobody saw it begin. It counts from the start of the run, and was longer.
+    /// False if the start of the outage was not observed. It is then counted from the start of the run, and was really
+    /// longer.
     pub seen: bool,
     /// None: it is not over, as far as the run knows.
     pub ended: Option<Timestamp>,
-    /// False: people left out a step that would have shown its end. It was over then at the earliest.
+    /// False if people skipped a step that would have shown the end of the outage. `ended` is then the earliest
+    /// possible end.
     pub shown: bool,
 }
 
@@ -67,7 +70,8 @@ impl Outage {
     }
 }
 
-/// None: the run moves nothing, or its old region served until the new one did, or nobody knows when it served again.
+/// The run's outage. `None` if the run moves nothing, the old region served until the new one did, or the end is
+/// unknown.
 pub fn outage(run: &Run) -> Option<Outage> {
     match run.plan.kind {
         PlanKind::Failover if run.state == RunState::Compensated => None,
@@ -93,8 +97,8 @@ pub fn outage(run: &Run) -> Option<Outage> {
     }
 }
 
-/// When as many observers as are needed had begun to see it. A single one proves no outage: it may fail to reach the region
-/// for weeks, or a check that is not critical may fail.
+/// When the required number of observers first saw the outage. A single observer proves nothing: it may be unable to
+/// reach the region for weeks, or only a non-critical check may fail.
 fn first_seen(run: &Run) -> Option<Timestamp> {
     match &run.cause {
         Cause::Automatic { judgement } => judgement.regions.get(&run.plan.from)?.since,
@@ -105,8 +109,8 @@ fn first_seen(run: &Run) -> Option<Timestamp> {
     }
 }
 
-/// When the last step had ended that clients wait for: the look through the public name, if the plan has one. And whether each of
-/// them was done, and none left out.
+/// Returns when the last step that clients wait for ended (the check through the public name, if the plan has one), and
+/// whether all such steps were done rather than skipped.
 fn served_again(run: &Run) -> (Option<Timestamp>, bool) {
     let waited_for = || works(run, |role| role.is_essential() || role == Role::Verify).map(|(_, work)| work);
     let is_over = |work: &Work| matches!(work.state, WorkState::Done | WorkState::Skipped { .. });
@@ -122,7 +126,7 @@ fn works(run: &Run, wanted: impl Fn(Role) -> bool) -> impl Iterator<Item = (&Ste
     steps.filter_map(|step| Some((step, &run.steps.get(&step.id)?.forward)))
 }
 
-/// What was lost, in a few words; none while nobody knows, and for a run that loses nothing by its nature.
+/// The loss in a few words. `None` while it is unknown, and for a run that does not move the service.
 pub fn lost(run: &Run) -> Option<String> {
     if !run.plan.kind.moves() {
         return None;
@@ -144,7 +148,8 @@ pub fn lost(run: &Run) -> Option<String> {
     })
 }
 
-/// Nothing was promoted. Nor is a global table, but what a lost region had not replicated yet is missing until it is back.
+/// Whether the run lost nothing because nothing was promoted. A global table is not promoted either, but writes that a
+/// lost region had not replicated are missing until it is back.
 fn loses_nothing(run: &Run) -> bool {
     let has_tables = run.plan.steps.iter().any(|step| step.action.is_of_multi_writer());
     let keeps_all = run.plan.kind == PlanKind::Switchover || !has_tables;

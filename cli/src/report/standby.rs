@@ -17,7 +17,7 @@ use crate::render::text;
 pub struct Standby {
     /// When the service had moved.
     pub since: Timestamp,
-    /// When a standby could take over again. None: none could so far.
+    /// When a standby could take over again. `None` if that has not happened yet.
     pub again: Option<Timestamp>,
     /// The service moved once more before that.
     pub moved: Option<Timestamp>,
@@ -63,7 +63,7 @@ pub fn standby(run: &Run, service: &Service, runs: &[RunLine]) -> Option<Standby
     let moved = moves.iter().map(|line| line.started_at).min();
     let made = done(&[PlanKind::Protect, PlanKind::Rejoin], to);
     let made = made.iter().filter_map(|line| line.ended_at).min();
-    // Somebody may have made a replica without the mesh: then the looks say when they found it.
+    // Someone may have created a replica without the mesh. Then the time at which the checks found it counts.
     let noted = service.episodes.get(&Kind::Unprotected).filter(|episode| episode.at >= run.started_at);
     let found = noted.and_then(|episode| episode.ended);
     let again = made.into_iter().chain(found).min().filter(|at| moved.is_none_or(|moved| *at <= moved));

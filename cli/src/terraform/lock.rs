@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use time::PrimitiveDateTime;
 use time::macros::format_description;
 
-/// An attempt is noted more often than this while it lives.
+/// A running attempt updates its timestamp more often than this.
 pub const SEEN_WITHIN_SECONDS: i64 = 5;
 
-/// What Terraform says of a lock that is in its way.
+/// Terraform's description of a lock that blocks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
     pub id: String,
@@ -16,7 +16,7 @@ pub struct Lock {
     pub created: String,
 }
 
-/// One time that this command worked here, in Unix seconds.
+/// The period of one attempt of this command here, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     pub begun: i64,
@@ -33,7 +33,7 @@ impl Lock {
         Some(Self { id, who: value("Who:").unwrap_or_default(), created: value("Created:").unwrap_or_default() })
     }
 
-    /// Was it taken on this host, and while one of these attempts worked? All of them have ended.
+    /// Whether the lock was taken on this host during one of these attempts, all of which have ended.
     pub fn is_of(&self, attempts: &[Attempt], host: &str) -> bool {
         let here = self.who.rsplit_once('@').is_some_and(|(_, at)| !host.is_empty() && at == host);
         let taken = self.seconds().filter(|_| here);

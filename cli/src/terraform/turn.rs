@@ -1,4 +1,4 @@
-//! One change at a time in one place, and a note of when each attempt worked.
+//! Allows one change at a time in one place, and records when each attempt was running.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::Write as _;
@@ -15,16 +15,17 @@ use crate::failure::Failure;
 
 const NOTED_EVERY: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// More attempts that were killed are not remembered: a lock of an older one is left to a person.
+/// Maximum number of killed attempts that are remembered. A person must remove the lock of an older one.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Terraform inherits its lock: while a Terraform goes on whose command was killed, nobody else begins.
+/// The exclusive right to run Terraform here. Terraform inherits the file lock, so no other command begins while it
+/// runs, even if its own command was killed.
 pub struct Turn {
     path: PathBuf,
-    /// Those that were killed.
+    /// Earlier attempts that were killed.
     earlier: Vec<Attempt>,
     notes: JoinHandle<()>,
-    /// Was a Terraform of this one killed? Then it may have left a lock.
+    /// Whether this attempt's Terraform was killed, and so may have left a lock.
     lost: bool,
     _lock: File,
 }
@@ -43,7 +44,7 @@ impl Turn {
         fcntl_setfd(&lock, FdFlags::empty()).map_err(|error| Failure::file(&path, "share", &error.into()))?;
         let path = home.join("attempts.json");
         let text = std::fs::read(&path).unwrap_or_default();
-        // Without the notes a person removes the lock.
+        // Unreadable notes only mean that a person has to remove the lock.
         let mut earlier: Vec<Attempt> = serde_json::from_slice(&text).unwrap_or_default();
         earlier.drain(..earlier.len().saturating_sub(ATTEMPTS_MAX));
         let (own, now) = (earlier.clone(), seconds());
@@ -58,7 +59,7 @@ impl Turn {
         lock.is_of(&self.earlier, host.trim())
     }
 
-    /// A Terraform that ended by itself has removed its lock.
+    /// Records how Terraform ended. If it exited normally, it has removed its lock.
     pub fn note_end(&mut self, by_itself: bool) {
         self.lost |= !by_itself;
     }
@@ -94,7 +95,7 @@ fn seconds() -> i64 {
     i64::try_from(unix_now().as_millis() / 1000).unwrap_or(i64::MAX)
 }
 
-/// Without the notes a person removes the lock: that they cannot be written stops nobody.
+/// Saves the notes. A failure is ignored, because it only means that a person has to remove the lock.
 fn save(path: &Path, attempts: &[Attempt]) {
     let beside = path.with_extension("writing");
     let write = || {

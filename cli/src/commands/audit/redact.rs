@@ -1,4 +1,4 @@
-//! `audit redact`: a copy of an exported file without what some records said.
+//! `audit redact`: a copy of an exported file without the content of some records.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! The place on a terminal where runs are drawn in place; and, where there is no terminal, plain lines.
+//! Displays runs: redrawn in place on a terminal, and as plain lines elsewhere.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -26,7 +26,7 @@ pub struct Screen<'a> {
 struct State {
     runs: BTreeMap<RunId, Shown>,
     paces: BTreeMap<RunId, Pace>,
-    /// Lines of the frame that stand below the cursor's former place.
+    /// The number of lines of the frame that are on the screen.
     drawn: usize,
 }
 
@@ -36,7 +36,7 @@ struct Shown {
 }
 
 impl State {
-    /// What takes the frame away: up to its first line, and nothing below it.
+    /// The escape sequence that erases the frame: move up to its first line, and clear everything below.
     fn take_drawn(&mut self) -> String {
         match std::mem::take(&mut self.drawn) {
             0 => String::new(),
@@ -56,7 +56,7 @@ impl<'a> Screen<'a> {
         self.redraws
     }
 
-    /// What has changed since the run was last shown; then how it stands.
+    /// Prints what changed since the run was last shown, then its current status.
     pub fn show(&self, seen: Seen) {
         let mut state = self.lock();
         let before = state.runs.get(&seen.run.id).map(|shown| &shown.seen);
@@ -79,7 +79,7 @@ impl<'a> Screen<'a> {
         self.lock().paces.insert(run.clone(), pace);
     }
 
-    /// Time has passed: the frame counts on.
+    /// Redraws the frame, to update the elapsed times.
     pub fn tick(&self) {
         self.draw(&mut self.lock());
     }
@@ -105,7 +105,7 @@ impl<'a> Screen<'a> {
         lines
     }
 
-    /// As milestones, with what begins and what waits, since nothing else shows it.
+    /// Like `milestones`, but also reports steps that begin or wait, because there is no frame to show them.
     fn changes(&self, before: Option<&Seen>, now: &Seen) -> Vec<String> {
         let mut lines = progress::changes(before.map(|seen| &seen.run), &now.run, self.output.paint);
         let is_new = |wait: &&mesh_core::attention::Wait| {

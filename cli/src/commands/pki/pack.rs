@@ -1,7 +1,7 @@
 //! A program's files as one secret, for containers that get their secrets as environment variables.
 //!
-//! What a program wrote itself outlives its container: a certificate that it has renewed is not replaced by the older one of
-//! the secret.
+//! Files that a program wrote outlive its container, so a certificate that it has renewed is not replaced by the older
+//! one from the secret.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -89,7 +89,7 @@ fn read(dir: &Path, name: &str) -> Option<String> {
     String::from_utf8(files::read_small(&dir.join(name)).ok()?).ok()
 }
 
-/// Does the present certificate belong to the same program, and does it last longer than the packed one?
+/// Whether the existing certificate belongs to the same program and expires later than the packed one.
 fn is_newer(there: &Option<String>, packed: &str) -> bool {
     let there = there.as_ref().and_then(|there| pki::inspect(there).ok());
     let packed = pki::inspect(packed).ok();

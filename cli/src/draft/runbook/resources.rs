@@ -35,7 +35,7 @@ pub fn resources(found: &Inventory, pair: &Pair) -> String {
     }
 }
 
-/// What the document calls something, or a blank.
+/// The name that the runbook uses, or a blank.
 fn named(said: Option<&Said>, what: &str, region: &str) -> String {
     match said {
         Some(said) => format!("{}{}", text::scalar(&said.text), at(said.line)),

@@ -10,7 +10,7 @@ use crate::draft::text;
 /// A longer command goes on in the next line.
 const WIDTH: usize = 110;
 
-/// Of a failover.
+/// Drafts the custom steps of a failover.
 pub fn steps(import: &Import, pair: &Pair) -> String {
     if import.steps.is_empty() {
         return String::new();
@@ -29,7 +29,7 @@ pub fn steps(import: &Import, pair: &Pair) -> String {
     out
 }
 
-/// A failover goes from any region to any other.
+/// Replaces region names with `{source}` and `{target}`, because a failover can go in either direction.
 fn either_way(step: &Step, pair: &Pair) -> Step {
     let mut step = step.clone();
     let roles = [(&pair.primary, "source"), (&pair.standby, "target")];
@@ -70,7 +70,7 @@ pub fn procedures(import: &Import, pair: &Pair) -> String {
     out
 }
 
-/// What the agents have to be allowed to run.
+/// A sentence that names the programs that the agents must be allowed to run.
 fn programs<'a>(steps: impl Iterator<Item = &'a Step>) -> String {
     let first = |step: &'a Step| match &step.work {
         Work::Run(run) => run.words.first().or(run.check.iter().flatten().next()).filter(|word| !word.starts_with('<')),
@@ -146,7 +146,7 @@ fn commands(run: &Run, indent: usize, key: &mut dyn FnMut(&str, &str)) {
     }
 }
 
-/// What takes longer than the five minutes that a step has by default.
+/// A timeout for commands that take longer than a step's default of five minutes.
 fn timeout(run: &Run) -> Option<&'static str> {
     let words = || run.words.iter().chain(run.check.iter().flatten()).map(String::as_str);
     let has = |given: &[&str]| words().any(|word| given.contains(&word));
@@ -167,7 +167,7 @@ fn timeout(run: &Run) -> Option<&'static str> {
     }
 }
 
-/// A text that YAML reads as it stands, on one line or on several.
+/// Formats a text so that YAML reads it unchanged, on one line or several.
 fn folded(given: &str, indent: usize, is_prose: bool) -> String {
     let is_blank = given.starts_with('<') && given.ends_with('>');
     if is_blank || (is_prose && given.chars().count() + indent <= WIDTH) {
@@ -189,7 +189,7 @@ fn folded(given: &str, indent: usize, is_prose: bool) -> String {
     out
 }
 
-/// Broken at single spaces alone, which YAML puts back, and not within a blank.
+/// Breaks lines only at single spaces, which YAML restores, and never within a blank.
 fn wrapped(given: &str, width: usize) -> Vec<String> {
     let clean: String = given.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect();
     let mut lines = Vec::new();

@@ -67,7 +67,8 @@ fn figures(report: &Report) -> String {
     format!("<table>\n<tr><th></th><th></th><th>Objective</th></tr>\n{rows}</table>\n")
 }
 
-/// Places are percentages and text is in pixels, so that the picture is as wide as the screen and can be read on each.
+/// Positions are percentages and text sizes are pixels, so that the picture fills any screen's width and stays
+/// readable.
 fn picture(report: &Report) -> String {
     let bars = report.bars();
     if bars.is_empty() {
@@ -109,7 +110,7 @@ fn drawn(report: &Report, bar: &Bar<'_>, top: usize) -> String {
     )
 }
 
-/// Of the whole run, in percent.
+/// The position of `at` within the run's duration, in percent.
 fn share(report: &Report, at: Timestamp) -> f64 {
     let whole = report.until().since(report.run.started_at).as_secs_f64();
     if whole > 0.0 { (at.since(report.run.started_at).as_secs_f64() / whole * 100.0).min(100.0) } else { 0.0 }

@@ -1,6 +1,6 @@
 //! The report as Markdown, for a post-mortem in a wiki or a pull request.
 //!
-//! What came from outside (reasons, evidence, titles) stands in code spans: no reader takes a part of it for markup or a link.
+//! External text (reasons, evidence, titles) is put in code spans, so that no renderer treats it as markup or a link.
 
 use mesh_core::attention::Remedy;
 
@@ -132,12 +132,12 @@ fn code(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("{fence}{pad}{text}{pad}{fence}") }
 }
 
-/// The same in a table, where a bar ends the cell even in a code span.
+/// A code span for a table, where `|` ends the cell even inside a code span.
 fn cell(text: &str) -> String {
     code(text).replace('|', "\\|")
 }
 
-/// Our own words, with a name from outside among them.
+/// Escapes a text of ours that contains an external name.
 fn plain(text: &str) -> String {
     let escaped = |char: char| {
         if char.is_ascii_punctuation() && !",.:-/()'".contains(char) { format!("\\{char}") } else { char.to_string() }
