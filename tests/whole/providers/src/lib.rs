@@ -57,7 +57,7 @@ pub trait Surveys: Send + Sync {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Count {
-    Table { table: String, from: RegionId },
+    Items { resource: Box<Declared>, from: RegionId },
     Rows { table: String, there: Box<PostgresInstance>, here: Box<PostgresInstance> },
 }
 
