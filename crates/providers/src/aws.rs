@@ -19,3 +19,17 @@ pub(crate) mod route53;
 pub(crate) mod sns;
 pub(crate) mod sqs;
 pub(crate) mod sts;
+
+/// The error codes that a service's file declares. `service`: its name in the AWS command line.
+fn codes(service: &str) -> &'static error::Codes {
+    match service {
+        "apigatewayv2" => &apigateway::CODES,
+        "ecs" => &ecs::CODES,
+        "eks" => &eks::CODES,
+        "kafka" => &kafka::CODES,
+        "rds" => &rds::CODES,
+        "route53" => &route53::CODES,
+        "sns" => &sns::CODES,
+        _ => &error::Codes::NONE,
+    }
+}

@@ -16,14 +16,12 @@ use crate::aws::bearer::Bearer;
 use crate::aws::cloudwatch::CloudWatch;
 use crate::aws::config::elsewhere;
 use crate::aws::eks::Eks;
-use crate::aws::error::{Codes, ReadError};
+use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::probe::AwsResource;
 
 /// The operations that a module implements for its kind of resource.
 trait Provided: Declares + Sized {
-    const CODES: Codes = Codes::NONE;
-
     /// `accepted`: the reference of this intent's call, if AWS has accepted one.
     async fn observe(
         aws: &Aws,
@@ -77,8 +75,6 @@ pub(crate) struct Aws {
 macro_rules! kinds {
     ($( $Kind:ident in $module:ident ),+ $(,)?) => {
         $( pub(crate) mod $module; )+
-
-        pub(crate) const CODES: &[Codes] = &[$( mesh_core::kinds::$module::$Kind::CODES, )+];
 
         pub(crate) fn status(resource: &Declared, region: &RegionId) -> Option<AwsResource> {
             match resource { $( Declared::$Kind(resource) => Provided::status(resource, region), )+ }

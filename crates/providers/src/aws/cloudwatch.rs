@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::config::elsewhere;
 use super::date;
-use super::error::{ReadError, is_unreachable};
+use super::error::{Codes, ReadError, is_unreachable};
 use super::plain::Plain;
 
 mod metrics;
@@ -106,10 +106,12 @@ impl CloudWatch {
                     .map_err(|error| ReadError::Unreadable(format!("{OPERATION}: the answer has {error}")))?;
                 Ok(Latency::Measured(points(found, |value| Duration::try_from_secs_f64(value / 1000.0))))
             }
-            Err(error) => match (is_unreachable(&error), ReadError::of(OPERATION, &error)) {
-                (true, error) => Ok(Latency::Unreachable(error.reason())),
-                (false, error) => Err(error),
-            },
+            Err(error) => {
+                match (is_unreachable(&Codes::NONE, &error), ReadError::of(&Codes::NONE, OPERATION, &error)) {
+                    (true, error) => Ok(Latency::Unreachable(error.reason())),
+                    (false, error) => Err(error),
+                }
+            }
         }
     }
 

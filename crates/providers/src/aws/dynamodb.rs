@@ -8,7 +8,7 @@ use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::types::{AttributeValue, MultiRegionConsistency, ReplicaDescription, Select};
 use mesh_core::ids::RegionId;
 
-use super::error::ReadError;
+use super::error::{Codes, ReadError};
 
 /// A page is at most a megabyte, which costs 256 read units: a larger table is not counted.
 const COUNT_PAGES_MAX: u32 = 32;
@@ -47,7 +47,7 @@ impl Dynamodb {
         for _ in 0..COUNT_PAGES_MAX {
             let page = self.0.scan().table_name(name).select(Select::Count).consistent_read(true);
             let page = page.set_exclusive_start_key(start).send().await;
-            let page = page.map_err(|error| ReadError::of("dynamodb:Scan", &error))?;
+            let page = page.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:Scan", &error))?;
             items = items.saturating_add(u64::try_from(page.count()).unwrap_or(0));
             start = page.last_evaluated_key().cloned();
             if start.is_none() {
@@ -81,7 +81,7 @@ impl Dynamodb {
             {
                 Ok(false)
             }
-            Err(error) => Err(ReadError::of("dynamodb:PutItem", &error)),
+            Err(error) => Err(ReadError::of(&Codes::NONE, "dynamodb:PutItem", &error)),
         }
     }
 
@@ -101,7 +101,7 @@ impl Dynamodb {
             {
                 Ok(())
             }
-            Err(error) => Err(ReadError::of("dynamodb:DeleteItem", &error)),
+            Err(error) => Err(ReadError::of(&Codes::NONE, "dynamodb:DeleteItem", &error)),
         }
     }
 
@@ -113,14 +113,19 @@ impl Dynamodb {
         names: [&str; N],
     ) -> Result<[Option<String>; N], ReadError> {
         let get = self.0.get_item().table_name(table).key(key, AttributeValue::S(id.to_owned())).consistent_read(true);
-        let found = get.send().await.map_err(|error| ReadError::of("dynamodb:GetItem", &error))?;
+        let found = get.send().await.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:GetItem", &error))?;
         Ok(names.map(|name| found.item().and_then(|item| item.get(name)?.as_s().ok().cloned())))
     }
 
     pub(crate) async fn table(&self, name: &str) -> Result<Table, ReadError> {
         let operation = "dynamodb:DescribeTable";
-        let output =
-            self.0.describe_table().table_name(name).send().await.map_err(|error| ReadError::of(operation, &error))?;
+        let output = self
+            .0
+            .describe_table()
+            .table_name(name)
+            .send()
+            .await
+            .map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
         let found =
             output.table().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer names no table")))?;
         let mut replicas = with_status(found.replicas(), "");
@@ -134,7 +139,7 @@ impl Dynamodb {
 
     async fn replicas_of_first_version(&self, name: &str) -> Result<BTreeMap<String, String>, ReadError> {
         let asked = self.0.describe_global_table().global_table_name(name).send().await;
-        let output = asked.map_err(|error| ReadError::of("dynamodb:DescribeGlobalTable", &error))?;
+        let output = asked.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:DescribeGlobalTable", &error))?;
         let found = output.global_table_description();
         // The replicas have no status of their own in this answer.
         Ok(with_status(found.map(|found| found.replication_group()).unwrap_or_default(), "ACTIVE"))

@@ -5,8 +5,11 @@ use mesh_core::execute::CallResult;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::error::ReadError;
+use super::error::{Codes, ReadError};
 use super::plain::Plain;
+
+pub(super) const CODES: Codes =
+    Codes { not_found: &["ClusterNotFoundException", "ServiceNotFoundException"], ..Codes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Ecs(Plain);

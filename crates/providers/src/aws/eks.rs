@@ -5,8 +5,11 @@ use mesh_core::execute::CallResult;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::error::ReadError;
+use super::error::{Codes, ReadError};
 use super::plain::Plain;
+
+/// `ResourceInUseException`: another change of the node group is under way.
+pub(super) const CODES: Codes = Codes { not_now: &["ResourceInUseException"], ..Codes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Eks(Plain);

@@ -1,6 +1,7 @@
 //! Classifies SDK errors: whether the call may be retried, and whether it took effect.
 //!
-//! The codes here are those that AWS's services share. Each service's module declares its own as [`Codes`].
+//! The codes here are those that AWS's services share. Each service's module declares its own as [`Codes`], and they
+//! count for that service alone: another service may use the same code after it has carried out a call.
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -11,8 +12,6 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use mesh_core::execute::{CallResult, Observation};
 
-use super::{apigateway, rds, route53, sns};
-use crate::kinds;
 use crate::permit::PermissionEnded;
 use crate::probe::chain;
 
@@ -30,6 +29,7 @@ const THROTTLED: &[&str] = &[
 ];
 
 /// The meaning of one service's error codes.
+#[derive(Debug)]
 pub(crate) struct Codes {
     pub not_found: &'static [&'static str],
     pub denied: &'static [&'static str],
@@ -41,6 +41,14 @@ pub(crate) struct Codes {
 
 impl Codes {
     pub(crate) const NONE: Self = Self { not_found: &[], denied: &[], not_now: &[], is_stale: |_, _| false };
+
+    fn with_common(&self) -> [&Self; 2] {
+        [self, &COMMON]
+    }
+
+    fn is_turned_away(&self, code: &str) -> bool {
+        THROTTLED.contains(&code) || self.with_common().iter().any(|codes| codes.not_now.contains(&code))
+    }
 }
 
 const COMMON: Codes = Codes {
@@ -59,13 +67,6 @@ const COMMON: Codes = Codes {
     ..Codes::NONE
 };
 
-/// The codes of services that have no module in [`kinds`].
-const OTHERS: &[Codes] = &[COMMON, apigateway::CODES, rds::CODES, route53::CODES, sns::CODES];
-
-fn all_codes() -> impl Iterator<Item = &'static Codes> {
-    OTHERS.iter().chain(kinds::CODES)
-}
-
 /// Signature errors, as caused by a stepped clock. The same request succeeds when it is signed again by another agent
 /// or a moment later.
 const SIGNATURES: &[&str] = &["SignatureDoesNotMatch", "InvalidSignatureException"];
@@ -77,7 +78,7 @@ fn is_of_a_wrong_clock(code: &str, message: Option<&str>) -> bool {
 }
 
 /// Classifies the failure of a mutating call. In doubt it is unknown, never "not applied".
-pub(crate) fn call_failure<E>(operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
+pub(crate) fn call_failure<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -91,23 +92,30 @@ where
             }
         }
         SdkError::ServiceError(failure) => {
-            service_failure(failure.err().code(), failure.err().message(), failure.raw().status().as_u16(), reason)
+            let status = failure.raw().status().as_u16();
+            service_failure(codes, failure.err().code(), failure.err().message(), status, reason)
         }
         SdkError::TimeoutError(_) | SdkError::ResponseError(_) | _ => CallResult::Unknown { reason },
     }
 }
 
-fn service_failure(code: Option<&str>, message: Option<&str>, status: u16, reason: String) -> CallResult {
+fn service_failure(
+    codes: &Codes,
+    code: Option<&str>,
+    message: Option<&str>,
+    status: u16,
+    reason: String,
+) -> CallResult {
     let Some(code) = code else {
         return CallResult::Unknown { reason };
     };
-    if is_turned_away(code) || is_of_a_wrong_clock(code, message) {
+    if codes.is_turned_away(code) || is_of_a_wrong_clock(code, message) {
         return CallResult::NotApplied { reason };
     }
     if status >= 500 {
         return CallResult::Unknown { reason };
     }
-    if all_codes().any(|codes| (codes.is_stale)(code, message.unwrap_or_default())) {
+    if (codes.is_stale)(code, message.unwrap_or_default()) {
         return CallResult::NotApplied { reason };
     }
     match (400..500).contains(&status) {
@@ -117,7 +125,7 @@ fn service_failure(code: Option<&str>, message: Option<&str>, status: u16, reaso
 }
 
 /// Whether the service or the network failed, rather than this one request.
-pub(crate) fn is_unreachable<E>(error: &SdkError<E, HttpResponse>) -> bool
+pub(crate) fn is_unreachable<E>(codes: &Codes, error: &SdkError<E, HttpResponse>) -> bool
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -129,7 +137,7 @@ where
             .is_some_and(|error| !has_cause::<CredentialsError>(error) && !has_cause::<PermissionEnded>(error)),
         SdkError::TimeoutError(_) | SdkError::ResponseError(_) => true,
         SdkError::ServiceError(failure) => {
-            let turned_away = failure.err().code().is_some_and(is_turned_away);
+            let turned_away = failure.err().code().is_some_and(|code| codes.is_turned_away(code));
             failure.raw().status().as_u16() >= 500 && !turned_away
         }
         _ => false,
@@ -194,25 +202,22 @@ pub(crate) enum ReadError {
     Unreadable(String),
 }
 
-fn is_turned_away(code: &str) -> bool {
-    THROTTLED.contains(&code) || all_codes().any(|codes| codes.not_now.contains(&code))
-}
-
 pub(crate) fn is_throttled<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
     error.as_service_error().and_then(ProvideErrorMetadata::code).is_some_and(|code| THROTTLED.contains(&code))
 }
 
 impl ReadError {
-    pub(crate) fn of<E>(operation: &str, error: &SdkError<E, HttpResponse>) -> Self
+    pub(crate) fn of<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> Self
     where
         E: ProvideErrorMetadata + Error + 'static,
     {
         let reason = describe(operation, error);
         let message = error.as_service_error().and_then(ProvideErrorMetadata::message);
+        let known = codes.with_common();
         match error.as_service_error().and_then(ProvideErrorMetadata::code) {
             Some(code) if is_of_a_wrong_clock(code, message) => Self::Unreadable(reason),
-            Some(code) if all_codes().any(|codes| codes.not_found.contains(&code)) => Self::NotFound(reason),
-            Some(code) if all_codes().any(|codes| codes.denied.contains(&code)) => Self::Denied(reason),
+            Some(code) if known.iter().any(|codes| codes.not_found.contains(&code)) => Self::NotFound(reason),
+            Some(code) if known.iter().any(|codes| codes.denied.contains(&code)) => Self::Denied(reason),
             Some(_) | None => Self::Unreadable(reason),
         }
     }
@@ -261,6 +266,7 @@ mod tests {
     use aws_smithy_runtime_api::client::result::ConnectorError;
 
     use super::*;
+    use crate::aws::{apigateway, ecs, eks, rds, route53};
 
     fn kind(result: &CallResult) -> &'static str {
         match result {
@@ -273,16 +279,9 @@ mod tests {
 
     #[test]
     fn a_service_error_is_unknown_unless_it_says_that_nothing_was_done() {
-        let stale = "Tried to delete resource record set [name='a.', type='A'] but it was not found";
         for (code, message, status, expected) in [
             (Some("Throttling"), "Rate exceeded", 400, "not-applied"),
             (Some("RequestLimitExceeded"), "", 503, "not-applied"),
-            (Some("PriorRequestNotComplete"), "", 400, "not-applied"),
-            (Some("InvalidDBInstanceState"), "", 400, "not-applied"),
-            (Some("ResourceInUseException"), "", 409, "not-applied"),
-            (Some("ConflictException"), "", 409, "not-applied"),
-            (Some("InvalidChangeBatch"), stale, 400, "not-applied"),
-            (Some("InvalidChangeBatch"), "FATAL problem: DomainLabelEmpty", 400, "rejected"),
             (Some("DBInstanceNotFound"), "", 404, "rejected"),
             (Some("AccessDenied"), "", 403, "rejected"),
             (Some("SignatureDoesNotMatch"), "The request signature we calculated does not match", 403, "rejected"),
@@ -301,9 +300,30 @@ mod tests {
             (None, "", 502, "unknown"),
             (None, "", 400, "unknown"),
         ] {
-            let result = service_failure(code, Some(message), status, String::new());
+            let result = service_failure(&rds::CODES, code, Some(message), status, String::new());
             assert_eq!(kind(&result), expected, "{code:?} {message} {status}");
         }
+    }
+
+    #[test]
+    fn a_code_means_not_applied_only_for_the_service_that_declares_it() {
+        let stale = "Tried to delete resource record set [name='a.', type='A'] but it was not found";
+        let ended = |codes, code, message, status| {
+            kind(&service_failure(codes, Some(code), Some(message), status, String::new()))
+        };
+        for (own, code, message, status) in [
+            (&route53::CODES, "PriorRequestNotComplete", "", 400),
+            (&route53::CODES, "InvalidChangeBatch", stale, 400),
+            (&rds::CODES, "InvalidDBInstanceState", "", 400),
+            (&rds::CODES, "InvalidGlobalClusterStateFault", "", 400),
+            (&eks::CODES, "ResourceInUseException", "", 409),
+            (&apigateway::CODES, "ConflictException", "", 409),
+        ] {
+            assert_eq!(ended(own, code, message, status), "not-applied", "{code}");
+            assert_eq!(ended(&ecs::CODES, code, message, status), "rejected", "{code} of another service");
+            assert_eq!(ended(&ecs::CODES, code, message, 500), "unknown", "{code} of another service");
+        }
+        assert_eq!(ended(&route53::CODES, "InvalidChangeBatch", "FATAL problem: DomainLabelEmpty", 400), "rejected");
     }
 
     #[test]
@@ -313,7 +333,7 @@ mod tests {
             let response = HttpResponse::new(403_u16.try_into().expect("a status"), String::new().into());
             let error =
                 aws_smithy_types::error::ErrorMetadata::builder().code("SignatureDoesNotMatch").message(message);
-            ReadError::of("DescribeDBInstances", &Failure::service_error(error.build(), response))
+            ReadError::of(&rds::CODES, "DescribeDBInstances", &Failure::service_error(error.build(), response))
         };
         assert!(matches!(read("Signature expired: 1 is now earlier than 2"), ReadError::Unreadable(_)));
         assert!(matches!(read("Check your AWS Secret Access Key"), ReadError::Denied(_)));
@@ -323,16 +343,16 @@ mod tests {
     fn a_region_does_not_look_dead_because_our_credentials_or_our_permission_ended() {
         type Failure = SdkError<aws_smithy_types::error::ErrorMetadata, HttpResponse>;
         let dispatch = |error| Failure::dispatch_failure(ConnectorError::other(error, None));
-        assert!(is_unreachable(&dispatch(std::io::Error::from(ErrorKind::ConnectionReset).into())));
-        assert!(!is_unreachable(&dispatch(CredentialsError::not_loaded("the chain is empty").into())));
-        assert!(!is_unreachable(&dispatch(PermissionEnded.into())));
+        assert!(is_unreachable(&Codes::NONE, &dispatch(std::io::Error::from(ErrorKind::ConnectionReset).into())));
+        assert!(!is_unreachable(&Codes::NONE, &dispatch(CredentialsError::not_loaded("the chain is empty").into())));
+        assert!(!is_unreachable(&Codes::NONE, &dispatch(PermissionEnded.into())));
         let throttled = |status: u16, code: &str| {
             let response = HttpResponse::new(status.try_into().expect("a status"), String::new().into());
             Failure::service_error(aws_smithy_types::error::ErrorMetadata::builder().code(code).build(), response)
         };
-        assert!(is_unreachable(&throttled(500, "InternalFailure")));
-        assert!(!is_unreachable(&throttled(503, "RequestLimitExceeded")));
-        assert!(!is_unreachable(&throttled(403, "AccessDenied")));
+        assert!(is_unreachable(&Codes::NONE, &throttled(500, "InternalFailure")));
+        assert!(!is_unreachable(&Codes::NONE, &throttled(503, "RequestLimitExceeded")));
+        assert!(!is_unreachable(&Codes::NONE, &throttled(403, "AccessDenied")));
     }
 
     #[test]

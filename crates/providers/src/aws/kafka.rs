@@ -5,9 +5,11 @@ use mesh_core::survey::CLUSTERS_MAX;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::error::ReadError;
+use super::error::{Codes, ReadError};
 use super::lists::Listed;
 use super::plain::Plain;
+
+pub(super) const CODES: Codes = Codes { denied: &["ForbiddenException", "UnauthorizedException"], ..Codes::NONE };
 
 /// Maximum number of pages of clusters with the same name prefix. No real account has more in one region.
 const PAGES_MAX: usize = 10;

@@ -27,8 +27,8 @@ use mesh_core::time::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::date;
-use super::error::{ReadError, call_failure};
+use super::error::{Codes, ReadError, call_failure};
+use super::{codes, date};
 use table::Service;
 
 mod decode;
@@ -42,6 +42,7 @@ mod xml;
 #[derive(Clone, Debug)]
 pub(crate) struct Plain {
     name: &'static str,
+    pub codes: &'static Codes,
     /// None: the table has no such service.
     known: Option<Arc<Known>>,
 }
@@ -69,19 +70,24 @@ impl Plain {
     pub(crate) fn new(config: &SdkConfig, service: &'static str) -> Self {
         match Service::find(service) {
             Some(service) => Self::of(config, service),
-            None => Self { name: service, known: None },
+            None => Self { name: service, codes: &Codes::NONE, known: None },
         }
     }
 
     pub(crate) fn of(config: &SdkConfig, service: Service) -> Self {
         let sender = send::sender(config, &service);
-        Self { name: service.name, known: Some(Arc::new(Known { service, sender })) }
+        Self { name: service.name, codes: codes(service.name), known: Some(Arc::new(Known { service, sender })) }
+    }
+
+    /// Sets the error codes of a service that has no file in `aws/`.
+    pub(crate) fn with(self, codes: &'static Codes) -> Self {
+        Self { codes, ..self }
     }
 
     /// A call that changes nothing.
     pub(crate) async fn read(&self, operation: &str, input: Value) -> Result<Value, ReadError> {
         let answer = self.send(operation, &input).await;
-        answer.map(|answer| answer.body).map_err(|error| ReadError::of(&self.title(operation), &error))
+        answer.map(|answer| answer.body).map_err(|error| ReadError::of(self.codes, &self.title(operation), &error))
     }
 
     /// Like `read`, but deserializes the answer. An answer of another form is an error.
@@ -93,7 +99,7 @@ impl Plain {
 
     /// A call that changes something. It is sent once. In doubt the error is [`CallResult::Unknown`].
     pub(crate) async fn change(&self, operation: &str, input: Value) -> Result<Answer, CallResult> {
-        self.send(operation, &input).await.map_err(|error| call_failure(&self.title(operation), &error))
+        self.send(operation, &input).await.map_err(|error| call_failure(self.codes, &self.title(operation), &error))
     }
 
     /// For callers that look at the failure themselves.

@@ -19,9 +19,21 @@ mod replicas;
 pub(crate) use replicas::Settings;
 
 pub(super) const CODES: Codes = Codes {
-    not_found: &["DBInstanceNotFound", "DBInstanceNotFoundFault", "DBSnapshotNotFound", "DBSnapshotNotFoundFault"],
-    // The instance is in a temporary state. It is observed again before the call is repeated.
-    not_now: &["InvalidDBInstanceState", "InvalidDBInstanceStateFault"],
+    not_found: &[
+        "DBInstanceNotFound",
+        "DBInstanceNotFoundFault",
+        "DBSnapshotNotFound",
+        "DBSnapshotNotFoundFault",
+        "DBClusterNotFoundFault",
+        "GlobalClusterNotFoundFault",
+    ],
+    // The instance or cluster is in a temporary state. It is observed again before the call is repeated.
+    not_now: &[
+        "InvalidDBInstanceState",
+        "InvalidDBInstanceStateFault",
+        "InvalidDBClusterStateFault",
+        "InvalidGlobalClusterStateFault",
+    ],
     ..Codes::NONE
 };
 
@@ -94,7 +106,7 @@ impl Rds {
             .interceptor(date.clone())
             .send()
             .await
-            .map_err(|error| ReadError::of(operation, &error))?;
+            .map_err(|error| ReadError::of(&CODES, operation, &error))?;
         let found = output
             .db_instances()
             .iter()
@@ -122,7 +134,7 @@ impl Rds {
                 .set_marker(marker)
                 .send()
                 .await
-                .map_err(|error| ReadError::of(operation, &error))?;
+                .map_err(|error| ReadError::of(&CODES, operation, &error))?;
             events.extend(output.events().iter().filter_map(|event| {
                 let at = event.date().and_then(timestamp)?;
                 Some(Event { at, message: event.message().unwrap_or_default().to_owned() })
@@ -147,7 +159,7 @@ impl Rds {
             .await;
         match sent {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
@@ -162,14 +174,14 @@ impl Rds {
             .await;
         match sent {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
     pub(crate) async fn reboot(&self, instance: &str) -> CallResult {
         match self.0.reboot_db_instance().db_instance_identifier(instance).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:RebootDBInstance", &error),
+            Err(error) => call_failure(&CODES, "rds:RebootDBInstance", &error),
         }
     }
 
@@ -177,7 +189,7 @@ impl Rds {
     pub(crate) async fn snapshot_status(&self, snapshot: &str) -> Result<Option<String>, ReadError> {
         let operation = "rds:DescribeDBSnapshots";
         let sent = self.0.describe_db_snapshots().db_snapshot_identifier(snapshot).send().await;
-        match sent.map_err(|error| ReadError::of(operation, &error)) {
+        match sent.map_err(|error| ReadError::of(&CODES, operation, &error)) {
             Ok(output) => {
                 let is_it = |id: &str| id.eq_ignore_ascii_case(snapshot);
                 let found = output.db_snapshots().iter().find(|one| one.db_snapshot_identifier().is_some_and(is_it));
@@ -192,7 +204,7 @@ impl Rds {
         let call = self.0.create_db_snapshot().db_instance_identifier(instance).db_snapshot_identifier(snapshot);
         match call.send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:CreateDBSnapshot", &error),
+            Err(error) => call_failure(&CODES, "rds:CreateDBSnapshot", &error),
         }
     }
 
@@ -206,7 +218,7 @@ impl Rds {
             .await;
         match sent {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:PromoteReadReplica", &error),
+            Err(error) => call_failure(&CODES, "rds:PromoteReadReplica", &error),
         }
     }
 }

@@ -86,11 +86,11 @@ impl Route53 {
             self.pace().await;
             match send().await {
                 Err(error) if is_throttled(&error) => tokio::time::sleep(pause).await,
-                answer => return answer.map_err(|error| ReadError::of(operation, &error)),
+                answer => return answer.map_err(|error| ReadError::of(&CODES, operation, &error)),
             }
         }
         self.pace().await;
-        send().await.map_err(|error| ReadError::of(operation, &error))
+        send().await.map_err(|error| ReadError::of(&CODES, operation, &error))
     }
 
     /// All record sets of `record` that can carry an answer, and its token.
@@ -162,7 +162,7 @@ impl Route53 {
                         false => CallResult::Rejected { reason },
                     }
                 }
-                None => call_failure(operation, &error),
+                None => call_failure(&CODES, operation, &error),
             },
         }
     }

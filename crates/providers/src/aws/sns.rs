@@ -33,7 +33,7 @@ impl Sns {
         let looked = self.0.get_topic_attributes().topic_arn(topic_arn).send().await;
         match looked.map_err(|error| (error.as_service_error().is_some(), error)) {
             Ok(_) => Ok(()),
-            Err((answered, error)) => match ReadError::of("sns:GetTopicAttributes", &error) {
+            Err((answered, error)) => match ReadError::of(&CODES, "sns:GetTopicAttributes", &error) {
                 ReadError::NotFound(reason) => Err(ReadError::NotFound(reason)),
                 ReadError::Denied(_) => Ok(()),
                 ReadError::Unreadable(_) if answered => Ok(()),
@@ -65,7 +65,7 @@ impl Sns {
                 Some(id) => CallResult::Accepted { reference: id.to_owned() },
                 None => CallResult::Unknown { reason: "sns:Publish: the answer names no message".to_owned() },
             },
-            Err(error) => call_failure("sns:Publish", &error),
+            Err(error) => call_failure(&CODES, "sns:Publish", &error),
         }
     }
 }

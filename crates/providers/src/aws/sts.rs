@@ -5,7 +5,7 @@ use mesh_core::time::Timestamp;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::error::ReadError;
+use super::error::{Codes, ReadError};
 use super::plain::{Answer, Plain};
 
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Sts {
     pub(crate) async fn caller_and_time(&self) -> Result<(Caller, Option<Timestamp>), ReadError> {
         let operation = "sts:GetCallerIdentity";
         let answer = self.0.send("GetCallerIdentity", &json!({})).await;
-        let Answer { body, date, .. } = answer.map_err(|error| ReadError::of(operation, &error))?;
+        let Answer { body, date, .. } = answer.map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
         let caller = serde_json::from_value(body);
         let caller = caller.map_err(|error| ReadError::Unreadable(format!("{operation}: the answer has {error}")))?;
         Ok((caller, date))

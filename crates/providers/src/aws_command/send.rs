@@ -28,8 +28,8 @@ pub(super) async fn attempts(plain: &Plain, operation: &str, input: &Value) -> R
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let nothing_happened = matches!(call_failure(operation, &error), CallResult::NotApplied { .. });
-        let reads = READS.iter().any(|read| operation.starts_with(read)) && is_unreachable(&error);
+        let nothing_happened = matches!(call_failure(plain.codes, operation, &error), CallResult::NotApplied { .. });
+        let reads = READS.iter().any(|read| operation.starts_with(read)) && is_unreachable(plain.codes, &error);
         // The SDK has already retried to load the credentials.
         if attempt >= ATTEMPTS_MAX || is_without_credentials(&error) || !(nothing_happened || reads) {
             return Err(error);

@@ -15,7 +15,7 @@ use mesh_core::time::{Timestamp, duration_millis};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Aws, Codes, Provided, blocked, evidence, pending, ready, satisfied};
+use super::{Aws, Provided, blocked, evidence, pending, ready, satisfied};
 use crate::aws::cloudwatch::Series;
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
@@ -33,12 +33,6 @@ const CONNECTED: &str = "connected";
 const KEPT: &str = "rds:unplanned-global-failover-";
 
 impl Provided for Aurora {
-    const CODES: Codes = Codes {
-        not_found: &["DBClusterNotFoundFault", "GlobalClusterNotFoundFault"],
-        not_now: &["InvalidDBClusterStateFault", "InvalidGlobalClusterStateFault"],
-        ..Codes::NONE
-    };
-
     async fn observe(
         aws: &Aws,
         job: &Job,

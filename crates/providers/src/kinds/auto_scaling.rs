@@ -12,12 +12,16 @@ use mesh_core::survey::{THINGS_MAX, Thing};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
-use super::{Aws, Codes, Provided, blocked, evidence, pending, ready, satisfied};
+use super::{Aws, Provided, blocked, evidence, pending, ready, satisfied};
 use crate::aws::cloudwatch::Series;
-use crate::aws::error::ReadError;
+use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
 use crate::aws::plain::Plain;
 use crate::providers::unix_now;
+
+/// `ResourceContention`: "You already have a pending update to an Auto Scaling resource".
+const CODES: Codes = Codes { not_now: &["ScalingActivityInProgress", "ResourceContention"], ..Codes::NONE };
+const BALANCER_CODES: Codes = Codes { not_found: &["TargetGroupNotFound"], ..Codes::NONE };
 
 const DESCRIBE: &str = "DescribeAutoScalingGroups";
 /// The name of the list in the answer.
@@ -113,11 +117,6 @@ struct Needed {
 }
 
 impl Provided for AutoScaling {
-    const CODES: Codes = Codes {
-        not_found: &["TargetGroupNotFound"],
-        // The second: "You already have a pending update to an Auto Scaling resource".
-        not_now: &["ScalingActivityInProgress", "ResourceContention"], ..Codes::NONE };
-
     async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let Some(name) = deed.resource.groups.get(&deed.to) else {
@@ -166,14 +165,14 @@ impl Provided for AutoScaling {
             return CallResult::Rejected { reason: "the look left no size for the group".to_owned() };
         };
         let input = json!({ "AutoScalingGroupName": name, "DesiredCapacity": to.desired, "MaxSize": to.max });
-        match Plain::new(&aws.config(&deed.to), "autoscaling").change("UpdateAutoScalingGroup", input).await {
+        match Plain::new(&aws.config(&deed.to), "autoscaling").with(&CODES).change("UpdateAutoScalingGroup", input).await {
             Ok(answer) => answer.accepted(),
             Err(result) => result,
         }
     }
 
     async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-        let autoscaling = Plain::new(&aws.config(&aws.region), "autoscaling");
+        let autoscaling = Plain::new(&aws.config(&aws.region), "autoscaling").with(&CODES);
         let input = json!({ "IncludeInstances": false });
         let found: Listed<Group> = Listed::read(&autoscaling, DESCRIBE, input, FOUND, THINGS_MAX).await?;
         let thing = |group: Group| {
@@ -188,7 +187,7 @@ impl Provided for AutoScaling {
 }
 
 async fn group(aws: &Aws, region: &RegionId, name: &str) -> Result<Group, ReadError> {
-    let autoscaling = Plain::new(&aws.config(region), "autoscaling");
+    let autoscaling = Plain::new(&aws.config(region), "autoscaling").with(&CODES);
     let found: Listed<Group> =
         Listed::read(&autoscaling, DESCRIBE, json!({ "AutoScalingGroupNames": [name] }), FOUND, 1).await?;
     let missing = || ReadError::NotFound(format!("autoscaling:{DESCRIBE}: there is no group {name} in {region}"));
@@ -232,7 +231,7 @@ fn check(resource: &AutoScaling, group: &Group, had: Option<u32>, from: &RegionI
 
 /// Instances that a load balancer sends nothing to, or not yet.
 async fn unhealthy(aws: &Aws, group: &Group) -> Result<BTreeSet<String>, ReadError> {
-    let balancers = Plain::new(&aws.config(&aws.region), "elbv2");
+    let balancers = Plain::new(&aws.config(&aws.region), "elbv2").with(&BALANCER_CODES);
     let mut unhealthy = BTreeSet::new();
     for arn in &group.target_groups {
         let health: Health = balancers.read_as("DescribeTargetHealth", json!({ "TargetGroupArn": arn })).await?;

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use mesh_core::survey::Thing;
 
-use super::{Aws, Codes, Provided, as_of, ready, recorded, unnamed};
+use super::{Aws, Provided, as_of, ready, recorded, unnamed};
 use crate::aws::ecs::{Deployment, Ecs as Client, Service};
 use crate::aws::error::ReadError;
 use crate::aws::lists::{self, Listed};
@@ -36,8 +36,6 @@ struct Before {
 }
 
 impl Provided for Ecs {
-    const CODES: Codes = Codes { not_found: &["ClusterNotFoundException", "ServiceNotFoundException"], ..Codes::NONE };
-
     async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
         let own = deed.resource.services.get(&deed.to).ok_or_else(|| unnamed("service", &deed.to))?;
         let ecs = Client::new(&aws.config);

@@ -10,7 +10,7 @@ use mesh_core::survey::Finding;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::{Aws, Codes, Provided, as_of, blocked, pending, recorded, unnamed};
+use super::{Aws, Provided, as_of, blocked, pending, recorded, unnamed};
 use crate::aws::eks::{Eks as Client, Issue, NodeGroup, Sizes, Update};
 use crate::aws::error::ReadError;
 use crate::probe::AwsResource;
@@ -22,9 +22,6 @@ mod scale;
 mod tests;
 
 impl Provided for Eks {
-    /// Another change of the node group is under way.
-    const CODES: Codes = Codes { not_now: &["ResourceInUseException"], ..Codes::NONE };
-
     async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
         let own = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
         let (look, pods) = (deed.as_of.as_ref(), pods::Workloads { api: &aws.kubernetes, own });

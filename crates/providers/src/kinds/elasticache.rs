@@ -10,10 +10,14 @@ use mesh_core::survey::{THINGS_MAX, Thing};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Aws, Codes, Provided, blocked, pending, ready, satisfied};
-use crate::aws::error::ReadError;
+use super::{Aws, Provided, blocked, pending, ready, satisfied};
+use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
 use crate::aws::plain::Plain;
+
+const CODES: Codes = Codes {
+        not_found: &["GlobalReplicationGroupNotFoundFault"],
+        not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"], ..Codes::NONE };
 
 const DESCRIBE: &str = "DescribeGlobalReplicationGroups";
 /// The name of the list in the answer.
@@ -45,10 +49,6 @@ impl Member {
 }
 
 impl Provided for Elasticache {
-    const CODES: Codes = Codes {
-        not_found: &["GlobalReplicationGroupNotFoundFault"],
-        not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"], ..Codes::NONE };
-
     async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let id = &deed.resource.global_datastore;
@@ -92,7 +92,7 @@ impl Provided for Elasticache {
 }
 
 fn elasticache(aws: &Aws) -> Plain {
-    Plain::new(&aws.config(&aws.region), "elasticache")
+    Plain::new(&aws.config(&aws.region), "elasticache").with(&CODES)
 }
 
 fn thing(found: Datastore) -> Thing {

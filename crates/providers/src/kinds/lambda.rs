@@ -10,10 +10,12 @@ use mesh_core::survey::{THINGS_MAX, Thing};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Aws, Codes, Provided, blocked, pending, ready, satisfied};
-use crate::aws::error::ReadError;
+use super::{Aws, Provided, blocked, pending, ready, satisfied};
+use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
 use crate::aws::plain::{Answer, Plain};
+
+const CODES: Codes = Codes { not_now: &["ResourceConflictException", "ResourceInUseException"], ..Codes::NONE };
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -27,8 +29,6 @@ struct Mapping {
 }
 
 impl Provided for LambdaEventSource {
-    const CODES: Codes = Codes { not_now: &["ResourceConflictException", "ResourceInUseException"], ..Codes::NONE };
-
     async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let lambda = lambda(aws);
@@ -70,7 +70,7 @@ impl Provided for LambdaEventSource {
 }
 
 fn lambda(aws: &Aws) -> Plain {
-    Plain::new(&aws.config(&aws.region), "lambda")
+    Plain::new(&aws.config(&aws.region), "lambda").with(&CODES)
 }
 
 /// The mappings in the agent's region, which is the step's region.

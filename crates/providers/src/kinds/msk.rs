@@ -8,15 +8,13 @@ use mesh_core::kinds::msk::{Does, Msk};
 use serde_json::json;
 use mesh_core::survey::Thing;
 
-use super::{Aws, Codes, Provided, blocked, pending, satisfied, unnamed};
+use super::{Aws, Provided, blocked, pending, satisfied, unnamed};
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::aws::kafka::{Cluster, Kafka};
 use crate::probe::AwsResource;
 
 impl Provided for Msk {
-    const CODES: Codes = Codes { denied: &["ForbiddenException", "UnauthorizedException"], ..Codes::NONE };
-
     async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: Option<&str>) -> Result<Observation, ReadError> {
         let name = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
         Ok(decide(name, &Kafka::new(&aws.config).cluster(name).await?))

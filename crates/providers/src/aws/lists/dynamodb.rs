@@ -5,7 +5,7 @@ use mesh_core::survey::THINGS_MAX;
 
 use super::{AT_ONCE, Listed, PAGES_MAX, next};
 use crate::aws::dynamodb::{Dynamodb, Table};
-use crate::aws::error::ReadError;
+use crate::aws::error::{Codes, ReadError};
 
 pub(crate) async fn tables(config: &SdkConfig) -> Result<Listed<(String, Table)>, ReadError> {
     let Listed { items: names, more } = names(config).await?;
@@ -27,7 +27,7 @@ async fn names(config: &SdkConfig) -> Result<Listed<String>, ReadError> {
     let mut from = None;
     for _ in 0..PAGES_MAX {
         let sent = client.list_tables().set_exclusive_start_table_name(from).send().await;
-        let output = sent.map_err(|error| ReadError::of("dynamodb:ListTables", &error))?;
+        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:ListTables", &error))?;
         from = next(output.last_evaluated_table_name());
         if listed.take(output.table_names().iter().cloned(), THINGS_MAX, from.is_none()) {
             return Ok(listed);

@@ -5,6 +5,7 @@ use mesh_core::survey::{DATABASES_MAX, Database, TAGS_MAX};
 
 use super::{Listed, PAGES_MAX, next};
 use crate::aws::error::ReadError;
+use crate::aws::rds::CODES;
 
 pub(crate) async fn databases(config: &SdkConfig) -> Result<Listed<Database>, ReadError> {
     let client = Client::new(config);
@@ -12,7 +13,7 @@ pub(crate) async fn databases(config: &SdkConfig) -> Result<Listed<Database>, Re
     let mut marker = None;
     for _ in 0..PAGES_MAX {
         let sent = client.describe_db_instances().set_marker(marker).send().await;
-        let output = sent.map_err(|error| ReadError::of("rds:DescribeDBInstances", &error))?;
+        let output = sent.map_err(|error| ReadError::of(&CODES, "rds:DescribeDBInstances", &error))?;
         marker = next(output.marker());
         if listed.take(output.db_instances().iter().map(plain), DATABASES_MAX, marker.is_none()) {
             return Ok(listed);

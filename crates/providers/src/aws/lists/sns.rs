@@ -4,6 +4,7 @@ use mesh_core::survey::TOPICS_MAX;
 
 use super::{Listed, PAGES_MAX, next};
 use crate::aws::error::ReadError;
+use crate::aws::sns::CODES;
 
 /// ARNs.
 pub(crate) async fn topics(config: &SdkConfig) -> Result<Listed<String>, ReadError> {
@@ -12,7 +13,7 @@ pub(crate) async fn topics(config: &SdkConfig) -> Result<Listed<String>, ReadErr
     let mut token = None;
     for _ in 0..PAGES_MAX {
         let sent = client.list_topics().set_next_token(token).send().await;
-        let output = sent.map_err(|error| ReadError::of("sns:ListTopics", &error))?;
+        let output = sent.map_err(|error| ReadError::of(&CODES, "sns:ListTopics", &error))?;
         token = next(output.next_token());
         let page = output.topics().iter().filter_map(|topic| topic.topic_arn()).map(str::to_owned);
         if listed.take(page, TOPICS_MAX, token.is_none()) {
@@ -27,6 +28,6 @@ pub(crate) async fn topics(config: &SdkConfig) -> Result<Listed<String>, ReadErr
 /// fails if access is denied.
 pub(crate) async fn subscribers(config: &SdkConfig, arn: &str) -> Result<Option<u32>, ReadError> {
     let sent = Client::new(config).get_topic_attributes().topic_arn(arn).send().await;
-    let output = sent.map_err(|error| ReadError::of("sns:GetTopicAttributes", &error))?;
+    let output = sent.map_err(|error| ReadError::of(&CODES, "sns:GetTopicAttributes", &error))?;
     Ok(output.attributes().and_then(|all| all.get("SubscriptionsConfirmed")?.parse().ok()))
 }

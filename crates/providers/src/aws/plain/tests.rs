@@ -127,6 +127,9 @@ async fn a_change_was_applied_refused_or_nobody_knows() {
         (Ending::Answered(400, refused), "rejected"),
         (Ending::Answered(400, r#"{"__type":"ThrottlingException"}"#), "not-applied"),
         (Ending::Answered(500, r#"{"__type":"ServerException"}"#), "unknown"),
+        // For EKS and Lambda this code means that nothing was done.
+        (Ending::Answered(400, r#"{"__type":"ResourceInUseException"}"#), "rejected"),
+        (Ending::Answered(500, r#"{"__type":"ResourceInUseException"}"#), "unknown"),
         (Ending::Answered(502, "<html>"), "unknown"),
         (Ending::Answered(200, "<html>"), "unknown"),
         (Ending::Broken(ErrorKind::ConnectionRefused), "not-applied"),

@@ -4,7 +4,7 @@ use aws_sdk_rds::operation::RequestId;
 use mesh_core::execute::CallResult;
 use mesh_core::resource_id::ResourceId;
 
-use super::{Rds, accepted};
+use super::{CODES, Rds, accepted};
 use crate::aws::error::{ReadError, call_failure};
 
 /// Maximum number of pages of 100 global clusters or snapshots. No account seen so far fills one page.
@@ -41,7 +41,7 @@ impl Rds {
     pub(crate) async fn global_cluster(&self, name: &str) -> Result<GlobalCluster, ReadError> {
         let operation = "rds:DescribeGlobalClusters";
         let sent = self.0.describe_global_clusters().global_cluster_identifier(name).send().await;
-        let output = sent.map_err(|error| ReadError::of(operation, &error))?;
+        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
         let mut found = output.global_clusters().iter().filter_map(plain);
         let found = found.find(|found| found.name.eq_ignore_ascii_case(name));
         found.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no global cluster {name}")))
@@ -52,7 +52,7 @@ impl Rds {
         let (mut found, mut marker) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
             let sent = self.0.describe_global_clusters().set_marker(marker).send().await;
-            let output = sent.map_err(|error| ReadError::of("rds:DescribeGlobalClusters", &error))?;
+            let output = sent.map_err(|error| ReadError::of(&CODES, "rds:DescribeGlobalClusters", &error))?;
             found.extend(output.global_clusters().iter().filter_map(plain));
             marker = output.marker().filter(|marker| !marker.is_empty()).map(str::to_owned);
             if marker.is_none() {
@@ -65,7 +65,7 @@ impl Rds {
     pub(crate) async fn db_cluster(&self, name: &str) -> Result<DbCluster, ReadError> {
         let operation = "rds:DescribeDBClusters";
         let sent = self.0.describe_db_clusters().db_cluster_identifier(name).send().await;
-        let output = sent.map_err(|error| ReadError::of(operation, &error))?;
+        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
         let found = output.db_clusters().first();
         let found = found.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no DB cluster {name}")))?;
         Ok(DbCluster {
@@ -81,7 +81,7 @@ impl Rds {
         for _ in 0..PAGES_MAX {
             let asked = self.0.describe_db_cluster_snapshots().db_cluster_identifier(cluster);
             let sent = asked.snapshot_type("automated").set_marker(marker).send().await;
-            let output = sent.map_err(|error| ReadError::of("rds:DescribeDBClusterSnapshots", &error))?;
+            let output = sent.map_err(|error| ReadError::of(&CODES, "rds:DescribeDBClusterSnapshots", &error))?;
             let names = output.db_cluster_snapshots().iter().filter_map(|one| one.db_cluster_snapshot_identifier());
             found.extend(names.map(str::to_owned));
             marker = output.marker().filter(|marker| !marker.is_empty()).map(str::to_owned);
@@ -97,7 +97,7 @@ impl Rds {
         let call = self.0.switchover_global_cluster().global_cluster_identifier(global);
         match call.target_db_cluster_identifier(target_arn).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:SwitchoverGlobalCluster", &error),
+            Err(error) => call_failure(&CODES, "rds:SwitchoverGlobalCluster", &error),
         }
     }
 
@@ -106,7 +106,7 @@ impl Rds {
         let call = self.0.failover_global_cluster().global_cluster_identifier(global).allow_data_loss(true);
         match call.target_db_cluster_identifier(target_arn).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:FailoverGlobalCluster", &error),
+            Err(error) => call_failure(&CODES, "rds:FailoverGlobalCluster", &error),
         }
     }
 }

@@ -9,7 +9,7 @@ use mesh_core::manifest::Placement;
 use mesh_core::plan::FormerInstance;
 use serde::{Deserialize, Serialize};
 
-use super::{Rds, accepted};
+use super::{CODES, Rds, accepted};
 use crate::aws::error::{ReadError, call_failure};
 
 /// AWS reserves tags with this prefix.
@@ -73,7 +73,7 @@ impl Rds {
         let operation = "rds:DescribeDBInstances";
         match self.0.describe_db_instances().db_instance_identifier(instance).send().await {
             Ok(output) => Ok(output.db_instances().first().map(plain)),
-            Err(error) => match ReadError::of(operation, &error) {
+            Err(error) => match ReadError::of(&CODES, operation, &error) {
                 ReadError::NotFound(_) => Ok(None),
                 error @ (ReadError::Denied(_) | ReadError::Unreadable(_)) => Err(error),
             },
@@ -84,7 +84,7 @@ impl Rds {
         let call = self.0.modify_db_instance().db_instance_identifier(instance).new_db_instance_identifier(name);
         match call.apply_immediately(true).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
@@ -92,7 +92,7 @@ impl Rds {
         let call = self.0.modify_db_instance().db_instance_identifier(instance).db_parameter_group_name(group);
         match call.apply_immediately(true).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
@@ -125,7 +125,7 @@ impl Rds {
             .await;
         match sent {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure("rds:CreateDBInstanceReadReplica", &error),
+            Err(error) => call_failure(&CODES, "rds:CreateDBInstanceReadReplica", &error),
         }
     }
 }

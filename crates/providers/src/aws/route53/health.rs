@@ -6,7 +6,7 @@ use aws_sdk_route53::types::{HealthCheck, HealthCheckConfig, HealthCheckType};
 use mesh_core::execute::CallResult;
 use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 
-use super::Route53;
+use super::{CODES, Route53};
 use crate::aws::error::{ReadError, call_failure};
 
 /// Route 53 lists 100 health checks per page, and allows an account 200 unless its quota was raised.
@@ -106,7 +106,7 @@ impl Route53 {
                 Some(check) => CallResult::Accepted { reference: check.id().to_owned() },
                 None => CallResult::Unknown { reason: "route53:CreateHealthCheck: the answer names none".to_owned() },
             },
-            Err(error) => call_failure("route53:CreateHealthCheck", &error),
+            Err(error) => call_failure(&CODES, "route53:CreateHealthCheck", &error),
         }
     }
 }
