@@ -112,8 +112,7 @@ impl Report {
         let in_the_way = || self.all().filter(|finding| finding.level.stands_in_the_way() && !finding.mend.is_empty());
         // A wrong name comes first, because clients are reaching the closed region now; a standby matters only for the
         // next failover.
-        let strays = |finding: &&Finding| finding.mend.contains("meshctl traffic repair");
-        let first = in_the_way().find(strays).or_else(|| in_the_way().next());
+        let first = in_the_way().find(|finding| finding.is_astray()).or_else(|| in_the_way().next());
         let next = first.map(|finding| format!("\nFirst, {}: {}", finding.subject, finding.mend)).unwrap_or_default();
         format!("{}.{next}", counts.join(", "))
     }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use mesh_core::aws_event::REPEATED;
 use mesh_core::aws_event::intake::Known;
+use mesh_core::aws_event::is_marked_as_repeat;
 use mesh_core::ids::ServiceId;
 use mesh_core::manifest::{
     Channel, Manifest, Notice, Objectives, Outlet, Payload, Policy, RegionRole, Severity, WriterMode,
@@ -225,7 +225,7 @@ async fn with_neither_quorum_nor_table_each_region_notifies_people_once_and_says
         (agent("use1-a", "us-east-1", &table, &heard), agent("euc1-a", "eu-central-1", &table, &heard));
     tokio::join!(east.take(message("east-1")), central.take(message("central-1")));
     assert_eq!(said().len(), 2, "{:?}", said());
-    assert!(said().iter().all(|message| message.contains(REPEATED)), "{:?}", said());
+    assert!(said().iter().all(|message| is_marked_as_repeat(message)), "{:?}", said());
     assert_eq!(table.deleted(), [""; 0], "the mesh and the table have to hear of it");
     east.take(message("east-2")).await;
     assert_eq!(said().len(), 2, "an agent does not repeat itself");
@@ -294,7 +294,7 @@ async fn without_a_quorum_the_first_in_the_table_notifies_people_and_nobody_else
     let agents = [agent("use1-a", "us-east-1", &table, &heard), agent("euc1-a", "eu-central-1", &table, &heard)];
     tokio::join!(take_without_leader(&agents[0], 0), take_without_leader(&agents[1], 0));
     let said = heard.lock().expect("no test panics while it holds this").clone();
-    assert!(matches!(&said[..], [message] if !message.contains(REPEATED)), "{said:?}");
+    assert!(matches!(&said[..], [message] if !is_marked_as_repeat(message)), "{said:?}");
 }
 
 #[tokio::test]
@@ -302,7 +302,7 @@ async fn an_event_from_before_the_loss_of_the_quorum_is_marked_though_the_table_
     let (table, heard) = (Arc::new(Table::default()), Said::default());
     take_without_leader(&agent("use1-a", "us-east-1", &table, &heard), 120).await;
     let said = heard.lock().expect("no test panics while it holds this").clone();
-    assert!(matches!(&said[..], [message] if message.contains(REPEATED)), "{said:?}");
+    assert!(matches!(&said[..], [message] if is_marked_as_repeat(message)), "{said:?}");
 }
 
 #[tokio::test]
@@ -313,7 +313,7 @@ async fn without_the_table_an_event_is_marked_only_if_an_agent_may_have_sent_it(
         let agent = agent("use1-a", "us-east-1", &table, &heard);
         let message = Received { age: Some(Duration::from_secs(age)), ..message("first") };
         let ((), report) = tokio::join!(agent.take(message), answer(&agent));
-        assert_eq!(report.facts.is_some_and(|facts| facts.text.contains(REPEATED)), marked, "{age} s old");
+        assert_eq!(report.facts.is_some_and(|facts| is_marked_as_repeat(&facts.text)), marked, "{age} s old");
     }
 }
 

@@ -3,7 +3,7 @@
 use mesh_core::fleet::{Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
 use mesh_core::manifest::{Notice, Outlet};
-use mesh_core::notice::{self, NOT_TO, Telling};
+use mesh_core::notice::{self, Delivery, Telling};
 use mesh_core::run::{Direction, Outcome, OutcomeResult};
 use mesh_proto::v1;
 use tonic::Status;
@@ -119,9 +119,9 @@ fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
 fn with_refused(topic: String, read_back: &str) -> String {
     let read_back = serde_json::from_str::<serde_json::Value>(read_back).unwrap_or_default();
     let answer = read_back.get("answer").and_then(serde_json::Value::as_str).unwrap_or_default();
-    let Some((_, refused)) = answer.rsplit_once(NOT_TO) else { return topic };
+    let Some(refused) = Delivery::read(answer).missed else { return topic };
     let refused = refused.get(..refused.floor_char_boundary(REFUSED_LEN_MAX)).unwrap_or_default();
-    format!("{topic}{NOT_TO}{refused}")
+    Delivery { text: &topic, missed: Some(refused) }.write()
 }
 
 /// The service, the responsible agent and the topic of the reported notice.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::episode::{self, Episode, Kind, NOT_TO, Telling};
+use crate::episode::{self, Delivery, Episode, Kind, Telling};
 use crate::execute::Job;
 use crate::ids::{AgentId, Generation, IntentSeq, RegionId, ServiceId, StepId, Token};
 use crate::manifest::{Channel, Manifest, Notice};
@@ -28,8 +28,8 @@ pub const WORD_LEN_MAX: usize = 256;
 /// Longest description that is kept.
 pub const TEXT_LEN_MAX: usize = 2_000;
 /// The first line of a notice that another agent may have sent, too.
-pub const REPEATED: &str = "You may get this twice: the mesh could not check whether another agent has already \
-                            notified you.";
+const REPEATED: &str = "You may get this twice: the mesh could not check whether another agent has already \
+                        notified you.";
 /// Longest list of channels in [`sent_by`], in bytes. A longer one is replaced by [`ALL_MISSED`].
 const MISSED_LEN_MAX: usize = 2_000;
 const ALL_MISSED: &str = "all channels";
@@ -120,6 +120,11 @@ impl AwsFacts {
     }
 }
 
+/// Whether a notice's message was made from [`AwsFacts::repeated`].
+pub fn is_marked_as_repeat(message: &str) -> bool {
+    message.contains(REPEATED)
+}
+
 impl AwsEvent {
     /// Does a further report of the event say anything new?
     pub fn is_news(&self, region: &RegionId, sent_by: Option<&str>) -> bool {
@@ -170,19 +175,20 @@ pub fn sent_by<'m>(agent: &str, manifests: impl Iterator<Item = &'m Manifest>, a
     let missed =
         channels.filter(|(service, step)| !accepted.iter().any(|job| job.service == **service && job.step == *step));
     let missed = missed.map(|(service, step)| format!("{service}/{step}")).collect::<Vec<_>>().join(", ");
-    match missed.len() {
-        0 => agent.to_owned(),
-        1..=MISSED_LEN_MAX => format!("{agent}{NOT_TO}{missed}"),
-        _ => format!("{agent}{NOT_TO}{ALL_MISSED}"),
-    }
+    let missed = match missed.len() {
+        0 => None,
+        1..=MISSED_LEN_MAX => Some(missed.as_str()),
+        _ => Some(ALL_MISSED),
+    };
+    Delivery { text: agent, missed }.write()
 }
 
 /// Does [`sent_by`] name this channel as one that did not confirm the notice?
 pub(crate) fn has_missed(sent_by: &str, service: &ServiceId, step: &StepId) -> bool {
     let channel = format!("{service}/{step}");
-    sent_by
-        .split_once(NOT_TO)
-        .is_some_and(|(_, missed)| missed.split(", ").any(|one| one == channel || one == ALL_MISSED))
+    Delivery::read(sent_by)
+        .missed
+        .is_some_and(|missed| missed.split(", ").any(|one| one == channel || one == ALL_MISSED))
 }
 
 fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, subject: &str, message: &str) -> Option<Job> {

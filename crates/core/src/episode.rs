@@ -23,10 +23,36 @@ pub(crate) const ROUND: Duration = Duration::from_secs(300);
 const SAME_WITHIN: Duration = Duration::from_secs(60);
 /// The most reminders of one notice. If this many go unanswered, nobody reads the channel.
 const REMINDERS_MAX: u64 = 100;
-/// In a mail server's answer, and in the `topic` of [`Telling::Published`]: the receivers that the server refused follow.
-pub const NOT_TO: &str = "; not to ";
 /// Ends the entry of [`Episode::refused`] for a notice that is repeated with a mark.
 pub(crate) const IN_DOUBT: char = '?';
+/// Separates the two parts of a [`Delivery`].
+const NOT_TO: &str = "; not to ";
+
+/// A notice that may have missed some receivers. It is stored as one text: in a mail server's answer, in the `topic` of
+/// [`Telling::Published`], and in [`crate::aws_event::sent_by`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delivery<'a> {
+    /// The answer, the topic or the sender.
+    pub text: &'a str,
+    /// The receivers that did not get the notice.
+    pub missed: Option<&'a str>,
+}
+
+impl<'a> Delivery<'a> {
+    pub fn write(self) -> String {
+        match self.missed {
+            Some(missed) => format!("{}{NOT_TO}{missed}", self.text),
+            None => self.text.to_owned(),
+        }
+    }
+
+    pub fn read(written: &'a str) -> Self {
+        match written.rsplit_once(NOT_TO) {
+            Some((text, missed)) => Self { text, missed: Some(missed) },
+            None => Self { text: written, missed: None },
+        }
+    }
+}
 
 /// In the order of urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

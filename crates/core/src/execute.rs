@@ -65,7 +65,17 @@ pub const WARNINGS: &str = "warnings";
 /// `application`, `address` and `sessions`.
 pub const ENDED_CLIENTS: &str = "ended_clients";
 /// Prefix of the reason of an attempt that timed out.
-pub const OUT_OF_TIME: &str = "out of time: ";
+const OUT_OF_TIME: &str = "out of time: ";
+
+/// The reason of an attempt that timed out while it waited for `cause`.
+fn timed_out(cause: &str) -> String {
+    format!("{OUT_OF_TIME}{cause}")
+}
+
+/// The cause that [`timed_out`] was given; `None` for any other reason.
+pub(crate) fn cause_of_timeout(reason: &str) -> Option<&str> {
+    reason.strip_prefix(OUT_OF_TIME)
+}
 
 /// What the provider shows of the thing a job acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,15 +230,13 @@ pub fn next(job: &Job, progress: &Progress, observation: &Observation, permitted
             finish(progress, OutcomeResult::Refused { retry: false }, reason, "")
         }
         Observation::Ambiguous { reason } => finish(progress, OutcomeResult::Unknown, reason, ""),
-        Observation::Pending { note } if out_of_time => not_done(job, progress, &format!("{OUT_OF_TIME}{note}"), false),
+        Observation::Pending { note } if out_of_time => not_done(job, progress, &timed_out(note), false),
         Observation::Pending { .. } => Next::Wait(poll(progress)),
-        Observation::Unreadable { reason } if out_of_time => {
-            not_done(job, progress, &format!("out of time: {reason}"), true)
-        }
+        Observation::Unreadable { reason } if out_of_time => not_done(job, progress, &timed_out(reason), true),
         Observation::Unreadable { .. } => Next::Wait(backoff(progress.unreadable, job.retry)),
         Observation::Ready { .. } if out_of_time => {
             let reason = match &progress.last_call {
-                Some(CallResult::NotApplied { reason }) => format!("out of time: {reason}"),
+                Some(CallResult::NotApplied { reason }) => timed_out(reason),
                 _ => "out of time before the call succeeded".to_owned(),
             };
             not_done(job, progress, &reason, true)

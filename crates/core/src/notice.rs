@@ -26,7 +26,7 @@ use crate::run::Direction;
 use crate::time::Timestamp;
 use crate::wording::words;
 
-pub use crate::episode::{Episode, Episodes, NOT_TO, Telling, drops_repeats, is_end, run_name, sent_as};
+pub use crate::episode::{Delivery, Episode, Episodes, Telling, drops_repeats, is_end, run_name, sent_as};
 
 /// After this time without success another agent, or the topic of another region, is tried.
 const TIME: Duration = Duration::from_secs(60);

@@ -94,6 +94,12 @@ const NAMES_LOOK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The prefix of the warning that no DNS name directs clients.
 const NO_TRAFFIC: &str = "the manifest has no `traffic`";
 
+fn no_traffic(from: &RegionId, to: &RegionId) -> String {
+    format!(
+        "{NO_TRAFFIC}, so no DNS name is changed: clients continue to use {from} unless something else leads them to {to}"
+    )
+}
+
 pub(crate) fn says_no_traffic(warning: &str) -> bool {
     warning.starts_with(NO_TRAFFIC)
 }
@@ -589,10 +595,7 @@ fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Vec<String> 
         ));
     }
     if manifest.traffic.is_empty() {
-        warnings.push(format!(
-            "{NO_TRAFFIC}, so no DNS name is changed: clients continue to use {from} unless something \
-             else leads them to {to}"
-        ));
+        warnings.push(no_traffic(from, to));
     }
     warnings.extend(clients::warnings(manifest));
     warnings.extend(custom::warnings(manifest, from));

@@ -33,6 +33,8 @@ pub const SETS_MAX: usize = 16;
 pub const FINDINGS_MAX: usize = 256;
 /// One text of a finding.
 pub const FINDING_TEXT_MAX: usize = 1024;
+/// The command that points a name at the active region again.
+const REPAIR: &str = "meshctl traffic repair";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -136,6 +138,16 @@ impl Finding {
 
     pub fn unknown(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
         Self { level: Level::Unknown, subject: subject.into(), text: text.into(), mend: mend.into() }
+    }
+
+    /// The problem that a name leads clients to `other`, which is not the active region.
+    pub fn astray(subject: impl Into<String>, service: &str, other: &RegionId, active: &RegionId) -> Self {
+        let text = format!("points at what the manifest says for {other}, and {active} is the active region");
+        Self::problem(subject, text, format!("point it at {active} again: {REPAIR} {service}"))
+    }
+
+    pub fn is_astray(&self) -> bool {
+        self.mend.contains(REPAIR)
     }
 }
 

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use mesh_core::aws_event::REPEATED;
+use mesh_core::aws_event::is_marked_as_repeat;
 use mesh_core::execute::{CallResult, Job, NOTICE_LOSS, Observation, repeat};
 use mesh_core::ids::RegionId;
 use mesh_core::notice;
@@ -67,7 +67,7 @@ impl Notices {
             return Observation::Blocked { reason };
         }
         // A notice that is marked as a possible repeat is sent regardless of this process's earlier intents.
-        let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !message.contains(REPEATED));
+        let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !is_marked_as_repeat(message));
         match may_publish(is_fifo(topic_arn), job, sent_ago, now) {
             Ok(repeat) => match self.check_topic(job, topic_arn).await {
                 Ok(()) => Observation::Ready { before: json!({ "repeat": repeat }).to_string() },

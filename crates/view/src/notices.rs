@@ -3,7 +3,7 @@
 use mesh_core::attention::Kind;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{ServiceId, StepId};
-use mesh_core::notice::{self, Noted, Telling};
+use mesh_core::notice::{self, Delivery, Noted, Telling};
 use mesh_core::time::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -106,8 +106,8 @@ fn result(telling: &Telling) -> (State, String) {
     match telling {
         Telling::Due => (State::Waiting, "no agent has it yet".to_owned()),
         Telling::Asked { agent, .. } => (State::Waiting, format!("{agent} sends it")),
-        Telling::Published { agent, topic } => match topic.rsplit_once(notice::NOT_TO) {
-            Some((_, refused)) => (State::Partly, format!("by {agent}; the mail server refused {refused}")),
+        Telling::Published { agent, topic } => match Delivery::read(topic).missed {
+            Some(refused) => (State::Partly, format!("by {agent}; the mail server refused {refused}")),
             None => (State::Sent, format!("by {agent}")),
         },
         Telling::Refused { reason } => (State::NotSent, reason.clone()),
@@ -133,8 +133,8 @@ fn without_mesh(view: &View) -> impl Iterator<Item = Line> + '_ {
     view.aws_events.iter().filter_map(move |(_, event)| {
         let (sent_by, service) = (event.sent_by.as_deref()?, service?.clone());
         // The channels that it missed have lines of their own.
-        let (agent, channel) =
-            sent_by.split_once(notice::NOT_TO).map_or((sent_by, "all"), |(agent, _)| (agent, "others"));
+        let Delivery { text: agent, missed } = Delivery::read(sent_by);
+        let channel = if missed.is_some() { "others" } else { "all" };
         let detail = format!("by {agent} itself, while there was no quorum; its log has each channel's result");
         let (at, subject, channel) = (event.at, event.facts.subject(), channel.to_owned());
         Some(Line { at, service, kind: Kind::Health, subject, channel, state: State::Sent, detail, marked: false })

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use mesh_core::execute::CallResult;
-use mesh_core::notice::NOT_TO;
+use mesh_core::notice::Delivery;
 use mesh_core::plan::Alert;
 use percent_encoding::percent_decode_str;
 
@@ -42,8 +42,8 @@ pub(super) async fn send(dialer: &Dialer, target: &Target, mail: &Mail<'_>, time
                 Ok::<(), ()>(())
             };
             let _ = deadline.bound(|_| (), quitting).await;
-            let but = if refused.is_empty() { String::new() } else { format!("{NOT_TO}{}", refused.join(", ")) };
-            CallResult::Accepted { reference: format!("{}{but}", reply.text()) }
+            let missed = (!refused.is_empty()).then(|| refused.join(", "));
+            CallResult::Accepted { reference: Delivery { text: &reply.text(), missed: missed.as_deref() }.write() }
         }
         Err(Some(refusal)) => not_delivered(refusal),
         Err(None) => CallResult::Unknown { reason: format!("{server} did not say whether it took the mail") },

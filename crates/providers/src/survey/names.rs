@@ -202,9 +202,7 @@ fn present(subject: &str, traffic: &TrafficRecord, active: &RegionId, service: &
     let leads_to = destinations(&found);
     if let Some(other) = traffic.active.keys().find(|region| *region != active && leads_to == destinations(&of(region)))
     {
-        let text = format!("points at what the manifest says for {other}, and {active} is the active region");
-        let mend = format!("point it at {active} again: meshctl traffic repair {service}");
-        return Finding::problem(subject, text, mend);
+        return Finding::astray(subject, service, other, active);
     }
     let wanted: Vec<String> = of(active).iter().map(describe).collect();
     let text = format!("{shown}, and the manifest says for {active}: {}", wanted.join("; "));

@@ -180,7 +180,7 @@ fn an_event_in_doubt_is_repeated_with_a_mark_but_only_once_where_each_repeat_wou
         for second in [11, 12, 311, 312] {
             asked(&mut fleet, second);
             for (_, job) in notice::jobs(&fleet, at(second)) {
-                marks.push(format!("{:?}", job.action).contains(aws_event::REPEATED));
+                marks.push(aws_event::is_marked_as_repeat(&format!("{:?}", job.action)));
                 let outcome = notice::in_doubt(&fleet.services[&job.service], &job.step, "it hung");
                 let close = Command::CloseNotice { service: job.service, seq: job.token.intent, outcome };
                 accepted(&mut fleet, at(second), &close);

@@ -562,7 +562,7 @@ impl Storm {
             }
             self.keys.insert(key, self.now);
         }
-        self.seen.entry(about(job)).or_default().push((self.now, message.contains(aws_event::REPEATED)));
+        self.seen.entry(about(job)).or_default().push((self.now, aws_event::is_marked_as_repeat(message)));
     }
 
     /// As the agent's executor does it, with what the providers answer.
