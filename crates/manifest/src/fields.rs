@@ -6,7 +6,7 @@ mod infrastructure;
 mod probes;
 mod steps;
 
-use mesh_core::clients::MOVED_TIMEOUT_DEFAULT;
+use mesh_core::clients::{MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT};
 use mesh_core::kinds;
 use mesh_core::manifest::Policy;
 pub use mesh_core::manifest::keys::{Field, Kind, Presence, Record, Words};
@@ -389,8 +389,11 @@ static POLICY: Record = record(&[
     optional(
         "moved",
         Kind::Percent,
-        "Share of the old region's requests or sessions that must be gone before a move ends. Default with `clients`: \
-         99%.",
+        written!(
+            "Share of the old region's requests or sessions that must be gone before a move ends. Default with `clients`: ",
+            MOVED_PERCENT_DEFAULT,
+            "%."
+        ),
     ),
     default(
         "moved-timeout",
