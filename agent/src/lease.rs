@@ -20,7 +20,6 @@ use crate::journal::{Event, JournalError, Log, Ordered, Record};
 pub mod asking;
 pub mod endpoint;
 pub mod peers;
-pub mod serving;
 #[cfg(test)]
 mod tests;
 

@@ -16,6 +16,7 @@ pub mod lease;
 pub mod names;
 mod outside;
 pub mod prober;
+pub mod serving;
 pub mod session;
 pub mod steer;
 pub mod supervise;

@@ -16,7 +16,7 @@ use mesh_proto::v1;
 use prost::Message;
 use v1::snapshot_record::Record;
 
-use crate::commands::audit::read_length;
+use crate::varint::read_length;
 
 const CHECKSUM_BYTES: u64 = 32;
 /// The format version, the same as a coordinator's.

@@ -5,8 +5,7 @@ use mesh_copy::CallError;
 use mesh_copy::inspect::{Arrival, Blocked, Described, Missing, Rule};
 use mesh_core::ids::RegionId;
 use mesh_core::survey::Finding;
-
-use crate::render::text;
+use mesh_view::text;
 
 /// The error codes with which AWS reports that a resource does not exist.
 const NONE: [&str; 3] = ["NoSuchBucket", "NotFound", "ResourceNotFoundException"];

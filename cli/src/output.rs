@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::render::fold::fold;
+use crate::fold::fold;
 
 /// The width if there is no terminal.
 const WIDTH_DEFAULT: usize = 80;

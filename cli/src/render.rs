@@ -4,7 +4,6 @@ pub mod attention;
 pub mod copy;
 pub mod diff;
 pub mod drill;
-pub mod fold;
 pub mod home;
 pub mod live;
 pub mod migration;

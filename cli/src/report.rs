@@ -8,8 +8,7 @@ use mesh_core::ids::Hash32;
 use mesh_core::manifest::Objectives;
 use mesh_core::run::{Cause, Direction, Run, RunState, Work, WorkState};
 use mesh_core::time::Timestamp;
-
-use crate::render::text;
+use mesh_view::text;
 
 mod figures;
 mod standby;

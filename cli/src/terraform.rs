@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use mesh_runtime::clock::unix_now;
+use mesh_view::text;
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, copy, sink};
 use tokio::process::{ChildStderr, Command};
 
 use crate::args::terraform::Part;
 use crate::failure::Failure;
-use crate::render::text;
 use lock::Lock;
 use turn::{Turn, make_private, private};
 

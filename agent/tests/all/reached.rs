@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use mesh_agent::config::LeaseConfig;
-use mesh_agent::lease::serving::Serving;
+use mesh_agent::serving::Serving;
 
 async fn told(config: &LeaseConfig) -> String {
     let serving = Serving::bind(config).await.expect("bound").towards(&["127.0.0.1:7001".to_owned()]);

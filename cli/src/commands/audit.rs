@@ -20,14 +20,13 @@ use crate::args::admin::AuditCommand;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::prompt::confirm;
+use crate::varint::read_length;
 
 mod list;
 mod redact;
 
 /// Largest record that is read from a file: a command is at most a gRPC message.
 const RECORD_LEN_MAX: u64 = 8 * 1024 * 1024;
-/// Longest varint of a length.
-const VARINT_LEN_MAX: u32 = 10;
 
 pub async fn audit(context: &Context, command: AuditCommand) -> Outcome {
     match command {
@@ -191,22 +190,6 @@ fn read_record(reader: &mut impl Read) -> Result<Option<AuditRecord>, String> {
         return Err("the file ends within it".to_owned());
     }
     AuditRecord::decode(bytes.as_slice()).map(Some).map_err(|error| error.to_string())
-}
-
-pub fn read_length(reader: &mut impl Read) -> Result<Option<u64>, String> {
-    let mut length = 0u64;
-    for nth in 0..VARINT_LEN_MAX {
-        let mut byte = [0u8; 1];
-        if reader.read(&mut byte).map_err(|error| error.to_string())? == 0 {
-            return if nth == 0 { Ok(None) } else { Err("the file ends within a length".to_owned()) };
-        }
-        let [byte] = byte;
-        length |= u64::from(byte & 0x7f).checked_shl(7 * nth).unwrap_or(u64::MAX);
-        if byte & 0x80 == 0 {
-            return Ok(Some(length));
-        }
-    }
-    Err("its length is no varint".to_owned())
 }
 
 fn verdict(context: &Context, chain: Chain) -> Outcome {

@@ -18,7 +18,7 @@ pub async fn reconcile(context: &Context, run: Option<&RunId>, note: Option<&str
         let all = view.services.values();
         let entries: Vec<&LeftBehind> = match run {
             Some(run) => all.flat_map(|service| &service.left_behind).filter(|left| left.run == *run).collect(),
-            None => all.flat_map(open).collect(),
+            None => all.flat_map(Service::unreconciled).collect(),
         };
         context.output.either(&json!({ "left_behind": entries }), || listed(&entries, &view))?;
         return Ok(Exit::Ok);
@@ -43,9 +43,4 @@ fn listed(entries: &[&LeftBehind], view: &View) -> String {
         }
     }
     out
-}
-
-/// Entries that wait for a person.
-pub fn open(service: &Service) -> impl Iterator<Item = &LeftBehind> {
-    service.left_behind.iter().filter(|left| left.reconciled.is_none())
 }

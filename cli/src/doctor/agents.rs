@@ -53,7 +53,7 @@ fn by_region(status: &v1::GetStatusResponse) -> BTreeMap<&str, Vec<&v1::AgentSta
 fn gone(agent: &v1::AgentStatus) -> Finding {
     let since = agent.last_heard_ms_ago.map_or_else(
         || "the leader has not heard from it yet".to_owned(),
-        |ms| format!("last seen {} ago", crate::render::text::duration(std::time::Duration::from_millis(ms))),
+        |ms| format!("last seen {} ago", mesh_view::text::duration(std::time::Duration::from_millis(ms))),
     );
     Finding::warning(
         format!("{} agent {}", agent.region, agent.agent),
@@ -78,7 +78,7 @@ fn certificate(agent: &v1::AgentStatus) -> Option<Finding> {
     let until = Timestamp::from_millis(agent.overdue_certificate_until?);
     Some(Finding::warning(
         format!("{} agent {}", agent.region, agent.agent),
-        format!("its certificate ends at {} and was not renewed", crate::render::text::time(until)),
+        format!("its certificate ends at {} and was not renewed", mesh_view::text::time(until)),
         "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
          meshctl pki issue --role agent",
     ))

@@ -5,10 +5,10 @@ use std::time::Duration;
 use mesh_core::survey::Finding;
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
+use mesh_view::text;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::render::text;
 
 /// A larger clock difference puts wrong times into the audit. The wait for late calls has a margin of five minutes.
 const SKEW_SEEN: Duration = Duration::from_secs(2);

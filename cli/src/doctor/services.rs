@@ -8,10 +8,8 @@ use mesh_core::manifest::{AutomaticMode, Manifest};
 use mesh_core::profile;
 use mesh_core::survey::Finding;
 use mesh_core::time::Timestamp;
-
-use crate::commands::reconcile;
-use crate::render::protection::{self, Known, Looked};
-use crate::render::text;
+use mesh_view::protection::{self, Known, Looked};
+use mesh_view::text;
 
 pub fn none() -> Finding {
     Finding::warning(
@@ -45,7 +43,7 @@ pub fn stored(service: &Service) -> Vec<Finding> {
             format!("meshctl arm {id}"),
         )
     });
-    for left in reconcile::open(service) {
+    for left in service.unreconciled() {
         findings.push(Finding::warning(
             "left behind",
             text::left_behind(left),

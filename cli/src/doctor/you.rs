@@ -6,9 +6,9 @@ use std::time::Duration;
 use mesh_core::access::{Identity, Role};
 use mesh_core::survey::Finding;
 use mesh_core::time::Timestamp;
+use mesh_view::text;
 
 use crate::failure::Failure;
-use crate::render::text;
 
 /// People's certificates live for weeks: this is time enough to ask for the next.
 const SOON: Duration = Duration::from_secs(7 * 24 * 60 * 60);

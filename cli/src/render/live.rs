@@ -6,9 +6,9 @@ use mesh_core::plan::Step;
 use mesh_core::run::{Direction, Run, RunState, Work, WorkState};
 use mesh_core::time::{Timestamp, countdown};
 
+use crate::fold::fold;
 use crate::output::Paint;
 use crate::pace::Pace;
-use crate::render::fold::fold;
 use crate::render::text;
 
 /// No line is wider than `paint.width`, so that a terminal breaks none and the number of lines is known.

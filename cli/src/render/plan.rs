@@ -10,8 +10,8 @@ use mesh_core::planner::in_words;
 use mesh_core::words;
 
 use crate::expected::Expected;
+use crate::fold::fold;
 use crate::output::Paint;
-use crate::render::fold::fold;
 use crate::render::text;
 
 /// With `verbose`, also shows what each step needs, what proves it, and what undoes it.

@@ -4,8 +4,8 @@ use mesh_core::time::Timestamp;
 use serde_json::{Value, json};
 
 use super::{text as words, why};
-use crate::commands::replay::{Decision, Difference, Replayed};
 use crate::output::Paint;
+use crate::replay::{Decision, Difference, Replayed};
 
 /// Differences that are shown with every rule and view; the others in a line each.
 const SHOWN_WHOLE: usize = 3;

@@ -3,7 +3,7 @@
 
 use textwrap::core::display_width;
 
-use super::fold::{HARD_SPACE, fold};
+use crate::fold::{HARD_SPACE, fold};
 
 const GAP: usize = 2;
 /// A column is not made narrower than this: a sentence in it would be a word a line.

@@ -17,9 +17,9 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Widget};
 
+use crate::fold::fold;
 use crate::output::Paint;
 use crate::pace::Pace;
-use crate::render::fold::fold;
 use crate::render::{live, status, text};
 
 /// Maximum number of items shown that need a person; `meshctl status` shows all.

@@ -6,9 +6,9 @@ use std::time::Duration;
 use mesh_core::plan::{PlanKind, PredictedLoss, Role, Step};
 use mesh_core::run::{Cause, MeasuredLoss, Run, RunState, Work, WorkState};
 use mesh_core::time::Timestamp;
+use mesh_view::text;
 
 use super::Report;
-use crate::render::text;
 
 /// Maximum time between the leader's last observation of the old region and the start of a run.
 const START_TAKES: Duration = Duration::from_secs(5);

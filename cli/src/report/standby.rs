@@ -7,10 +7,10 @@ use mesh_core::fleet::{Service, has_databases};
 use mesh_core::plan::PlanKind;
 use mesh_core::run::{Run, RunState};
 use mesh_core::time::Timestamp;
+use mesh_view::text;
 
 use super::{Against, outage};
 use crate::mesh::RunLine;
-use crate::render::text;
 
 /// After a move the region that was left holds old data, until it follows the new writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

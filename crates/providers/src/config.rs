@@ -12,7 +12,6 @@ use serde::Deserialize;
 use crate::hook::HookConfig;
 use crate::postgres::PostgresConfig;
 use crate::program::ProgramConfig;
-use crate::rfc2136::ZoneConfig;
 
 /// One AWS call, connection included. RDS and Route 53 answer within one or two seconds when they are well.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,6 +55,16 @@ pub struct ProvidersConfig {
     /// may outlive this process.
     #[serde(skip)]
     pub supervisor: Option<PathBuf>,
+}
+
+/// The server of a zone with `steer: rfc2136`: `[dns.zones."ZONE"]` of the agent's configuration.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ZoneConfig {
+    /// Where the zone's primary server is reached. The first that accepts a connection is used.
+    pub servers: Vec<SocketAddr>,
+    /// A file in `credentials_dir` with `ALGORITHM:NAME:SECRET`.
+    pub key_file: String,
 }
 
 /// The agent's `[aws]` table. Without it the standard AWS environment applies.

@@ -12,7 +12,7 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use tokio::sync::Semaphore;
 
-use crate::probe::Trouble;
+use crate::trouble::Trouble;
 
 pub mod answer;
 mod exchange;

@@ -11,7 +11,8 @@ use hyper_util::rt::TokioIo;
 use tokio::task::JoinSet;
 use url::{Host, Url};
 
-use crate::probe::{Alpn, Deadline, Dialed, Dialer, Wrap, chain};
+use crate::probe::{Alpn, Deadline, Dialed, Dialer, Wrap};
+use crate::trouble::chain;
 
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 

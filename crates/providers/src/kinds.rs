@@ -18,7 +18,6 @@ use crate::aws::config::elsewhere;
 use crate::aws::eks::Eks;
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
-use crate::probe::AwsResource;
 
 /// The operations that a module implements for its kind of resource.
 trait Provided: Declares + Sized {
@@ -60,6 +59,26 @@ trait Provided: Declares + Sized {
     fn advice(_: &Deed<Self, Self::Does>, _subject: &str, _read_back: &str) -> Option<Finding> {
         None
     }
+}
+
+/// A resource whose status a check of kind `aws-status` reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AwsResource {
+    Rds {
+        instance: String,
+    },
+    /// Without a managed node group: the cluster alone.
+    Eks {
+        cluster: String,
+        node_group: Option<String>,
+    },
+    Ecs {
+        cluster: String,
+        service: String,
+    },
+    Msk {
+        cluster: String,
+    },
 }
 
 /// The settings from which the clients of all kinds are built.

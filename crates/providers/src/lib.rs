@@ -12,6 +12,7 @@ mod aws;
 pub mod aws_command;
 pub mod aws_events;
 mod clients;
+mod clock;
 mod config;
 mod count;
 pub mod dns;
@@ -39,7 +40,9 @@ mod sns;
 mod survey;
 #[cfg(test)]
 mod test_jobs;
+mod trouble;
 mod verify;
+mod zone;
 
 pub use aws::sts::Caller;
 pub use aws_events::{AwsEventsConfig, AwsInbox, Inbox};

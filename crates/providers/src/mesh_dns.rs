@@ -15,7 +15,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::dns;
-use crate::route53::name::{describe, normal_set, token_name};
+use crate::zone::name::{describe, normal_set, token_name};
 
 /// Name servers of one zone.
 const SERVERS_MAX: usize = 16;

@@ -26,10 +26,8 @@ mod prometheus;
 mod question;
 mod tcp;
 mod tls;
-mod trouble;
 mod verdict;
 
-pub use aws_status::AwsResource;
 pub use cloudwatch::MetricQuestion;
 pub use dial::Dialer;
 pub use dns::DnsQuestion;
@@ -37,13 +35,14 @@ pub use grpc::GrpcQuestion;
 pub use http::HttpQuestion;
 pub use postgresql::PostgresqlQuestion;
 pub use prometheus::PrometheusQuestion;
-pub use trouble::{Answer, Trouble};
+
+pub use crate::kinds::AwsResource;
+pub use crate::trouble::{Answer, Trouble};
 
 pub(crate) use deadline::Deadline;
 pub(crate) use dial::{Dialed, Wrap};
 pub(crate) use http::Met;
 pub(crate) use tls::Alpn;
-pub(crate) use trouble::chain;
 
 pub(crate) fn is_url(url: &str) -> bool {
     http::Place::of(url).is_ok()

@@ -1,7 +1,7 @@
 //! The one provider that an agent holds: it dispatches each action to the module that implements it.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use mesh_core::execute::{CallResult, Job, Observation};
@@ -9,7 +9,7 @@ use mesh_core::ids::RegionId;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, Steer, TrafficRecord};
 use mesh_core::plan::Action;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::time::Timestamp;
 
 use crate::aws::apigateway::ApiGateway;
 use crate::aws::cloudwatch::CloudWatch;
@@ -17,13 +17,13 @@ use crate::aws::rds::Rds;
 use crate::aws::route53::Route53;
 use crate::aws::sns::Sns;
 use crate::aws::sts::{Caller, Sts};
+use crate::clock::unix_now;
 use crate::config::{ProvidersConfig, SetupError};
 use crate::dns::Resolver;
 use crate::gateway::Stages;
 use crate::hook::Hooks;
 use crate::outlets::Outlets;
 use crate::postgres::Servers;
-use crate::probe::Trouble;
 use crate::probe::files::Files;
 use crate::probe::{self, Answer, Asker, Asks};
 use crate::program::Programs;
@@ -31,6 +31,7 @@ use crate::rds::Databases;
 use crate::rfc2136::{Fault, Zones};
 use crate::route53::{Records, health};
 use crate::sns::Notices;
+use crate::trouble::Trouble;
 use crate::verify::{self, Question};
 use crate::{Provider, ServerSeen, aws, clients, kinds, mesh_dns, resolvers};
 
@@ -270,9 +271,4 @@ impl Provider for Providers {
             }
         }
     }
-}
-
-pub(crate) fn unix_now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::from_millis(duration_millis(since))
 }

@@ -2,7 +2,7 @@
 
 /// A name as Route 53 spells it, without case, escapes and final dot.
 pub fn route53_name(name: &str) -> String {
-    crate::route53::name::normal_name(name)
+    crate::zone::name::normal_name(name)
 }
 
 /// Where the last timeline was left, by PostgreSQL's history file.

@@ -9,9 +9,9 @@ use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use serde_json::json;
 
 use crate::dns::{self, Resolver};
-use crate::probe::Trouble;
-use crate::route53::name::normal_set;
 use crate::route53::steer::{asked_for, wire_kind};
+use crate::trouble::Trouble;
+use crate::zone::name::normal_set;
 
 /// A resolver that does not answer is only reported, because clients ask the next one.
 pub(crate) async fn observe(resolver: &Resolver, names: &BTreeMap<String, Vec<RecordSet>>) -> Observation {

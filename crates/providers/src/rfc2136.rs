@@ -5,7 +5,6 @@
 //! server refuses it whole when any of that has changed, so an update that arrives late changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
@@ -14,17 +13,18 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
 use mesh_core::plan::Action;
-use serde::Deserialize;
 use serde_json::json;
 
+pub use crate::config::ZoneConfig;
 use crate::dns::answer;
 use crate::permit;
 use crate::probe::files::Files;
 use crate::route53::batch::{self, Difference};
-use crate::route53::check::{self, Missing, ZoneSeen};
+use crate::route53::check::{self};
 use crate::route53::decide::{self, Decision};
-use crate::route53::name::token_name;
-use crate::route53::{Before, Listing, TxtSet, adopts, astray};
+use crate::route53::{Before, adopts, astray};
+use crate::zone::name::token_name;
+use crate::zone::{BY_SERVICE, Listing, Missing, TxtSet, ZoneSeen};
 use link::{Link, Sent};
 
 mod key;
@@ -35,16 +35,6 @@ mod update;
 const OTHERS: [RecordType; 4] = [RecordType::HTTPS, RecordType::SVCB, RecordType::TXT, RecordType::MX];
 /// Servers of one zone that are tried.
 const SERVERS_MAX: usize = 8;
-
-/// The server of a zone with `steer: rfc2136`: `[dns.zones."ZONE"]` of the agent's configuration.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ZoneConfig {
-    /// Where the zone's primary server is reached. The first that accepts a connection is used.
-    pub servers: Vec<SocketAddr>,
-    /// A file in `credentials_dir` with `ALGORITHM:NAME:SECRET`.
-    pub key_file: String,
-}
 
 /// Validates the configured zones, and returns the first problem.
 pub fn fault(zones: &BTreeMap<String, ZoneConfig>) -> Option<String> {
@@ -210,7 +200,7 @@ const fn is_prerequisite(code: ResponseCode) -> bool {
 
 fn judge(job: &Job, zone: &str, record: &str, wanted: &[RecordSet], listing: &Listing) -> Observation {
     // Only their types are known here.
-    let by_service = listing.others.iter().filter(|kind| check::BY_SERVICE.contains(&kind.as_str()));
+    let by_service = listing.others.iter().filter(|kind| BY_SERVICE.contains(&kind.as_str()));
     let bindings = by_service.map(|kind| (kind.clone(), record.to_owned())).collect();
     let seen = check::Seen {
         zone: ZoneSeen { name: zone.to_owned(), ..ZoneSeen::default() },

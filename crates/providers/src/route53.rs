@@ -3,7 +3,6 @@
 //! `TXT _mesh.<name>` holds `generation.intent` of the last mutation. A batch deletes exactly what was observed, token
 //! first; Route 53 refuses the whole batch if any of that no longer exists. So a delayed call changes nothing.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -11,12 +10,13 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{RegionId, StepId, Token};
 use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
 use mesh_core::plan::Action;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::aws::error::ReadError;
 use crate::aws::route53::Route53;
 use crate::dns::Resolver;
+use crate::zone::{Listing, TxtSet};
 use batch::Difference;
 use decide::Decision;
 use sync::InSync;
@@ -29,7 +29,6 @@ pub(crate) mod check;
 pub(crate) mod decide;
 mod drawn;
 pub(crate) mod health;
-pub(crate) mod name;
 pub(crate) mod owners;
 pub(crate) mod steer;
 mod sync;
@@ -52,36 +51,6 @@ const OTHER_ZONES_WITHIN: Duration = Duration::from_secs(3);
 const OWNER_PAGES_MAX: usize = 2;
 /// Half of the time limit of a name's probe.
 const OWNER_WITHIN: Duration = Duration::from_secs(5);
-
-/// What a zone holds for one name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Listing {
-    pub tokens: Vec<TxtSet>,
-    pub sets: Vec<RecordSet>,
-    /// Record sets of the name that a manifest cannot express, in words.
-    pub foreign: Vec<String>,
-    /// Types of the name's other records. They direct no clients, or direct them by other means (HTTPS, SVCB).
-    pub others: BTreeSet<String>,
-    /// Type and name of the HTTPS and SVCB records for the name that may have a target or an address of their own.
-    pub bindings: BTreeSet<(String, String)>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TxtSet {
-    pub ttl_seconds: u32,
-    /// As Route 53 writes them, in quotes.
-    pub values: Vec<String>,
-    pub is_simple: bool,
-}
-
-impl TxtSet {
-    fn token(&self) -> Option<Token> {
-        match self.values.as_slice() {
-            [value] if self.is_simple => value.trim_matches('"').parse().ok(),
-            _ => None,
-        }
-    }
-}
 
 /// What [`Observation::Ready`] carried to the call.
 #[derive(Deserialize)]

@@ -39,7 +39,7 @@ fn may_leave(service: &Service, now: Timestamp) -> Result<(), Refusal> {
              shows what it waits for"
         )));
     }
-    if let Some(left) = service.left_behind.iter().find(|left| left.reconciled.is_none()) {
+    if let Some(left) = service.unreconciled().next() {
         return Err(precondition(format!(
             "the list of writes that {} left behind in {} would be lost: deal with them, close the entry with `meshctl \
              reconcile {}`, then remove {id}",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::fleet::{AuthorityState, Closing, Service};
+use crate::fleet::{AuthorityState, Closing, LeftBehind, Service};
 use crate::ids::{AgentId, Generation, RegionId};
 use crate::lease::{LEASE_MAX, Proof, Terms};
 use crate::plan::PlanKind;
@@ -66,6 +66,11 @@ impl Service {
     pub fn unclosed(&self) -> impl Iterator<Item = (&RegionId, &Closing)> {
         let unproven = |region: &RegionId| self.authority.get(region).is_some_and(|it| it.state.is_unproven());
         self.closing.iter().filter(move |(region, _)| unproven(region))
+    }
+
+    /// Writes that a failover left behind, and that no person has resolved yet.
+    pub fn unreconciled(&self) -> impl Iterator<Item = &LeftBehind> {
+        self.left_behind.iter().filter(|left| left.reconciled.is_none())
     }
 
     /// The generation of an intent that is opened now. A fence that was given up is repeated at the newest one, so that

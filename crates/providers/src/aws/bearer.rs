@@ -54,7 +54,7 @@ impl Bearer {
         let unreadable = |reason: String| ReadError::Unreadable(format!("AWS credentials: {reason}"));
         let provider = self.provider.as_ref().ok_or_else(|| unreadable("no provider is configured".to_owned()))?;
         let credentials =
-            provider.provide_credentials().await.map_err(|error| unreadable(crate::probe::chain(&error)))?;
+            provider.provide_credentials().await.map_err(|error| unreadable(crate::trouble::chain(&error)))?;
         *kept = Some((now, credentials.clone()));
         Ok(credentials)
     }

@@ -13,7 +13,7 @@ use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use mesh_core::execute::{CallResult, Observation};
 
 use crate::permit::PermissionEnded;
-use crate::probe::chain;
+use crate::trouble::chain;
 
 /// Error codes for throttling.
 const THROTTLED: &[&str] = &[

@@ -18,10 +18,8 @@ use tokio::time::Instant;
 
 use super::error::{Codes, ReadError, call_failure, is_throttled};
 use super::lists::Listed;
-use crate::route53::batch::Change;
-use crate::route53::check::{BY_SERVICE, Missing, ZoneSeen};
-use crate::route53::name::{is_same_name, normal_name, token_name};
-use crate::route53::{Listing, TxtSet};
+use crate::zone::name::{is_same_name, normal_name, token_name};
+use crate::zone::{BY_SERVICE, Change, Listing, Missing, TxtSet, ZoneSeen};
 
 mod convert;
 pub(crate) mod health;

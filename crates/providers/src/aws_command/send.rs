@@ -48,9 +48,9 @@ pub(super) fn code(error: &Failure) -> Option<String> {
 
 fn described(operation: &str, error: &Failure) -> Failed {
     if is_without_credentials(error) {
-        return Failed::Configuration(crate::probe::chain(error));
+        return Failed::Configuration(crate::trouble::chain(error));
     }
-    let Some(code) = code(error) else { return Failed::Other(crate::probe::chain(error)) };
+    let Some(code) = code(error) else { return Failed::Other(crate::trouble::chain(error)) };
     let message = error.as_service_error().and_then(ProvideErrorMetadata::message).unwrap_or("Unknown");
     let reason = format!("An error occurred ({code}) when calling the {operation} operation: {message}");
     match error.raw_response().and_then(|response| response.headers().get("x-amz-bucket-region")) {

@@ -62,7 +62,7 @@ impl Waiter {
                 Ok(answer) => Seen { answer: answer.body, error: None, status: 200 },
                 Err(error) => {
                     let status = error.raw_response().map_or(0, |response| response.status().as_u16());
-                    let code = send::code(&error).ok_or_else(|| failed(crate::probe::chain(&error)))?;
+                    let code = send::code(&error).ok_or_else(|| failed(crate::trouble::chain(&error)))?;
                     Seen { answer: Value::Null, error: Some(code), status }
                 }
             };

@@ -8,7 +8,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::{ASK_TIMEOUT, UDP_TRIES, answer};
-use crate::probe::Trouble;
+use crate::trouble::Trouble;
 
 /// Largest DNS message: its length is sixteen bits.
 const MESSAGE_MAX: usize = 65_535;

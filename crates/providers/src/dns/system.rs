@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use super::{ADDRESSES_MAX, NAMESERVERS_MAX};
-use crate::probe::Trouble;
+use crate::trouble::Trouble;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;

@@ -21,7 +21,7 @@ use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::aws::rds::Rds;
 use crate::aws::rds::global::{DbCluster, GlobalCluster, Member};
-use crate::providers::unix_now;
+use crate::clock::unix_now;
 
 /// In order of preference. Older versions of Aurora MySQL have only the second (AWS, "Using switchover or failover").
 const LAG_METRICS: [&str; 2] = ["AuroraGlobalDBRPOLag", "AuroraGlobalDBReplicationLag"];

@@ -17,7 +17,7 @@ use crate::aws::cloudwatch::Series;
 use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
 use crate::aws::plain::Plain;
-use crate::providers::unix_now;
+use crate::clock::unix_now;
 
 /// `ResourceContention`: "You already have a pending update to an Auto Scaling resource".
 const CODES: Codes = Codes { not_now: &["ScalingActivityInProgress", "ResourceContention"], ..Codes::NONE };

@@ -14,7 +14,7 @@ use crate::aws::cloudwatch::Latency;
 use crate::aws::dynamodb::Dynamodb;
 use crate::aws::error::ReadError;
 use crate::aws::lists::{self, Listed};
-use crate::providers::unix_now;
+use crate::clock::unix_now;
 
 mod lag;
 mod replica;

@@ -10,12 +10,11 @@ use serde::Deserialize;
 use serde_json::json;
 use mesh_core::survey::Thing;
 
-use super::{Aws, Provided, as_of, ready, recorded, unnamed};
+use super::{Aws, AwsResource, Provided, as_of, ready, recorded, unnamed};
 use crate::aws::ecs::{Deployment, Ecs as Client, Service};
 use crate::aws::error::ReadError;
 use crate::aws::lists::{self, Listed};
 use crate::images;
-use crate::probe::AwsResource;
 
 #[cfg(test)]
 mod tests;

@@ -10,10 +10,9 @@ use mesh_core::survey::Finding;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::{Aws, Provided, as_of, blocked, pending, recorded, unnamed};
+use super::{Aws, AwsResource, Provided, as_of, blocked, pending, recorded, unnamed};
 use crate::aws::eks::{Eks as Client, Issue, NodeGroup, Sizes, Update};
 use crate::aws::error::ReadError;
-use crate::probe::AwsResource;
 
 pub(crate) mod pods;
 mod restore;

@@ -8,11 +8,10 @@ use mesh_core::kinds::msk::{Does, Msk};
 use serde_json::json;
 use mesh_core::survey::Thing;
 
-use super::{Aws, Provided, blocked, pending, satisfied, unnamed};
+use super::{Aws, AwsResource, Provided, blocked, pending, satisfied, unnamed};
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::aws::kafka::{Cluster, Kafka};
-use crate::probe::AwsResource;
 
 impl Provided for Msk {
     async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: Option<&str>) -> Result<Observation, ReadError> {

@@ -94,7 +94,7 @@ mod tests {
 
     use super::super::connect::{LOOKING, Sessions};
     use crate::dns::Resolver;
-    use crate::probe::Trouble;
+    use crate::trouble::Trouble;
 
     const PASSWORD: &str = "open sesame";
 

@@ -12,7 +12,7 @@ use super::logins::LOGINS;
 use super::origin::{Origin, SETTINGS, SLOTS};
 use super::positions::Position;
 use super::state::State;
-use crate::providers::unix_now;
+use crate::clock::unix_now;
 
 /// The primary may be dead, so the wait is limited. Connecting to a distant primary takes seven round trips.
 const PRIMARY_WITHIN: Duration = Duration::from_secs(3);

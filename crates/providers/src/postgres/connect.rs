@@ -17,7 +17,7 @@ use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 use super::admission::{Admission, Withheld};
 use super::tls::Connector;
 use crate::dns::Resolver;
-use crate::probe::{Trouble, chain};
+use crate::trouble::{Trouble, chain};
 
 /// A healthy server accepts a session within a few round trips.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@ use mesh_core::time::Timestamp;
 
 use super::Servers;
 use super::state::State;
-use crate::probe::Trouble;
+use crate::trouble::Trouble;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerSeen {

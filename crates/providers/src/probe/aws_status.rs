@@ -9,31 +9,13 @@ use mesh_core::ids::RegionId;
 
 use super::deadline::Deadline;
 use super::elsewhere::{Clients, Elsewhere, unread};
-use super::trouble::Trouble;
 use crate::aws::ecs::Service;
 use crate::aws::eks::{Issue, NodeGroup};
 use crate::aws::error::ReadError;
 use crate::aws::rds::Instance;
+use crate::kinds::AwsResource;
 use crate::kinds::eks::is_lasting;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AwsResource {
-    Rds {
-        instance: String,
-    },
-    /// Without a managed node group: the cluster alone.
-    Eks {
-        cluster: String,
-        node_group: Option<String>,
-    },
-    Ecs {
-        cluster: String,
-        service: String,
-    },
-    Msk {
-        cluster: String,
-    },
-}
+use crate::trouble::Trouble;
 
 impl Elsewhere {
     pub(crate) async fn status(

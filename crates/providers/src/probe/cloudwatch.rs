@@ -10,8 +10,8 @@ use mesh_core::time::{Timestamp, duration_millis};
 
 use super::deadline::Deadline;
 use super::elsewhere::{Elsewhere, unread};
-use super::trouble::Trouble;
 use crate::aws::cloudwatch::{Point, Series};
+use crate::trouble::Trouble;
 
 /// Publishers are late: a load balancer by one to three minutes (AWS, "CloudWatch metrics for your load balancer").
 const LATE: Duration = Duration::from_secs(180);

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::trouble::Trouble;
+use crate::trouble::Trouble;
 
 /// When a probe's time is over, and how long it had.
 #[derive(Clone, Copy, Debug)]

@@ -15,10 +15,10 @@ use tokio_rustls::client::TlsStream;
 use super::deadline::Deadline;
 use super::files::Files;
 use super::tls::{Alpn, Trust};
-use super::trouble::{Trouble, cause};
 use super::verdict;
 use crate::config::ProvidersConfig;
 use crate::dns::Resolver;
+use crate::trouble::{Trouble, cause};
 
 /// Even with many addresses each one gets this long: a connection to the farthest region takes 0.3 s.
 const ADDRESS_MIN: Duration = Duration::from_millis(400);

@@ -9,8 +9,8 @@ use mesh_core::manifest::DnsRecord;
 use super::deadline::Deadline;
 use super::dial::Dialer;
 use super::tcp::split;
-use super::trouble::Trouble;
 use crate::dns;
+use crate::trouble::Trouble;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsQuestion {

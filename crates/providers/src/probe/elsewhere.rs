@@ -7,7 +7,6 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use mesh_core::ids::RegionId;
 
-use super::trouble::Trouble;
 use crate::aws;
 use crate::aws::cloudwatch::CloudWatch;
 use crate::aws::ecs::Ecs;
@@ -15,6 +14,7 @@ use crate::aws::eks::Eks;
 use crate::aws::error::ReadError;
 use crate::aws::kafka::Kafka;
 use crate::aws::rds::Rds;
+use crate::trouble::Trouble;
 
 /// Clients of this many regions are kept.
 const REGIONS_MAX: usize = 32;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tokio::io::AsyncReadExt;
 
-use super::trouble::Trouble;
+use crate::trouble::Trouble;
 
 /// A bundle of authorities has about 200 KiB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;

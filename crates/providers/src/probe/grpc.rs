@@ -15,7 +15,7 @@ use super::deadline::Deadline;
 use super::dial::{Dialed, Dialer, Wrap};
 use super::http::{Place, within};
 use super::tls::Alpn;
-use super::trouble::{Trouble, chain};
+use crate::trouble::{Trouble, chain};
 
 /// An answer has ten bytes.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;

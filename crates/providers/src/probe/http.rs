@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use super::deadline::Deadline;
 use super::dial::{Dialed, Dialer, Wrap};
 use super::tls::Alpn;
-use super::trouble::{Trouble, cause, chain};
+use crate::trouble::{Trouble, cause, chain};
 
 /// As much of a body as is read to look for the wanted text.
 pub(crate) const BODY_MAX: usize = 64 * 1024;

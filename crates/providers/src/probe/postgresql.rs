@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mesh_core::manifest::PostgresInstance;
 
-use super::trouble::Trouble;
 use crate::ServerSeen;
+use crate::trouble::Trouble;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostgresqlQuestion {

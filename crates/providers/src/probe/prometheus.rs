@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::deadline::Deadline;
 use super::dial::Dialer;
 use super::http::Manner;
-use super::trouble::Trouble;
+use crate::trouble::Trouble;
 
 /// A query that is compared with a number has few series; a label set has a few hundred bytes.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use super::deadline::Deadline;
 use super::dial::Dialer;
-use super::trouble::Trouble;
+use crate::trouble::Trouble;
 
 impl Dialer {
     /// A connection to `host:port` can be opened.

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
 use super::files::Files;
-use super::trouble::{Trouble, chain};
+use crate::trouble::{Trouble, chain};
 
 /// Authorities are read again after this time, so that they can be replaced without a restart.
 const KEPT: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-use super::trouble::Trouble;
+use crate::trouble::Trouble;
 
 pub(super) fn of(address: SocketAddr, error: &Error) -> Trouble {
     let own = |text: &str| Trouble::Own(format!("TLS with {address}: {text}"));

@@ -12,9 +12,8 @@ use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 
 use crate::dns::parsed;
-use crate::route53::batch::{Change, Item};
-use crate::route53::name::token_name;
-use crate::route53::{Listing, TxtSet};
+use crate::zone::name::token_name;
+use crate::zone::{Change, Item, Listing, TxtSet};
 
 /// All records of one name and type.
 struct Records {

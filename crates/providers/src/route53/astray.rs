@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{RecordSet, TrafficRecord};
 
-use super::Listing;
-use super::name::normal_set;
+use crate::zone::Listing;
+use crate::zone::name::normal_set;
 
 /// Describes the mismatch, if the name does not answer for the active region.
 pub(crate) fn astray(traffic: &TrafficRecord, active: &RegionId, listing: &Listing) -> Option<String> {

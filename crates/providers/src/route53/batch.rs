@@ -5,20 +5,9 @@ use std::collections::BTreeSet;
 use mesh_core::ids::Token;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 
-use super::name::{normal_set, token_name};
-use super::{TOKEN_TTL_S, TxtSet};
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change<'a> {
-    Delete { name: String, item: Item<'a> },
-    Create { name: String, item: Item<'a> },
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Item<'a> {
-    Token { ttl_seconds: u32, values: Vec<String> },
-    Set(&'a RecordSet),
-}
+use super::TOKEN_TTL_S;
+use crate::zone::name::{normal_set, token_name};
+use crate::zone::{Change, Item, TxtSet};
 
 /// The record sets to delete and to create. Unchanged sets are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Checks whether Route 53 would accept this change, using the rules by which it refuses batches. This runs before
 //! anything is fenced (invariant PreflightComplete).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use mesh_core::execute::Observation;
 use mesh_core::facts::elb;
@@ -9,49 +9,12 @@ use mesh_core::ids::Token;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use serde::{Deserialize, Serialize};
 
-use super::Listing;
 use super::batch::refuse_empty;
 use super::decide::the_token;
-use super::name::{is_same_name, normal_name, token_name};
-use super::targets::{Target, load_balancer};
+use super::targets::load_balancer;
 use super::zones::Remark;
-
-/// The properties of a hosted zone that decide whether its records can be changed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ZoneSeen {
-    pub name: String,
-    pub is_private: bool,
-    /// The zone's name servers, without the final dot. Empty for a private zone.
-    pub name_servers: BTreeSet<String>,
-    /// Regions of the VPCs that a private zone answers in.
-    pub vpc_regions: BTreeSet<String>,
-    /// The AWS service that created the zone. Only that service may change it.
-    pub owner: Option<String>,
-    /// Route 53 is copying the zone and accepts no changes until it has finished.
-    pub is_locked: bool,
-}
-
-/// What a set refers to and the zone or the account does not have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Missing {
-    pub health_checks: BTreeSet<String>,
-    /// Names in the same zone that an alias points at.
-    pub alias_targets: BTreeSet<String>,
-    /// Load balancers that are gone or could not be looked up, by DNS name.
-    pub load_balancers: BTreeMap<String, Target>,
-    /// Name and type of the protected records among the name's and its token's; `None`: not known.
-    pub protected: Option<BTreeSet<(String, String)>>,
-}
-
-impl Missing {
-    /// Load balancers that nobody could look up, each with the reason.
-    pub(crate) fn unknown(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.load_balancers.iter().filter_map(|(name, target)| match target {
-            Target::Unknown(why) => Some((name.as_str(), why.as_str())),
-            Target::Gone => None,
-        })
-    }
-}
+use crate::zone::name::{is_same_name, normal_name, token_name};
+use crate::zone::{Listing, Missing, Target, ZoneSeen};
 
 #[derive(Default)]
 pub(crate) struct Seen {
@@ -77,9 +40,6 @@ pub(super) struct Looked {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
-
-/// Records by which browsers find a service without its A record (RFC 9460).
-pub(crate) const BY_SERVICE: [&str; 2] = ["HTTPS", "SVCB"];
 
 /// Each record that keeps pointing to the old region, with a remedy.
 pub(crate) fn beside_the_address(listing: &Listing) -> impl Iterator<Item = (String, &'static str)> {

@@ -6,8 +6,8 @@ use mesh_core::manifest::RecordSet;
 use serde_json::json;
 
 use super::batch::{Difference, refuse_empty};
-use super::name::describe;
-use super::{Listing, TxtSet};
+use crate::zone::name::describe;
+use crate::zone::{Listing, TxtSet};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {

@@ -12,11 +12,12 @@ use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::name::normal_set;
-use super::{Listing, Records};
+use super::Records;
 use crate::aws::error::ReadError;
 use crate::aws::route53::health::Asked;
-use crate::providers::unix_now;
+use crate::clock::unix_now;
+use crate::zone::Listing;
+use crate::zone::name::normal_set;
 
 /// Route 53 counts a health check as healthy while more than this share of its checkers do (Developer Guide, "How Amazon
 /// Route 53 determines whether a health check is healthy").

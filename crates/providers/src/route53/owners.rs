@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::name::normal_name;
 use crate::aws::route53::Neighbour;
+use crate::zone::name::normal_name;
 
 /// external-dns marks what it owns with a TXT record: at the name itself, or at the name with one of these prefixes.
 /// Its users may configure a further prefix and suffix (`--txt-prefix`, `--txt-suffix`).

@@ -11,10 +11,11 @@ use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::name::{normal_name, normal_set};
-use super::{Listing, Records, health};
+use super::{Records, health};
 use crate::aws::error::ReadError;
 use crate::dns;
+use crate::zone::Listing;
+use crate::zone::name::{normal_name, normal_set};
 
 /// A delegation set has four.
 const SERVERS_MAX: usize = 8;

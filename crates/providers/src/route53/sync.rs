@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::Records;
-use super::name::token_name;
 use crate::aws::error::ReadError;
 use crate::dns;
+use crate::zone::name::token_name;
 
 /// A delegation set has four name servers. Configuring more than this limit is a harmless mistake.
 const NAME_SERVERS_MAX: usize = 16;

@@ -8,15 +8,9 @@ use futures::future::join_all;
 use mesh_core::facts::elb;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 
-use super::name::normal_name;
 use crate::dns::Resolver;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
-    Gone,
-    /// No resolver gave an answer; holds the reason.
-    Unknown(String),
-}
+use crate::zone::Target;
+use crate::zone::name::normal_name;
 
 /// The load balancers of `sets` that are not known to exist.
 pub(crate) async fn doubtful(resolver: &Resolver, sets: &[RecordSet]) -> BTreeMap<String, Target> {

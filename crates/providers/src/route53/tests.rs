@@ -4,9 +4,10 @@ use mesh_core::execute::Observation;
 use mesh_core::ids::Token;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 
-use super::batch::{Change, Difference, Item, refuse_empty, replace};
+use super::Before;
+use super::batch::{Difference, refuse_empty, replace};
 use super::decide::{self, Decision};
-use super::{Before, Listing, TxtSet};
+use crate::zone::{Change, Item, Listing, TxtSet};
 
 const RECORD: &str = "api.example.com";
 

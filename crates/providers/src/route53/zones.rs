@@ -13,13 +13,13 @@ use mesh_core::survey::Zone;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use super::Listing;
-use super::check::{ZoneSeen, is_within};
-use super::name::{normal_name, token_name};
+use super::check::is_within;
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::aws::route53::Route53;
 use crate::dns::Resolver;
+use crate::zone::name::{normal_name, token_name};
+use crate::zone::{Listing, ZoneSeen};
 
 /// How long the list of zones is cached. The checks of one failover share it, because Route 53 allows an account only
 /// five requests per second.
@@ -259,7 +259,7 @@ impl Asker<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::route53::TxtSet;
+    use crate::zone::TxtSet;
 
     #[test]
     fn resolvers_answer_from_a_zone_if_they_show_its_token_or_its_servers_and_an_older_token() {

@@ -14,10 +14,11 @@ use crate::aws::config::for_route53;
 use crate::aws::error::ReadError;
 use crate::aws::route53::Route53;
 use crate::dns::{self, Resolver};
-use crate::route53::check::{Missing, ZoneSeen, refusals};
-use crate::route53::name::{normal_set, token_name};
+use crate::route53::check::refusals;
+use crate::route53::targets;
 use crate::route53::zones::{Name, Zones};
-use crate::route53::{Listing, targets};
+use crate::zone::name::{normal_set, token_name};
+use crate::zone::{Listing, Missing, ZoneSeen};
 
 mod beside;
 mod steered;

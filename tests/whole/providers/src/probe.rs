@@ -7,7 +7,7 @@ use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::{Check, Manifest};
 
 #[allow(dead_code)]
-#[path = "../../../../crates/providers/src/probe/trouble.rs"]
+#[path = "../../../../crates/providers/src/trouble.rs"]
 mod trouble;
 
 pub use trouble::Answer;

@@ -7,7 +7,7 @@ use aws_sdk_route53::types::{
 };
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 
-use crate::route53::batch::{Change, Item};
+use crate::zone::{Change, Item};
 
 /// Converts a set to the manifest's form. The error names what a manifest cannot express. Returns `None` for a type
 /// that carries no address; the mesh leaves such sets alone.

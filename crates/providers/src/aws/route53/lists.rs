@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Route53, Start, convert};
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
-use crate::route53::name::normal_name;
+use crate::zone::name::normal_name;
 
 /// Maximum number of pages read from one zone, with 300 record sets each.
 const ZONE_PAGES_MAX: usize = 20;

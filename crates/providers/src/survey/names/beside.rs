@@ -7,12 +7,12 @@ use crate::aws::dynamodb::Dynamodb;
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 use crate::aws::route53::{Neighbour, Route53};
-use crate::route53::Listing;
 use crate::route53::check::beside_the_address;
-use crate::route53::name::is_same_name;
 use crate::route53::owners::owners;
 use crate::route53::zones::Remark;
 use crate::survey::{Scene, bounded, failed};
+use crate::zone::Listing;
+use crate::zone::name::is_same_name;
 
 /// Pages of a name's neighbours: 3000 sets, in about four seconds.
 const NEIGHBOUR_PAGES_MAX: usize = 10;

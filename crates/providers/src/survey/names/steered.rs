@@ -9,9 +9,9 @@ use mesh_core::survey::{Examination, Finding};
 use crate::aws::error::ReadError;
 use crate::aws::route53::Route53;
 use crate::aws::route53::health::Asked;
-use crate::route53::Listing;
 use crate::route53::health::{Checkers, checkers, differs};
 use crate::survey::{Scene, bounded, failed};
+use crate::zone::Listing;
 
 /// Whether this region's agents can be asked at all.
 pub(super) fn endpoint(scene: &Scene<'_>, examination: &Examination) -> Option<Finding> {

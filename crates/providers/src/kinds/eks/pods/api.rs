@@ -137,7 +137,7 @@ impl Api {
 
     fn connect(&self, cluster: &str, endpoint: &Endpoint) -> Result<Client, ReadError> {
         let unreadable = |what: &str, error: &dyn std::error::Error| {
-            ReadError::Unreadable(format!("{cluster}: {what}: {}", crate::probe::chain(error)))
+            ReadError::Unreadable(format!("{cluster}: {what}: {}", crate::trouble::chain(error)))
         };
         let url = endpoint.url.parse().map_err(|error| unreadable("its endpoint", &error))?;
         let mut config = Config::new(url);

@@ -5,7 +5,7 @@ use std::error::Error;
 use mesh_core::execute::CallResult;
 
 use crate::aws::error::ReadError;
-use crate::probe::chain;
+use crate::trouble::chain;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {

@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 
-use super::{Leases, asking, endpoint, peers};
 use crate::config::LeaseConfig;
 use crate::emergency::{self, Emergency};
+use crate::lease::{Leases, asking, endpoint, peers};
 
 /// How long a stopping agent waits for promises that are being written.
 const DRAIN: Duration = Duration::from_secs(1);

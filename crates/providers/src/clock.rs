@@ -1,0 +1,10 @@
+//! The time of this host.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use mesh_core::time::{Timestamp, duration_millis};
+
+pub(crate) fn unix_now() -> Timestamp {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::from_millis(duration_millis(since))
+}
