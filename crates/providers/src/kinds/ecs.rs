@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use mesh_core::survey::Thing;
 
-use super::{Aws, AwsResource, Provided, as_of, ready, recorded, unnamed};
+use super::{Aws, AwsResource, Provided, as_of, blocked, ready, recorded, satisfied, unnamed};
 use crate::aws::ecs::{Deployment, Ecs as Client, Service};
 use crate::aws::error::ReadError;
 use crate::aws::lists::{self, Listed};
@@ -86,7 +86,8 @@ fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accept
     match deed.does {
         Does::Scale => scale(found, tasks, accepted),
         Does::Restore => restore(job, deed, found, accepted),
-        Does::Check => Observation::Satisfied { read_back: read_back(found).to_string() },
+        // The scaling would find a failed deployment only after the old region was closed.
+        Does::Check => failed(found).unwrap_or_else(|| satisfied(&read_back(found))),
     }
 }
 
@@ -95,21 +96,27 @@ fn scale(found: &Service, tasks: u32, accepted: bool) -> Observation {
     if found.desired < tasks {
         return change(found, tasks, accepted);
     }
-    let primary = found.deployments.iter().find(|deployment| deployment.status == "PRIMARY");
-    if let Some(failed) = primary.filter(|primary| primary.rollout.as_deref() == Some("FAILED")) {
-        return Observation::Blocked {
-            reason: format!(
-                "the deployment failed: {}",
-                failed.rollout_reason.as_deref().unwrap_or("without a reason")
-            ),
-        };
+    if let Some(blocked) = failed(found) {
+        return blocked;
     }
+    let primary = primary(found);
     let rolled_out = primary.is_none_or(|primary| primary.rollout.as_deref().is_none_or(|state| state == "COMPLETED"));
     let alone = found.deployments.iter().filter(|deployment| deployment.status != "INACTIVE").count() <= 1;
     if found.running == found.desired && found.pending == 0 && rolled_out && alone {
         return Observation::Satisfied { read_back: read_back(found).to_string() };
     }
     Observation::Pending { note: why(found, primary) }
+}
+
+fn primary(found: &Service) -> Option<&Deployment> {
+    found.deployments.iter().find(|deployment| deployment.status == "PRIMARY")
+}
+
+/// Blocks the step if the current deployment has failed, because ECS starts no more tasks for it.
+fn failed(found: &Service) -> Option<Observation> {
+    let failed = primary(found).filter(|primary| primary.rollout.as_deref() == Some("FAILED"))?;
+    let reason = failed.rollout_reason.as_deref().unwrap_or("without a reason");
+    Some(blocked(format!("the deployment failed: {reason}; deploy the service again, then retry")))
 }
 
 fn why(found: &Service, primary: Option<&Deployment>) -> String {
@@ -136,10 +143,11 @@ fn restore(job: &Job, deed: &Deed<Ecs, Does>, found: &Service, accepted: bool) -
             reason: format!("there is no read-back of {}, so the count before is not known", as_of(deed)),
         };
     };
-    if found.desired == before.desired {
-        return Observation::Satisfied { read_back: read_back(found).to_string() };
-    }
     let left = recorded::<Counted>(job, Some(&job.step));
+    // If the scaling left the count as it was, any other count is somebody else's.
+    if found.desired == before.desired || left == Some(before) {
+        return satisfied(&read_back(found));
+    }
     let is_ours = match left {
         Some(left) => found.desired == left.desired,
         None => false,

@@ -117,11 +117,21 @@ fn a_look_records_the_count() {
 }
 
 #[test]
+fn a_failed_deployment_is_found_before_anything_is_closed() {
+    let found = service(1, 0, 0, "FAILED");
+    let seen = decide(&check(), &found, false);
+    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("the circuit breaker")), "{seen:?}");
+    assert_eq!(test_jobs::kind(&decide(&restore(0, Some(1)), &found, false)), "ready", "an undo needs no tasks");
+}
+
+#[test]
 fn an_undo_restores_what_the_run_left_and_never_what_someone_set_since() {
     for (now, left, expected) in [
         (1, Some(6), "satisfied"),
         (6, Some(6), "ready"),
         (7, Some(6), "blocked"),
+        // The scaling changed nothing, and an autoscaler has added tasks since.
+        (3, Some(1), "satisfied"),
         (6, None, "blocked"),
         (0, None, "blocked"),
     ] {

@@ -19,6 +19,10 @@ pub(super) fn observe(
     let Some(before) = before else {
         return Observation::Blocked { reason: "the sizes before the scaling are not known".to_owned() };
     };
+    // If the scaling left the sizes as they were, any other size is somebody else's, such as the cluster's autoscaler's.
+    if left == Some(before) {
+        return Observation::Satisfied { read_back: read_back(found).to_string() };
+    }
     let now = found.sizes;
     match readiness(found) {
         Readiness::Active => {}

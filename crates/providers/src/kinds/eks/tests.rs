@@ -93,6 +93,8 @@ fn an_undo_restores_what_the_run_left_and_never_what_someone_set_since() {
         (sizes(4, 20, 11), Some(PLAN), "ready"),
         (sizes(6, 20, 11), Some(PLAN), "blocked"),
         (sizes(4, 25, 8), Some(PLAN), "blocked"),
+        // The scaling changed nothing, so the autoscaler's nodes stay.
+        (sizes(1, 4, 3), Some(before), "satisfied"),
         // The scaling was never seen to its end.
         (PLAN, None, "blocked"),
         (sizes(0, 4, 0), None, "blocked"),
