@@ -3,6 +3,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo fmt --all --check
+# A macro declares these modules, so `cargo fmt` does not find them.
+rustfmt --check crates/{core,providers}/src/kinds/*.rs
 cargo clippy --locked --workspace --all-targets -- -D warnings
 # Its features differ, so that everything beneath is checked a second time; what `make test` has built there is not built again.
 (

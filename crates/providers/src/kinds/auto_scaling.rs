@@ -117,7 +117,12 @@ struct Needed {
 }
 
 impl Provided for AutoScaling {
-    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(
+        aws: &Aws,
+        job: &Job,
+        deed: &Deed<Self, Does>,
+        accepted: Option<&str>,
+    ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let Some(name) = deed.resource.groups.get(&deed.to) else {
             return Ok(blocked(format!("the manifest names no group in {}; add it", deed.to)));
@@ -165,7 +170,11 @@ impl Provided for AutoScaling {
             return CallResult::Rejected { reason: "the look left no size for the group".to_owned() };
         };
         let input = json!({ "AutoScalingGroupName": name, "DesiredCapacity": to.desired, "MaxSize": to.max });
-        match Plain::new(&aws.config(&deed.to), "autoscaling").with(&CODES).change("UpdateAutoScalingGroup", input).await {
+        match Plain::new(&aws.config(&deed.to), "autoscaling")
+            .with(&CODES)
+            .change("UpdateAutoScalingGroup", input)
+            .await
+        {
             Ok(answer) => answer.accepted(),
             Err(result) => result,
         }

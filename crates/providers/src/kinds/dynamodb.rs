@@ -6,8 +6,8 @@ use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
-use mesh_core::time::Timestamp;
 use mesh_core::survey::Thing;
+use mesh_core::time::Timestamp;
 
 use super::{Aws, Provided};
 use crate::aws::cloudwatch::Latency;
@@ -44,7 +44,12 @@ impl Provided for DynamodbGlobalTable {
 
     /// `None`: nothing was published in the last ten minutes, because nothing was written. A strongly consistent table
     /// is never behind.
-    async fn lag(&self, aws: &Aws, receiving: &RegionId, now: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
+    async fn lag(
+        &self,
+        aws: &Aws,
+        receiving: &RegionId,
+        now: Timestamp,
+    ) -> Result<Option<(Duration, Timestamp)>, ReadError> {
         let points = match aws.cloudwatch(&aws.region).replication_latency(&self.table, receiving, now).await? {
             Latency::Measured(points) => points,
             Latency::Unreachable(reason) => return Err(ReadError::Unreadable(reason)),

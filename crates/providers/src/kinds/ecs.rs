@@ -6,9 +6,9 @@ use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::survey::Thing;
 use serde::Deserialize;
 use serde_json::json;
-use mesh_core::survey::Thing;
 
 use super::{Aws, AwsResource, Provided, as_of, blocked, ready, recorded, satisfied, unnamed};
 use crate::aws::ecs::{Deployment, Ecs as Client, Service};
@@ -35,7 +35,12 @@ struct Before {
 }
 
 impl Provided for Ecs {
-    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(
+        aws: &Aws,
+        job: &Job,
+        deed: &Deed<Self, Does>,
+        accepted: Option<&str>,
+    ) -> Result<Observation, ReadError> {
         let own = deed.resource.services.get(&deed.to).ok_or_else(|| unnamed("service", &deed.to))?;
         let ecs = Client::new(&aws.config);
         let found = ecs.service(&own.cluster, &own.service).await?;
@@ -50,7 +55,8 @@ impl Provided for Ecs {
     }
 
     async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
-        let (Some(own), Ok(Before { to })) = (deed.resource.services.get(&deed.to), serde_json::from_str(before)) else {
+        let (Some(own), Ok(Before { to })) = (deed.resource.services.get(&deed.to), serde_json::from_str(before))
+        else {
             return CallResult::Rejected { reason: "the look left no count for the service".to_owned() };
         };
         Client::new(&aws.config).set_desired(&own.cluster, &own.service, to).await

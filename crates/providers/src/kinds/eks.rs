@@ -21,7 +21,12 @@ mod scale;
 mod tests;
 
 impl Provided for Eks {
-    async fn observe(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(
+        aws: &Aws,
+        job: &Job,
+        deed: &Deed<Self, Does>,
+        accepted: Option<&str>,
+    ) -> Result<Observation, ReadError> {
         let own = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
         let (look, pods) = (deed.as_of.as_ref(), pods::Workloads { api: &aws.kubernetes, own });
         match deed.does {
@@ -35,14 +40,19 @@ impl Provided for Eks {
             Does::ScalePods => pods.scale(job, &recorded(job, look).unwrap_or_default()).await,
             Does::RestorePods => match recorded(job, look) {
                 Some(before) => pods.restore(job, &before).await,
-                None => Ok(blocked(format!("there is no read-back of {}, so the replicas before are not known", as_of(deed)))),
+                None => Ok(blocked(format!(
+                    "there is no read-back of {}, so the replicas before are not known",
+                    as_of(deed)
+                ))),
             },
         }
     }
 
     async fn call(aws: &Aws, job: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
         let rejected = |reason: &str| CallResult::Rejected { reason: reason.to_owned() };
-        let Some(own) = deed.resource.clusters.get(&deed.to) else { return rejected("the manifest names no cluster here") };
+        let Some(own) = deed.resource.clusters.get(&deed.to) else {
+            return rejected("the manifest names no cluster here");
+        };
         match deed.does {
             Does::ScaleNodes | Does::RestoreNodes => {
                 let (Some((group, _)), Ok(Before { to, .. })) = (own.group(), serde_json::from_str(before)) else {
@@ -50,7 +60,9 @@ impl Provided for Eks {
                 };
                 Client::new(&aws.config).scale(&own.cluster, group, to, &request_token(job, to)).await
             }
-            Does::ScalePods | Does::RestorePods => pods::Workloads { api: &aws.kubernetes, own }.call(job, before).await,
+            Does::ScalePods | Does::RestorePods => {
+                pods::Workloads { api: &aws.kubernetes, own }.call(job, before).await
+            }
             Does::CheckNodes | Does::CheckPods => rejected("a look calls nothing"),
         }
     }

@@ -16,8 +16,10 @@ use crate::aws::lists::Listed;
 use crate::aws::plain::Plain;
 
 const CODES: Codes = Codes {
-        not_found: &["GlobalReplicationGroupNotFoundFault"],
-        not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"], ..Codes::NONE };
+    not_found: &["GlobalReplicationGroupNotFoundFault"],
+    not_now: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"],
+    ..Codes::NONE
+};
 
 const DESCRIBE: &str = "DescribeGlobalReplicationGroups";
 /// The name of the list in the answer.
@@ -49,7 +51,12 @@ impl Member {
 }
 
 impl Provided for Elasticache {
-    async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(
+        aws: &Aws,
+        _: &Job,
+        deed: &Deed<Self, Does>,
+        accepted: Option<&str>,
+    ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let id = &deed.resource.global_datastore;
         let input = json!({ "GlobalReplicationGroupId": id, "ShowMemberInfo": true });

@@ -29,7 +29,12 @@ struct Mapping {
 }
 
 impl Provided for LambdaEventSource {
-    async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, accepted: Option<&str>) -> Result<Observation, ReadError> {
+    async fn observe(
+        aws: &Aws,
+        _: &Job,
+        deed: &Deed<Self, Does>,
+        accepted: Option<&str>,
+    ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let lambda = lambda(aws);
         let looks =

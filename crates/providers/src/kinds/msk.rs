@@ -5,13 +5,13 @@ use mesh_core::facts::states::{State, of_msk_cluster};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::msk::{Does, Msk};
-use serde_json::json;
 use mesh_core::survey::Thing;
+use serde_json::json;
 
 use super::{Aws, AwsResource, Provided, blocked, pending, satisfied, unnamed};
 use crate::aws::error::ReadError;
-use crate::aws::lists::Listed;
 use crate::aws::kafka::{Cluster, Kafka};
+use crate::aws::lists::Listed;
 
 impl Provided for Msk {
     async fn observe(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, _: Option<&str>) -> Result<Observation, ReadError> {
@@ -21,7 +21,8 @@ impl Provided for Msk {
 
     async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
         let Listed { items, more } = Kafka::new(&aws.config).names().await?;
-        let thing = |name: String| Thing { keys: Self { clusters: [(aws.region.clone(), name.clone())].into() }.write(), name };
+        let thing =
+            |name: String| Thing { keys: Self { clusters: [(aws.region.clone(), name.clone())].into() }.write(), name };
         Ok(Listed { items: items.into_iter().map(thing).collect(), more })
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::StepId;
-use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
 use mesh_core::kinds::Act;
+use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
 use mesh_core::plan::Action;
 
 use crate::aws::ecs::{Deployment, Service};

@@ -103,7 +103,8 @@ impl Workloads<'_> {
     pub(super) async fn restore(&self, job: &Job, looked: &Recorded) -> Result<Observation, ReadError> {
         let (found, autoscalers) = self.deployments().await?;
         let meant = |name: &str| looked.deployments.contains_key(name);
-        Ok(moved_by_another(&found, &job.service, meant).unwrap_or_else(|| restore::observe(job, looked, &found, &autoscalers)))
+        Ok(moved_by_another(&found, &job.service, meant)
+            .unwrap_or_else(|| restore::observe(job, looked, &found, &autoscalers)))
     }
 
     fn floor(&self) -> scale::Floor<'_> {
