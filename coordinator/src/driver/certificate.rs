@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::apply::certificate_due;
+use mesh_core::attention::Kind;
+use mesh_core::fleet::{Command, Fleet};
 use mesh_core::ids::AgentId;
 use mesh_core::time::Timestamp;
 use tokio::time::sleep;
@@ -19,16 +21,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const SILENT_AFTER_MS: u64 = 5_000;
 
 /// By program, like `agent use1-a`: when its certificate ends.
-type Overdue = BTreeMap<String, Timestamp>;
+pub type Overdue = BTreeMap<String, Timestamp>;
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
     let mut watch = Watch::default();
     loop {
         let (authority, now) = (node.peers.authority_until(), node.now());
-        if let Some(overdue) = watch.record(overdue(&node, now), &silent(&node))
-            && let Some(command) = node.replica.with_fleet(|fleet| certificate_due(fleet, authority, &overdue, now))
-        {
+        let (overdue, silent) = (overdue(&node, now), silent(&node));
+        if let Some(command) = node.replica.with_fleet(|fleet| watch.next(fleet, authority, &overdue, &silent, now)) {
             let (noted, overdue) = (node.replica.propose(command).await, overdue.len());
             info!(%authority, overdue, ?noted, "people are notified of a certificate that ends soon, or of its renewal");
         }
@@ -36,24 +37,54 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// What the previous look found. One look proves nothing: a program that has just started renews seconds later, and a new leader
+/// What the earlier looks of this term found. One look proves nothing: a program that has just started renews seconds later, and a new leader
 /// has heard nobody yet.
 #[derive(Default)]
-struct Watch(Option<Overdue>);
+pub struct Watch {
+    before: Option<Overdue>,
+    /// If an earlier leader reported overdue programs: those that this leader has not heard yet. The state does not record which
+    /// programs were overdue, so each of them may be locked out. `None` before the first look.
+    unheard: Option<BTreeSet<String>>,
+}
 
 impl Watch {
+    /// Records one look, and returns the command that is due. `authority` is when the issuing authority ends.
+    pub fn next(
+        &mut self,
+        fleet: &Fleet,
+        authority: Timestamp,
+        overdue: &Overdue,
+        silent: &BTreeSet<String>,
+        now: Timestamp,
+    ) -> Option<Command> {
+        let inherited = || if reports_programs(fleet) { silent.clone() } else { BTreeSet::new() };
+        let unheard = self.unheard.get_or_insert_with(inherited);
+        // As of the previous look: a program that has just connected may not have reported its certificate yet.
+        let has_heard_all = unheard.is_empty();
+        unheard.retain(|program| silent.contains(program));
+        let command = certificate_due(fleet, authority, &self.record(overdue.clone(), silent)?, now)?;
+        let is_all_clear = matches!(command, Command::NoteCertificate { until: None, .. });
+        (has_heard_all || !is_all_clear).then_some(command)
+    }
+
     /// The programs that two looks in a row found overdue. `None`: it is too early to say that there are none. A program that falls
     /// silent stays overdue, since its certificate may have ended.
     fn record(&mut self, mut overdue: Overdue, silent: &BTreeSet<String>) -> Option<Overdue> {
-        let before = self.0.take();
+        let before = self.before.take();
         let kept = before.iter().flatten().filter(|(program, _)| silent.contains(*program));
         overdue.extend(kept.map(|(program, until)| (program.clone(), *until)));
-        self.0 = Some(overdue.clone());
+        self.before = Some(overdue.clone());
         let before = before?;
         let is_clear = before.is_empty() && overdue.is_empty();
         overdue.retain(|program, _| before.contains_key(program));
         (is_clear || !overdue.is_empty()).then_some(overdue)
     }
+}
+
+/// Whether an episode about overdue programs is open. An episode about the authority has no subject.
+fn reports_programs(fleet: &Fleet) -> bool {
+    let mut episodes = fleet.services.values().filter_map(|service| service.episodes.get(&Kind::Certificate));
+    episodes.any(|episode| episode.ended.is_none() && !episode.subject.is_empty())
 }
 
 /// The programs of the mesh that the leader does not hear.

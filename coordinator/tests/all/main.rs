@@ -2,6 +2,7 @@
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
+mod certificates;
 mod fixture;
 mod raft_cluster;
 mod raft_store;
