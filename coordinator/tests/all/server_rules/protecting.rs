@@ -1,5 +1,6 @@
 //! Whether a standby could take over: the leader asks the agents there, and says what it has found.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use v1::to_agent::Message as Hear;
 
 use super::judging::adopt;
 use super::world::{Agent, PATIENCE, World};
-use crate::fixture::WEST;
+use crate::fixture::{WEST, failover};
 
 /// Answers every look with what stands in `verdict`.
 async fn answer(mut agent: Agent, verdict: Arc<AtomicI32>) {
@@ -72,4 +73,25 @@ async fn a_standby_that_could_not_take_over_is_noted_once_and_so_is_its_recovery
         until(&world, "it is over", |web| matches!(state(web), Some(State::ProtectedBy(_))) && !noted(web)).await;
     assert_eq!(attention(&status), []);
     assert!(!answering.is_finished(), "the agent was asked for nothing else");
+}
+
+#[tokio::test]
+async fn a_denied_look_raises_no_alarm_but_blocks_a_dry_run() {
+    let timing = Timing { agent_silence: PATIENCE, protection: Duration::from_secs(1) };
+    let world = World::start_with(1, timing).await;
+    adopt(&world, AutomaticMode::Off);
+    let agent = world.agent(1, WEST, "usw2-a").await;
+    let _answering = tokio::spawn(answer(agent, Arc::new(AtomicI32::new(CheckVerdict::Denied.into()))));
+    let has_looked = |web: &v1::ServiceStatus| format!("{:?}", state(web)).contains("as it is");
+    let status = until(&world, "the agent's answer counts", has_looked).await;
+    let web = status.services.iter().find(|service| service.service == "web").expect("the service");
+    assert!(matches!(state(web), Some(State::Unknown(_))), "{:?}", state(web));
+    assert_eq!(attention(&status), []);
+
+    let plan = world.shared.with_fleet(failover);
+    let request = v1::CheckPlanRequest { plan: Some(v1::Plan::from(&plan)) };
+    let checked = world.operator(1, Role::Operator, "olga").check_plan(request).await.expect("checked").into_inner();
+    let answered = checked.steps.iter().filter(|check| check.detail == "as it is");
+    let verdicts: BTreeSet<CheckVerdict> = answered.map(v1::StepCheck::verdict).collect();
+    assert_eq!(verdicts, BTreeSet::from([CheckVerdict::Blocked]));
 }
