@@ -221,7 +221,9 @@ fn failure(error: CopyError) -> Failure {
                     Failure::refused(said)
                         .hint("both tables must exist: create the target table with the same keys as the source")
                 }
-                CallError::Refused { .. } | CallError::Unreadable { .. } => Failure::failed(said),
+                CallError::Refused { .. } | CallError::Unreadable { .. } | CallError::NoAuthorities => {
+                    Failure::failed(said)
+                }
             }
         }
     }

@@ -106,12 +106,13 @@ pub(crate) struct Answer {
 impl Aws {
     /// From the standard chain: environment, profile, container, instance.
     pub async fn load(region: &RegionId) -> Result<Self, CallError> {
+        // First: a debug build of the SDK panics on a host without CA certificates.
+        let tls = HttpsConnectorBuilder::new().with_tls_config(tls()?);
         let config =
             aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_string())).load().await;
         let none = || CallError::Credentials("none are configured".to_owned());
         let provider = config.credentials_provider().ok_or_else(none)?;
         let endpoint = config.endpoint_url().map(|url| url.trim_end_matches('/').to_owned());
-        let tls = HttpsConnectorBuilder::new().with_tls_config(tls());
         let mut connector = HttpConnector::new();
         connector.enforce_http(false);
         connector.set_nodelay(true);
@@ -300,14 +301,17 @@ impl Service {
 }
 
 /// Trusts whom the system trusts.
-fn tls() -> ClientConfig {
+fn tls() -> Result<ClientConfig, CallError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
+    if roots.is_empty() {
+        return Err(CallError::NoAuthorities);
+    }
+    Ok(ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
         .with_safe_default_protocol_versions()
         .expect("the provider has suites for both versions of TLS")
         .with_root_certificates(roots)
-        .with_no_client_auth()
+        .with_no_client_auth())
 }
 
 /// Each twice the one before, and by chance up to half shorter, so that what failed together does not return together.

@@ -59,6 +59,8 @@ pub enum CallError {
     Unreadable { action: &'static str, reason: String },
     #[error("no AWS credentials: {0}")]
     Credentials(String),
+    #[error("this host has no CA certificates: install ca-certificates or set SSL_CERT_FILE")]
+    NoAuthorities,
 }
 
 /// None: the call succeeded.
@@ -125,7 +127,7 @@ impl CallError {
     pub fn code(&self) -> &str {
         match self {
             Self::Refused { code, .. } => code,
-            Self::Unanswered { .. } | Self::Unreadable { .. } | Self::Credentials(_) => "",
+            Self::Unanswered { .. } | Self::Unreadable { .. } | Self::Credentials(_) | Self::NoAuthorities => "",
         }
     }
 
@@ -139,7 +141,7 @@ impl CallError {
                 *status >= 500 || PASSING.contains(&code.as_str()) || EXPIRED.contains(&code.as_str())
             }
             Self::Unanswered { .. } => true,
-            Self::Unreadable { .. } | Self::Credentials(_) => false,
+            Self::Unreadable { .. } | Self::Credentials(_) | Self::NoAuthorities => false,
         }
     }
 
@@ -147,7 +149,7 @@ impl CallError {
         match self {
             Self::Refused { status, .. } => *status >= 500 || *status == 200,
             Self::Unanswered { .. } => true,
-            Self::Unreadable { .. } | Self::Credentials(_) => false,
+            Self::Unreadable { .. } | Self::Credentials(_) | Self::NoAuthorities => false,
         }
     }
 

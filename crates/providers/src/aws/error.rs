@@ -12,6 +12,7 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use mesh_core::execute::{CallResult, Observation};
 
+use super::http::NoAuthorities;
 use crate::permit::PermissionEnded;
 use crate::trouble::chain;
 
@@ -131,10 +132,12 @@ where
 {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`SdkError` is open-ended")]
     match error {
-        // A failure to load credentials also ends up here, and says nothing about the service.
-        SdkError::DispatchFailure(failure) => failure
-            .as_connector_error()
-            .is_some_and(|error| !has_cause::<CredentialsError>(error) && !has_cause::<PermissionEnded>(error)),
+        // Missing credentials or CA certificates also end up here, and say nothing about the service.
+        SdkError::DispatchFailure(failure) => failure.as_connector_error().is_some_and(|error| {
+            !has_cause::<CredentialsError>(error)
+                && !has_cause::<PermissionEnded>(error)
+                && !has_cause::<NoAuthorities>(error)
+        }),
         SdkError::TimeoutError(_) | SdkError::ResponseError(_) => true,
         SdkError::ServiceError(failure) => {
             let turned_away = failure.err().code().is_some_and(|code| codes.is_turned_away(code));
@@ -170,7 +173,7 @@ fn never_sent(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
         // A request is signed, and so needs its credentials, before it is sent.
-        if error.is::<PermissionEnded>() || error.is::<CredentialsError>() {
+        if error.is::<PermissionEnded>() || error.is::<CredentialsError>() || error.is::<NoAuthorities>() {
             return true;
         }
         if let Some(io) = error.downcast_ref::<std::io::Error>()
@@ -346,6 +349,7 @@ mod tests {
         assert!(is_unreachable(&Codes::NONE, &dispatch(std::io::Error::from(ErrorKind::ConnectionReset).into())));
         assert!(!is_unreachable(&Codes::NONE, &dispatch(CredentialsError::not_loaded("the chain is empty").into())));
         assert!(!is_unreachable(&Codes::NONE, &dispatch(PermissionEnded.into())));
+        assert!(!is_unreachable(&Codes::NONE, &dispatch(NoAuthorities.into())));
         let throttled = |status: u16, code: &str| {
             let response = HttpResponse::new(status.try_into().expect("a status"), String::new().into());
             Failure::service_error(aws_smithy_types::error::ErrorMetadata::builder().code(code).build(), response)

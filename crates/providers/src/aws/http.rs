@@ -1,6 +1,9 @@
 //! The HTTP client of all SDK clients. It receives each request after signing, and checks the permission to send it
 //! then.
 
+use std::sync::LazyLock;
+
+use aws_smithy_http_client::tls::{TlsContext, TrustStore};
 use aws_smithy_http_client::{Builder, ConnectorBuilder, proxy, tls};
 use aws_smithy_runtime_api::client::connector_metadata::ConnectorMetadata;
 use aws_smithy_runtime_api::client::http::{
@@ -9,10 +12,21 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
-
+use rustls::RootCertStore;
 use tracing::{Instrument, Span};
 
 use crate::permit::{self, PermissionEnded};
+
+/// Whether the host has CA certificates. The SDK reads them once, too.
+static HAS_AUTHORITIES: LazyLock<bool> = LazyLock::new(|| {
+    let mut roots = RootCertStore::empty();
+    rustls_native_certs::load_native_certs().certs.into_iter().any(|certificate| roots.add(certificate).is_ok())
+});
+
+/// The request was not sent. This says nothing about AWS.
+#[derive(Debug, thiserror::Error)]
+#[error("this host has no CA certificates: install ca-certificates or set SSL_CERT_FILE, then restart the agent")]
+pub(super) struct NoAuthorities;
 
 #[derive(Debug)]
 struct Permitted<T>(T);
@@ -22,6 +36,11 @@ pub(super) fn client() -> impl HttpClient + 'static {
     Permitted(Builder::new().build_with_connector_fn(|settings, components| {
         let mut connector =
             ConnectorBuilder::default().tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::AwsLc));
+        // A debug build of the SDK panics if it looks for the host's certificates and finds none.
+        let trusted = TrustStore::empty().with_native_roots(*HAS_AUTHORITIES);
+        if let Ok(context) = TlsContext::builder().with_trust_store(trusted).build() {
+            connector = connector.tls_context(context);
+        }
         connector.set_connector_settings(settings.cloned());
         connector.set_sleep_impl(components.and_then(RuntimeComponents::sleep_impl));
         connector.set_proxy_config(Some(proxy::ProxyConfig::from_env()));
@@ -44,8 +63,8 @@ fn traced(connector: &SharedHttpConnector, request: HttpRequest) -> HttpConnecto
     if Span::current().is_disabled() {
         return connector.call(request);
     }
-    let host = request.uri().rsplit("://").next().and_then(|rest| rest.split(['/', '?']).next()).unwrap_or_default();
-    let span = tracing::info_span!("aws", host, operation = operation(&request), status = tracing::field::Empty);
+    let (host, path) = host_and_path(request.uri());
+    let span = tracing::info_span!("aws", host, path, operation = operation(&request), status = tracing::field::Empty);
     let answer = connector.call(request);
     let recorded = async move {
         let answer = answer.await;
@@ -55,6 +74,13 @@ fn traced(connector: &SharedHttpConnector, request: HttpRequest) -> HttpConnecto
         answer
     };
     HttpConnectorFuture::new(recorded.instrument(span))
+}
+
+/// The path tells the REST calls of one service apart. The query is left out: it can hold a signature.
+fn host_and_path(uri: &str) -> (&str, &str) {
+    let uri = uri.split_once('?').map_or(uri, |(before, _)| before);
+    let uri = uri.split_once("://").map_or(uri, |(_, after)| after);
+    uri.find('/').map_or((uri, "/"), |at| uri.split_at(at))
 }
 
 /// `DynamoDB_20120810.PutItem`, `PromoteReadReplica`, or the method of a REST call.
@@ -70,6 +96,9 @@ fn operation(request: &HttpRequest) -> String {
 
 impl HttpConnector for Permitted<SharedHttpConnector> {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+        if !*HAS_AUTHORITIES && request.uri().starts_with("https://") {
+            return HttpConnectorFuture::ready(Err(ConnectorError::other(NoAuthorities.into(), None)));
+        }
         match permit::holds() {
             true => traced(&self.0, request),
             false => HttpConnectorFuture::ready(Err(ConnectorError::other(PermissionEnded.into(), None))),
