@@ -12,7 +12,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::mesh::Mesh;
 use crate::output::Output;
-use crate::pace::Pace;
+use crate::pace::{Pace, drilled_as};
 
 mod screen;
 
@@ -121,7 +121,8 @@ async fn learn(mesh: &Mesh, screen: &Screen<'_>, runs: &[RunId]) {
 pub async fn pace_of(mesh: &Mesh, run: &RunId) -> Result<Pace, Failure> {
     let plan = mesh.run(run).await?.plan;
     let known = mesh.runs(Some(&plan.service), RUNS_LOOKED_AT).await?;
-    let done = known.iter().filter(|known| known.state == RunState::Done.name() && known.kind == plan.what());
+    let kinds: Vec<String> = drilled_as(plan.kind).iter().map(ToString::to_string).chain([plan.what()]).collect();
+    let done = known.iter().filter(|known| known.state == RunState::Done.name() && kinds.contains(&known.kind));
     let mut former = Vec::new();
     for line in done.take(FORMER_MAX) {
         let id: RunId = line.run.parse().map_err(Failure::answer)?;

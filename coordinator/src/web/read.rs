@@ -15,7 +15,7 @@ use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use mesh_runtime::client::may_try_another;
 use mesh_view::history::RunLine;
-use mesh_view::pace::Pace;
+use mesh_view::pace::{Pace, drilled_as};
 use mesh_view::page::Known;
 use mesh_view::page::run::Going;
 use mesh_view::status::View;
@@ -229,11 +229,12 @@ impl Reader {
 
     /// The newest runs like this one that were done.
     async fn former(&self, plan: &Plan) -> Vec<Run> {
+        let kinds = [Some(plan.kind), drilled_as(plan.kind)];
         let is_alike = |run: &Run| {
             let other = &run.plan;
             run.state == RunState::Done
-                && (&other.service, other.kind, &other.to, &other.procedure)
-                    == (&plan.service, plan.kind, &plan.to, &plan.procedure)
+                && kinds.contains(&Some(other.kind))
+                && (&other.service, &other.to, &other.procedure) == (&plan.service, &plan.to, &plan.procedure)
         };
         let replica = &self.node.replica;
         let mut former: Vec<Run> =
@@ -241,8 +242,8 @@ impl Reader {
         former.sort_by_key(|run| Reverse(run.started_at));
         former.truncate(FORMER_MAX);
         let retired = replica.retired_runs(Some(&plan.service), RUNS_LOOKED_AT).await.unwrap_or_default();
-        let kind = i32::from(v1::PlanKind::from(plan.kind));
-        for line in retired.into_iter().filter(|line| line.kind == kind && line.to == plan.to.as_str()) {
+        let kinds = kinds.map(|kind| kind.map(|kind| i32::from(v1::PlanKind::from(kind))));
+        for line in retired.into_iter().filter(|line| kinds.contains(&Some(line.kind)) && line.to == plan.to.as_str()) {
             if former.len() >= FORMER_MAX {
                 break;
             }

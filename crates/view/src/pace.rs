@@ -1,10 +1,10 @@
-//! How long steps usually take, by earlier runs of the same kind.
+//! How long steps usually take, by earlier runs of the same kind, and by drills.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::ids::StepId;
-use mesh_core::plan::Step;
+use mesh_core::plan::{PlanKind, Step};
 use mesh_core::run::{Run, RunState, WorkState};
 use mesh_core::time::Timestamp;
 
@@ -24,6 +24,11 @@ pub enum Left {
     Usually(Duration),
     /// The sum of the time limits along the longest chain of steps, used if a step has never run before.
     AtMost(Duration),
+}
+
+/// The other kind of run whose durations count for this kind. Failovers are rare, and a drill's switchover has the same steps.
+pub fn drilled_as(kind: PlanKind) -> Option<PlanKind> {
+    (kind == PlanKind::Failover).then_some(PlanKind::Switchover)
 }
 
 impl Pace {
@@ -47,8 +52,8 @@ impl Pace {
     /// Whether the step has taken longer than in three quarters of the earlier runs.
     pub fn is_slow(&self, step: &StepId, taken: Duration) -> bool {
         let times = self.0.get(step).map(Vec::as_slice).unwrap_or_default();
-        times.len() >= SLOW_NEEDS
-            && times.get(times.len() * 3 / 4).is_some_and(|third_quartile| taken > *third_quartile)
+        let shorter = times.partition_point(|time| *time < taken);
+        times.len() >= SLOW_NEEDS && shorter * 4 >= times.len() * 3
     }
 
     /// The time until the run is done, if no remaining step takes longer than usual. `None` if the run is halted, a
@@ -98,7 +103,7 @@ mod tests {
     fn a_step_is_slow_if_it_takes_longer_than_in_three_quarters_of_the_earlier_runs() {
         let (step, pace) = pace(&[60, 70, 80, 200]);
         assert_eq!(pace.typical(&step), Some(Duration::from_secs(80)));
-        assert!(!pace.is_slow(&step, Duration::from_secs(200)) && pace.is_slow(&step, Duration::from_secs(201)));
+        assert!(!pace.is_slow(&step, Duration::from_secs(80)) && pace.is_slow(&step, Duration::from_secs(81)));
     }
 
     #[test]

@@ -14,6 +14,7 @@ use mesh_demo::verdict::lost_writes;
 use mesh_demo::writers::{Writers, list};
 use mesh_suite::Rig;
 use mesh_suite::rig::LONG;
+use meshctl::commands::follow::pace_of;
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -56,4 +57,11 @@ async fn a_drill_moves_a_service_out_and_home_and_no_client_loses_a_write() {
     assert!(page.contains("maip moved from us-east-1 to us-west-2"), "{page}");
     let head = page.split("audit verify --head ").nth(1).and_then(|rest| rest.get(..64)).expect("the audit's head");
     rig.ctl(&["audit", "verify", "--head", head]).await.expect(0);
+
+    let (mesh, failover) = (rig.mesh(), rig.begin_failover().await);
+    let pace = pace_of(&mesh, &failover).await.expect("the earlier runs");
+    let plan = mesh.run(&failover).await.expect("the run").plan;
+    let awaited = plan.steps.iter().filter(|step| !plan.follows_move(step));
+    let unknown: Vec<_> = awaited.map(|step| &step.id).filter(|step| pace.typical(step).is_none()).collect();
+    assert!(unknown.is_empty(), "the drill has timed each step of the first failover, except {unknown:?}");
 }
