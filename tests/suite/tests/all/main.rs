@@ -3,6 +3,7 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
 mod automatic;
+mod bare_host;
 mod check;
 mod coordinators;
 mod copies;
@@ -48,6 +49,7 @@ mod silent_region;
 mod standbys;
 mod storms;
 mod strangers;
+mod traces;
 mod watching;
 mod waves;
 mod way_home;

@@ -1,4 +1,4 @@
-//! All coordinators lose their disks, and the mesh goes on from a backup.
+//! All coordinators, or most of them, lose their disks, and the mesh goes on from a backup.
 
 #![allow(
     clippy::expect_used,
@@ -161,4 +161,38 @@ async fn a_service_that_moved_after_the_backup_is_written_in_one_region_once_a_p
     let accepted = writers.stop().await;
     assert_eq!(writers_max(&accepted, LOST, NEW), Some(1), "OneWriter");
     rig.ctl(&["audit", "verify"]).await.expect(0);
+}
+
+#[tokio::test]
+async fn a_mesh_that_lost_its_majority_for_good_goes_on_from_the_disk_that_is_left() {
+    let mut rig = Rig::raise().await;
+    rig.decide("last").await;
+    rig.until_replicas_agree().await;
+    for name in ["coordinator-1", "coordinator-2"] {
+        rig.kill(name);
+    }
+    let file = rig.path("mesh.backup");
+    let backup = |rig: &Rig| {
+        let mut command = Command::new(&rig.stand.programs.coordinator);
+        command.arg("backup").arg("--config").arg(config(rig, 3)).arg("--to").arg(&file).output().expect("it runs")
+    };
+    assert!(!backup(&rig).status.success(), "the disk of a running coordinator is refused");
+    rig.kill("coordinator-3");
+    let made = backup(&rig);
+    assert!(made.status.success(), "{made:?}");
+
+    for node in 1..=3 {
+        std::fs::remove_dir_all(rig.data_dir(&format!("coordinator-{node}"))).expect("a data directory");
+    }
+    give_new_ids(&rig);
+    let (taken, said) = restore(&rig, &file, &["--lost-minutes-ago", "11"]);
+    assert!(taken, "{said}");
+    for node in 1..=3 {
+        rig.restart(&format!("coordinator-{node}"));
+    }
+    until_three_vote(&rig).await;
+    rig.until_whole().await;
+    rig.ctl(&["service", "decided-last"]).await.expect(0);
+    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["arm", SERVICE, "--writer", "us-east-1", "--yes"]).await.expect(0);
 }

@@ -1,0 +1,31 @@
+//! The programs on a host without CA certificates.
+
+use tokio::process::Command;
+
+const NO_CERTIFICATES: &str = "this host has no CA certificates: install ca-certificates";
+
+/// The exit code and the standard error of a command.
+async fn run(command: &str) -> (Option<i32>, String) {
+    let home = tempfile::tempdir().expect("a directory");
+    let (program, arguments) = command.split_once(' ').expect("a program and its arguments");
+    let mut command = Command::new(mesh_suite::binaries().join(program));
+    command.args(arguments.split(' ')).current_dir(home.path()).env_clear().env("HOME", home.path());
+    command.env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", home.path());
+    command.envs([("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "s"), ("AWS_REGION", "us-east-1")]);
+    let ended = command.output().await.expect("it starts");
+    (ended.status.code(), String::from_utf8_lossy(&ended.stderr).into_owned())
+}
+
+#[tokio::test]
+async fn an_agent_names_the_missing_certificates_only_when_a_call_needs_them() {
+    let (code, said) = run("mesh-agent aws ecs list-clusters --endpoint-url https://127.0.0.1:1").await;
+    assert!(code == Some(255) && said.contains(NO_CERTIFICATES), "{code:?}: {said}");
+    let (code, said) = run("mesh-agent aws ecs list-clusters --endpoint-url http://127.0.0.1:1").await;
+    assert!(code == Some(255) && said.contains("refused"), "{code:?}: {said}");
+}
+
+#[tokio::test]
+async fn meshctl_names_the_missing_certificates() {
+    let (code, said) = run("meshctl copy verify table orders --from us-east-1 --to us-west-2").await;
+    assert!(code == Some(1) && said.contains(NO_CERTIFICATES), "{code:?}: {said}");
+}
