@@ -1,5 +1,7 @@
 //! `protect_overhead`: the wall time of `meshctl protect` on the AWS double, minus the time in which RDS itself worked on the
 //! run's critical path. The demo's service switches over before each run, there and back in turns.
+//!
+//! `report`: the wall time of `meshctl report --format html` for each of these switchovers.
 
 use std::time::Instant;
 
@@ -21,6 +23,7 @@ use crate::site::Site;
 use crate::stats::{median, rounded};
 
 const GOAL_MS: f64 = 1_000.0;
+const REPORT_GOAL_MS: f64 = 1_000.0;
 
 pub async fn run(site: &Site, runs: usize) -> anyhow::Result<()> {
     let dir = site.dir()?;
@@ -28,9 +31,10 @@ pub async fn run(site: &Site, runs: usize) -> anyhow::Result<()> {
     let story = Story { output: &output, began: Instant::now() };
     let stand =
         Stand::raise(dir.path(), site.programs.clone(), || Processes::tied_to_us(&site.programs), &story).await?;
-    let (mut overheads, mut floors) = (Vec::new(), Vec::new());
+    let (mut overheads, mut floors, mut reports) = (Vec::new(), Vec::new(), Vec::new());
     for to in [NEW, OLD].into_iter().cycle().take(runs) {
         meshctl(&stand, &["switchover", SERVICE, "--to", to, "--yes"]).await?;
+        reports.push(report_ms(&stand).await?);
         let began = Instant::now();
         meshctl(&stand, &["protect", SERVICE, "--yes"]).await?;
         let wall = began.elapsed().as_secs_f64() * 1e3;
@@ -44,6 +48,15 @@ pub async fn run(site: &Site, runs: usize) -> anyhow::Result<()> {
     });
     let peer = "the provider's own time in the same runs";
     report::line("protect_overhead", "ms", median(overheads), peer, Some(median(floors)), more);
+    let all: Vec<f64> = reports.iter().map(|ms| rounded(*ms, 0)).collect();
+    report::line(
+        "report",
+        "ms",
+        median(reports),
+        "the goal",
+        Some(REPORT_GOAL_MS),
+        json!({ "runs": runs, "all": all }),
+    );
     Ok(())
 }
 
@@ -53,11 +66,23 @@ async fn meshctl(stand: &Stand, args: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The provider's own time in the newest run, which is a `protect`.
-async fn provider_ms(stand: &Stand) -> anyhow::Result<u64> {
+async fn newest_run(stand: &Stand) -> anyhow::Result<Run> {
     let mesh = Mesh::open(&meshctl::profile::load(Some(&stand.layout.profile()))?)?;
     let runs = mesh.runs(Some(&ServiceId::new(SERVICE)?), 1).await?;
-    let run = mesh.run(&RunId::new(&*runs.first().context("the service has no run")?.run)?).await?;
+    Ok(mesh.run(&RunId::new(&*runs.first().context("the service has no run")?.run)?).await?)
+}
+
+/// From the start of the command to its end, for the newest run.
+async fn report_ms(stand: &Stand) -> anyhow::Result<f64> {
+    let run = newest_run(stand).await?;
+    let began = Instant::now();
+    meshctl(stand, &["report", run.id.as_str(), "--format", "html"]).await?;
+    Ok(began.elapsed().as_secs_f64() * 1e3)
+}
+
+/// The provider's own time in the newest run, which is a `protect`.
+async fn provider_ms(stand: &Stand) -> anyhow::Result<u64> {
+    let run = newest_run(stand).await?;
     ensure!(run.plan.kind == PlanKind::Protect, "the newest run, {}, is no protect", run.id);
     let double = Double::new(&stand.ready.aws).map_err(anyhow::Error::msg)?;
     let mut activities = double.activities().await.map_err(anyhow::Error::msg)?;
