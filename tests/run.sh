@@ -20,6 +20,14 @@ if ! haproxy && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
     echo "haproxy cannot be installed"
 fi
 
+if ! command -v promtool >/dev/null && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+  echo "make test installs prometheus, for promtool's checks of the metrics and the alert rules"
+  # RUNLEVEL=1 keeps Debian from starting it.
+  { RUNLEVEL=1 apt-get install --yes --quiet --no-install-recommends prometheus ||
+    { apt-get update --quiet && RUNLEVEL=1 apt-get install --yes --quiet --no-install-recommends prometheus; }; } >/dev/null ||
+    echo "prometheus cannot be installed"
+fi
+
 postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null; }
 if ! postgres && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
   echo "make test installs postgresql (and no cluster of it), for the tests with real servers"

@@ -55,9 +55,14 @@ def scraped(program, tmp_path_factory):
         # What a leader says of services is said by the leader alone, and of their regions once it has judged them.
         program("meshctl", "coordinator", "transfer", "2", "--yes", env=env)
         deadline = time.monotonic() + WITHIN
-        while time.monotonic() < deadline and "mesh_service_verdict{" not in get(addresses["coordinator-2"], "/metrics"):
+        while True:
+            texts = {name: get(address, "/metrics") for name, address in addresses.items()}
+            # The agent has no session for a moment after the change of leader.
+            is_connected = re.search(r"^mesh_agent_connected\{.*\} 1$", texts["agent-usw2-a"], re.M)
+            if (is_connected and "mesh_service_verdict{" in texts["coordinator-2"]) or time.monotonic() > deadline:
+                break
             time.sleep(0.2)
-        yield {name: get(address, "/metrics") for name, address in addresses.items()}
+        yield texts
     finally:
         program("mesh-demo", "down", "--dir", demo, env=env)
 
