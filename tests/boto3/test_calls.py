@@ -59,7 +59,7 @@ def test_an_operation_that_is_not_modelled_is_said_to_be(double):
     with refused("UnsupportedByDouble", 400):
         double.client("dynamodb").list_exports()
     with refused("UnsupportedByDouble", 400):
-        double.client("kinesis").list_streams()
+        double.client("athena").list_work_groups()
 
 
 # Faults.
@@ -235,7 +235,7 @@ def test_the_control_api_refuses_what_it_does_not_know(double):
     for method, path, body in [
         ("POST", "settings", {"promotion": 1}),
         ("POST", "faults", {"service": "rds", "kind": "meteor"}),
-        ("POST", "faults", {"service": "kinesis", "kind": "error"}),
+        ("POST", "faults", {"service": "athena", "kind": "error"}),
         ("POST", "regions/mars", {"state": "down"}),
         ("POST", f"regions/{EAST}", {"state": "sleepy"}),
         ("DELETE", "faults/99", None),

@@ -18,7 +18,7 @@ use crate::wire::request::{Call, Protocol, Raw, Service};
 use crate::wire::sigv4::{Received, Signature};
 use crate::wire::{Node, clock, json, reply};
 use crate::world::settings::Unreachable;
-use crate::{ecs, iam, route53, sqs};
+use crate::{ecs, iam, lambda, route53, sqs};
 
 /// A receive call that waits looks this often for messages that have become visible again.
 const POLL: Duration = Duration::from_millis(20);
@@ -246,8 +246,12 @@ impl Attempt {
                     result = route53::throttle(world);
                 }
                 let result = result.and_then(|()| iam::authorize(world, &call)).and_then(|()| world.call(&call));
-                let accepts = call.operation == "ChangeResourceRecordSets" && result.is_ok();
-                (result, if accepts { route53::batch::accepting_ms(world, &call.input) } else { 0 })
+                let accepting = match (call.operation.as_str(), &result) {
+                    ("ChangeResourceRecordSets", Ok(_)) => route53::batch::accepting_ms(world, &call.input),
+                    ("Invoke", Ok(_)) => lambda::functions::running_ms(world, &call),
+                    _ => 0,
+                };
+                (result, accepting)
             });
             let empty = result.as_ref().is_ok_and(|node| node.get("Messages").is_none());
             if !empty || now_ms() >= wait_until {
@@ -358,6 +362,22 @@ fn struck(service: Service, strike: &Strike) -> ApiError {
         (Kind::Throttle, Service::SecretsManager) => (400, "ThrottlingException", "Rate exceeded"),
         (Kind::Throttle, Service::ApiGateway) => (429, "TooManyRequestsException", "Too Many Requests"),
         (Kind::Throttle, Service::Kafka) => (429, "TooManyRequestsException", "429 response"),
+        (Kind::Throttle, Service::Lambda) => (429, "TooManyRequestsException", "Rate Exceeded."),
+        (Kind::Throttle, Service::Ec2) => (503, "RequestLimitExceeded", "Request limit exceeded."),
+        (Kind::Throttle, Service::Kinesis) => (400, "LimitExceededException", "Rate exceeded"),
+        (
+            Kind::Throttle,
+            Service::Kms
+            | Service::Dax
+            | Service::OpenSearch
+            | Service::Firehose
+            | Service::StepFunctions
+            | Service::Waf
+            | Service::Logs
+            | Service::Ssm
+            | Service::EventBridge
+            | Service::Ecr,
+        ) => (400, "ThrottlingException", "Rate exceeded"),
         (Kind::Throttle, _) => (400, "Throttling", "Rate exceeded"),
         (_, Service::S3) => (500, "InternalError", "We encountered an internal error. Please try again."),
         (_, Service::SecretsManager) => (500, "InternalServiceError", "An error occurred on the server side."),
@@ -366,6 +386,14 @@ fn struck(service: Service, strike: &Strike) -> ApiError {
             (500, "ServerException", "These errors are usually caused by a server-side issue.")
         }
         (_, Service::Kafka) => (500, "InternalServerErrorException", "An error occurred."),
+        (_, Service::Lambda) => (500, "ServiceException", "An internal error occurred."),
+        (_, Service::Kms) => (500, "KMSInternalException", "An internal error occurred."),
+        (_, Service::Ssm) => (500, "InternalServerError", "An internal error occurred."),
+        (_, Service::Waf) => (500, "WAFInternalErrorException", "An internal error occurred."),
+        (_, Service::OpenSearch | Service::EventBridge) => (500, "InternalException", "An internal error occurred."),
+        (_, Service::Ecr) => (500, "ServerException", "An internal error occurred."),
+        (_, Service::Iam) => (500, "ServiceFailure", "An internal error occurred."),
+        (_, Service::Logs) => (503, "ServiceUnavailableException", "The service cannot complete the request."),
         _ => (500, "InternalFailure", "The request processing has failed."),
     };
     ApiError::new(strike.status.unwrap_or(status), strike.code.as_deref().unwrap_or(code), message)
@@ -383,6 +411,7 @@ fn resource(service: Option<Service>, input: &Node) -> String {
         Some(Service::Ecs) => return path(["cluster", "service"]),
         Some(Service::ApiGateway) => return path(["apiId", "stageName"]),
         Some(Service::Kafka) => return input.str("clusterArn").unwrap_or_default(),
+        Some(Service::Ssm) => return input.str("DocumentName").or_else(|| input.str("Name")).unwrap_or_default(),
         Some(Service::S3) => return path(["Bucket", "Key"]),
         Some(Service::SecretsManager) => {
             return input.str("SecretId").or_else(|| input.str("Name")).unwrap_or_default();
@@ -395,6 +424,8 @@ fn resource(service: Option<Service>, input: &Node) -> String {
         "GlobalReplicationGroupId",
         "AutoScalingGroupName",
         "UUID",
+        "FunctionName",
+        "stateMachineArn",
         "TableName",
         "SourceIdentifier",
         "TopicArn",

@@ -1,5 +1,7 @@
 //! ElastiCache Global Datastores: replication groups of several regions, of which one takes writes.
 
+pub mod groups;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -58,6 +60,8 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             allow(input, &["GlobalReplicationGroupId", "PrimaryRegion", "PrimaryReplicationGroupId"])?;
             fail_over(world, region, input)
         }
+        "CreateReplicationGroup" => groups::create(world, call),
+        "DescribeReplicationGroups" => groups::describe(world, call),
         other => Err(ApiError::unsupported(format!("elasticache {other}"))),
     }
 }

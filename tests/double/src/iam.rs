@@ -3,6 +3,7 @@
 pub mod actions;
 pub mod policy;
 pub mod resources;
+pub mod roles;
 
 use crate::error::ApiError;
 use crate::wire::request::{Call, Service};
@@ -52,6 +53,9 @@ fn denied(call: &Call, user: &str, action: &str, resource: &str, verdict: policy
         Service::ElastiCache | Service::AutoScaling | Service::ElasticLoadBalancing => {
             ApiError::new(403, "AccessDenied", message)
         }
+        Service::CloudFormation | Service::CloudFront | Service::Iam => ApiError::new(403, "AccessDenied", message),
+        Service::OpenSearch => ApiError::new(403, "AccessDeniedException", message),
+        Service::Ec2 => ApiError::new(403, "UnauthorizedOperation", message),
         _ => ApiError::new(400, "AccessDeniedException", message),
     }
 }

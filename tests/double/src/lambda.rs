@@ -1,4 +1,6 @@
-//! Lambda: event source mappings, which are enabled or disabled some time after the call.
+//! Lambda: event source mappings, which are enabled or disabled some time after the call, and [`functions`].
+
+pub mod functions;
 
 use std::collections::BTreeMap;
 
@@ -75,6 +77,9 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
             allow(input, &["UUID", "Enabled"])?;
             update(world, region, input)
         }
+        "CreateFunction" => functions::create(world, call),
+        "GetFunction" => functions::get(world, call),
+        "Invoke" => functions::invoke(world, call),
         other => Err(ApiError::unsupported(format!("lambda {other}"))),
     }
 }

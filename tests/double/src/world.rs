@@ -27,11 +27,13 @@ use crate::s3::S3;
 use crate::secretsmanager::SecretsManager;
 use crate::sns::Sns;
 use crate::sqs::Sqs;
+use crate::store::Store;
 use crate::wire::Node;
 use crate::wire::request::{Call, Service};
 use crate::{
-    account, apigateway, autoscaling, cloudwatch, dynamodb, ecs, eks, elasticache, kafka, lambda, rds, route53, s3,
-    secretsmanager, sns, sqs, sts,
+    account, apigateway, autoscaling, cloudformation, cloudfront, cloudwatch, dax, dynamodb, ec2, ecr, ecs, eks,
+    elasticache, events, firehose, iam, kafka, kinesis, kms, lambda, logs, opensearch, rds, route53, s3,
+    secretsmanager, sns, sqs, ssm, stepfunctions, sts, wafv2,
 };
 use activity::Activities;
 use file::AccessKey;
@@ -60,6 +62,9 @@ pub struct App {
     pub gateway: Option<(String, String)>,
 }
 
+/// The region with the control planes of IAM and CloudFront.
+const GLOBAL_HOME: &str = "us-east-1";
+
 pub struct World {
     pub now_ms: u64,
     pub account: String,
@@ -85,6 +90,23 @@ pub struct World {
     /// Of EC2 Auto Scaling.
     pub groups: autoscaling::Groups,
     pub mappings: lambda::Mappings,
+    pub functions: lambda::functions::Functions,
+    pub cache_groups: elasticache::groups::Groups,
+    pub kms: kms::Kms,
+    pub stacks: cloudformation::Stacks,
+    pub ec2: ec2::Ec2,
+    pub dax: dax::Clusters,
+    pub domains: opensearch::Domains,
+    pub kinesis: kinesis::Streams,
+    pub firehose: firehose::Streams,
+    pub machines: stepfunctions::Machines,
+    pub web_acls: wafv2::WebAcls,
+    pub log_groups: logs::Groups,
+    pub ssm: ssm::Ssm,
+    pub rules: events::Rules,
+    pub repositories: ecr::Repositories,
+    pub distributions: Vec<cloudfront::Distribution>,
+    pub roles: iam::roles::Roles,
     pub activities: Activities,
     pub timers: Timers,
     pub rng: StdRng,
@@ -116,6 +138,23 @@ impl World {
             caches: BTreeMap::new(),
             groups: BTreeMap::new(),
             mappings: BTreeMap::new(),
+            functions: Store::default(),
+            cache_groups: Store::default(),
+            kms: kms::Kms::default(),
+            stacks: Store::default(),
+            ec2: ec2::Ec2::default(),
+            dax: Store::default(),
+            domains: Store::default(),
+            kinesis: Store::default(),
+            firehose: Store::default(),
+            machines: Store::default(),
+            web_acls: Store::default(),
+            log_groups: Store::default(),
+            ssm: ssm::Ssm::default(),
+            rules: Store::default(),
+            repositories: Store::default(),
+            distributions: Vec::new(),
+            roles: BTreeMap::new(),
             activities: Activities::default(),
             timers: Timers::default(),
             rng: StdRng::seed_from_u64(seed),
@@ -144,6 +183,21 @@ impl World {
             Service::ElasticLoadBalancing => autoscaling::balancing(self, call),
             Service::Lambda => lambda::call(self, call),
             Service::Account => account::call(self, call),
+            Service::Kms => kms::call(self, call),
+            Service::CloudFormation => cloudformation::call(self, call),
+            Service::Ec2 => ec2::call(self, call),
+            Service::Dax => dax::call(self, call),
+            Service::OpenSearch => opensearch::call(self, call),
+            Service::Kinesis => kinesis::call(self, call),
+            Service::Firehose => firehose::call(self, call),
+            Service::StepFunctions => stepfunctions::call(self, call),
+            Service::Waf => wafv2::call(self, call),
+            Service::Logs => logs::call(self, call),
+            Service::Ssm => ssm::call(self, call),
+            Service::EventBridge => events::call(self, call),
+            Service::Ecr => ecr::call(self, call),
+            Service::CloudFront => cloudfront::call(self, call),
+            Service::Iam => iam::roles::call(self, call),
             Service::Kubernetes => Err(ApiError::unsupported("kubernetes at the AWS endpoint")),
         }
     }
@@ -157,6 +211,10 @@ impl World {
             Service::ApiGateway | Service::S3 | Service::SecretsManager | Service::Account => region.to_owned(),
             Service::ElastiCache | Service::Lambda => region.to_owned(),
             Service::AutoScaling | Service::ElasticLoadBalancing => region.to_owned(),
+            Service::Kms | Service::CloudFormation | Service::Ec2 | Service::Dax | Service::Ecr => region.to_owned(),
+            Service::OpenSearch | Service::Kinesis | Service::Firehose | Service::StepFunctions => region.to_owned(),
+            Service::Waf | Service::Logs | Service::Ssm | Service::EventBridge => region.to_owned(),
+            Service::CloudFront | Service::Iam => GLOBAL_HOME.to_owned(),
         }
     }
 

@@ -13,6 +13,9 @@ pub fn of(call: &Call) -> Vec<String> {
     if call.operation == "CreateDBInstanceReadReplica" && !call.input.list("Tags").is_empty() {
         return own.into_iter().chain([named("AddTagsToResource")]).collect();
     }
+    if call.service == Service::Lambda && call.operation == "Invoke" {
+        return vec![named("InvokeFunction")];
+    }
     if call.service == Service::S3 {
         return vec![named(of_s3(&call.operation))];
     }

@@ -32,8 +32,22 @@ pub fn of(world: &World, call: &Call) -> Vec<String> {
         Service::ElasticLoadBalancing => Vec::new(),
         Service::Lambda => {
             let mapping = |uuid: String| arn(world, call, "lambda", &format!("event-source-mapping:{uuid}"));
-            call.input.str("UUID").map(mapping).into_iter().collect()
+            call.input
+                .str("UUID")
+                .map(mapping)
+                .into_iter()
+                .chain(named(world, call, "FunctionName", "function:"))
+                .collect()
         }
+        Service::Kinesis => named(world, call, "StreamName", "stream/"),
+        Service::Firehose => named(world, call, "DeliveryStreamName", "deliverystream/"),
+        Service::StepFunctions => named(world, call, "stateMachineArn", ""),
+        Service::OpenSearch => named(world, call, "DomainName", "domain/"),
+        Service::EventBridge => named(world, call, "Name", "rule/"),
+        Service::Ecr => named(world, call, "repositoryName", "repository/"),
+        // Stricter than AWS, which can limit most of their calls to a resource.
+        Service::Kms | Service::CloudFormation | Service::Ec2 | Service::Dax | Service::Waf => Vec::new(),
+        Service::Logs | Service::Ssm | Service::CloudFront | Service::Iam => Vec::new(),
         Service::Sts => call.input.str("RoleArn").into_iter().collect(),
         Service::Account | Service::Kubernetes => Vec::new(),
     };
@@ -42,6 +56,15 @@ pub fn of(world: &World, call: &Call) -> Vec<String> {
 
 fn arn(world: &World, call: &Call, service: &str, rest: &str) -> String {
     format!("arn:aws:{service}:{}:{}:{rest}", call.region, world.account)
+}
+
+/// The resource whose name or ARN is in a parameter.
+fn named(world: &World, call: &Call, parameter: &str, kind: &str) -> Vec<String> {
+    let full = |name: String| match name.starts_with("arn:") {
+        true => name,
+        false => arn(world, call, call.service.name(), &format!("{kind}{name}")),
+    };
+    call.input.str(parameter).map(full).into_iter().collect()
 }
 
 fn route53_of(call: &Call) -> Vec<String> {
@@ -100,6 +123,9 @@ fn rds_of(world: &World, call: &Call) -> Vec<String> {
 
 /// Both the datastore and the group that is to take the writes.
 fn cache_of(world: &World, call: &Call) -> Vec<String> {
+    if !call.operation.contains("Global") {
+        return named(world, call, "ReplicationGroupId", "replicationgroup:");
+    }
     let id = call.input.str("GlobalReplicationGroupId").unwrap_or_else(|| "*".to_owned());
     let global = format!("arn:aws:elasticache::{}:globalreplicationgroup:{id}", world.account);
     let named = call.input.str("PrimaryRegion").zip(call.input.str("PrimaryReplicationGroupId"));

@@ -28,6 +28,24 @@ pub fn encode(
 fn success(service: Service, protocol: Protocol, operation: &str, request_id: &str, output: &Node) -> Reply {
     let namespace = service.namespace();
     match protocol {
+        // The one member of the output is the whole document.
+        Protocol::RestXml if service == Service::CloudFront => {
+            let mut body = "<?xml version=\"1.0\"?>\n".to_owned();
+            xml::write_content(&mut body, output);
+            Reply::new(
+                if operation.starts_with("Create") { 201 } else { 200 },
+                "text/xml",
+                request_id,
+                body.into_bytes(),
+            )
+        }
+        Protocol::Query if service == Service::Ec2 => {
+            let mut body = format!("<{operation}Response xmlns=\"{namespace}\"><requestId>{request_id}</requestId>");
+            xml::write_content(&mut body, output);
+            body.push_str(&format!("</{operation}Response>"));
+            Reply::new(200, "text/xml", request_id, body.into_bytes())
+        }
+        Protocol::RestJson if operation == "Invoke" => invoked(request_id, output),
         Protocol::RestXml => {
             let mut body = format!("<?xml version=\"1.0\"?>\n<{operation}Response xmlns=\"{namespace}\">");
             xml::write_content(&mut body, output);
@@ -53,16 +71,35 @@ fn success(service: Service, protocol: Protocol, operation: &str, request_id: &s
             Reply::new(200, json_type(service), request_id, json::to_value(output).to_string().into_bytes())
         }
         Protocol::RestJson => {
-            Reply::new(200, "application/json", request_id, json::to_value(output).to_string().into_bytes())
+            let status = if operation == "CreateFunction" { 201 } else { 200 };
+            Reply::new(status, "application/json", request_id, json::to_value(output).to_string().into_bytes())
         }
         Protocol::Cbor => Reply::cbor(200, request_id, output),
         Protocol::S3 => s3::encode(operation, request_id, &Ok(output.clone())),
     }
 }
 
+/// The body is the function's result, and the other members are the status and headers.
+fn invoked(request_id: &str, output: &Node) -> Reply {
+    let status = output.str("StatusCode").and_then(|status| status.parse().ok()).unwrap_or(200);
+    let mut reply =
+        Reply::new(status, "application/json", request_id, output.str("Payload").unwrap_or_default().into());
+    for (header, member) in [("x-amz-function-error", "FunctionError"), ("x-amz-executed-version", "ExecutedVersion")] {
+        reply.headers.extend(output.str(member).map(|value| (header, value)));
+    }
+    reply
+}
+
 fn failure(service: Service, protocol: Protocol, request_id: &str, error: &ApiError) -> Reply {
     let side = if error.status >= 500 { "Receiver" } else { "Sender" };
     match protocol {
+        Protocol::Query if service == Service::Ec2 => {
+            let one = Node::map().with("Code", &error.code).with("Message", &error.message);
+            let node = Node::map().with("Errors", Node::List("Error", vec![one])).with("RequestID", request_id);
+            let mut body = "<?xml version=\"1.0\"?>\n".to_owned();
+            xml::write(&mut body, "Response", &node);
+            Reply::new(error.status, "text/xml", request_id, body.into_bytes())
+        }
         Protocol::RestXml | Protocol::Query => {
             let node = Node::map()
                 .with("Error", Node::map().with("Type", side).with("Code", &error.code).with("Message", &error.message))
@@ -110,10 +147,19 @@ fn shape(service: Service, code: &str) -> &str {
 }
 
 fn json_type(service: Service) -> &'static str {
-    if matches!(service, Service::Ecs | Service::SecretsManager) {
-        "application/x-amz-json-1.1"
-    } else {
-        "application/x-amz-json-1.0"
+    match service {
+        Service::Ecs
+        | Service::SecretsManager
+        | Service::Kms
+        | Service::Dax
+        | Service::Kinesis
+        | Service::Firehose
+        | Service::Waf
+        | Service::Logs
+        | Service::Ssm
+        | Service::EventBridge
+        | Service::Ecr => "application/x-amz-json-1.1",
+        _ => "application/x-amz-json-1.0",
     }
 }
 

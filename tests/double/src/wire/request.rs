@@ -29,6 +29,21 @@ pub enum Service {
     Lambda,
     /// Account Management.
     Account,
+    Kms,
+    CloudFormation,
+    Ec2,
+    Dax,
+    OpenSearch,
+    Kinesis,
+    Firehose,
+    StepFunctions,
+    Waf,
+    Logs,
+    Ssm,
+    EventBridge,
+    Ecr,
+    CloudFront,
+    Iam,
     /// The API servers of EKS clusters: not an AWS service, and reached at endpoints of their own.
     Kubernetes,
 }
@@ -55,6 +70,21 @@ impl Service {
             "elasticloadbalancing" | "elbv2" => Some(Self::ElasticLoadBalancing),
             "lambda" => Some(Self::Lambda),
             "account" => Some(Self::Account),
+            "kms" => Some(Self::Kms),
+            "cloudformation" => Some(Self::CloudFormation),
+            "ec2" => Some(Self::Ec2),
+            "dax" => Some(Self::Dax),
+            "es" | "opensearch" => Some(Self::OpenSearch),
+            "kinesis" => Some(Self::Kinesis),
+            "firehose" => Some(Self::Firehose),
+            "states" | "stepfunctions" => Some(Self::StepFunctions),
+            "wafv2" => Some(Self::Waf),
+            "logs" => Some(Self::Logs),
+            "ssm" => Some(Self::Ssm),
+            "events" => Some(Self::EventBridge),
+            "ecr" => Some(Self::Ecr),
+            "cloudfront" => Some(Self::CloudFront),
+            "iam" => Some(Self::Iam),
             "kubernetes" => Some(Self::Kubernetes),
             _ => None,
         }
@@ -80,6 +110,21 @@ impl Service {
             Self::ElasticLoadBalancing => "elasticloadbalancing",
             Self::Lambda => "lambda",
             Self::Account => "account",
+            Self::Kms => "kms",
+            Self::CloudFormation => "cloudformation",
+            Self::Ec2 => "ec2",
+            Self::Dax => "dax",
+            Self::OpenSearch => "es",
+            Self::Kinesis => "kinesis",
+            Self::Firehose => "firehose",
+            Self::StepFunctions => "states",
+            Self::Waf => "wafv2",
+            Self::Logs => "logs",
+            Self::Ssm => "ssm",
+            Self::EventBridge => "events",
+            Self::Ecr => "ecr",
+            Self::CloudFront => "cloudfront",
+            Self::Iam => "iam",
             Self::Kubernetes => "kubernetes",
         }
     }
@@ -96,10 +141,15 @@ impl Service {
             Self::ElastiCache => "http://elasticache.amazonaws.com/doc/2015-02-02/",
             Self::AutoScaling => "http://autoscaling.amazonaws.com/doc/2011-01-01/",
             Self::ElasticLoadBalancing => "http://elasticloadbalancing.amazonaws.com/doc/2015-12-01/",
+            Self::CloudFormation => "http://cloudformation.amazonaws.com/doc/2010-05-15/",
+            Self::Ec2 => "http://ec2.amazonaws.com/doc/2016-11-15",
+            Self::CloudFront => "http://cloudfront.amazonaws.com/doc/2020-05-31/",
+            Self::Iam => "https://iam.amazonaws.com/doc/2010-05-08/",
             // These speak no XML.
             Self::SecretsManager | Self::Account => "",
             Self::DynamoDb | Self::Eks | Self::Ecs | Self::Kafka | Self::ApiGateway | Self::Kubernetes => "",
-            Self::Lambda => "",
+            Self::Lambda | Self::Kms | Self::Dax | Self::OpenSearch | Self::Kinesis | Self::Firehose => "",
+            Self::StepFunctions | Self::Waf | Self::Logs | Self::Ssm | Self::EventBridge | Self::Ecr => "",
         }
     }
 }
@@ -146,13 +196,18 @@ impl Raw<'_> {
     }
 
     pub fn protocol(&self, service: Service) -> Protocol {
-        if service == Service::Route53 {
+        if matches!(service, Service::Route53 | Service::CloudFront) {
             Protocol::RestXml
         } else if service == Service::S3 {
             Protocol::S3
         } else if matches!(
             service,
-            Service::Eks | Service::Kafka | Service::ApiGateway | Service::Lambda | Service::Account
+            Service::Eks
+                | Service::Kafka
+                | Service::ApiGateway
+                | Service::Lambda
+                | Service::Account
+                | Service::OpenSearch
         ) {
             Protocol::RestJson
         } else if self.header("smithy-protocol") == Some("rpc-v2-cbor") {
@@ -172,6 +227,9 @@ impl Raw<'_> {
         match self.protocol(service) {
             Protocol::S3 => {
                 s3::operation(self.method, self.path, self.query, self.headers).map(str::to_owned).ok_or_else(unknown)
+            }
+            Protocol::RestXml if service == Service::CloudFront => {
+                cloudfront_operation(self.method, self.path).map(str::to_owned).ok_or_else(unknown)
             }
             Protocol::RestXml => route53_operation(self.method, self.path).map(str::to_owned).ok_or_else(unknown),
             Protocol::RestJson => {
@@ -200,11 +258,23 @@ impl Raw<'_> {
         match self.protocol(service) {
             Protocol::S3 => s3::input(self.path, self.query, self.headers, self.body),
             Protocol::RestXml => self.rest_input(),
+            Protocol::RestJson if service == Service::Lambda && self.path.ends_with("/invocations") => {
+                self.invocation()
+            }
             Protocol::RestJson => rest_json::input(service, self.path, self.query, self.body),
             Protocol::Cbor => cbor::parse(self.body),
             Protocol::Json => json::parse(self.body),
             Protocol::Query => query::parse(&self.form()),
         }
+    }
+
+    /// The body is the function's payload, and the options are headers.
+    fn invocation(&self) -> Result<Node, ApiError> {
+        Ok(rest_json::input(Service::Lambda, self.path, self.query, b"")?
+            .with_some("InvocationType", self.header("x-amz-invocation-type"))
+            .with_some("LogType", self.header("x-amz-log-type"))
+            .with_some("ClientContext", self.header("x-amz-client-context"))
+            .with("Payload", String::from_utf8_lossy(self.body).into_owned()))
     }
 
     fn form(&self) -> String {
@@ -230,6 +300,14 @@ impl Raw<'_> {
 
 fn segments(path: &str) -> Vec<&str> {
     path.split('/').filter(|part| !part.is_empty()).collect()
+}
+
+fn cloudfront_operation(method: &Method, path: &str) -> Option<&'static str> {
+    match (method.as_str(), segments(path).as_slice()) {
+        ("POST", ["2020-05-31", "distribution"]) => Some("CreateDistribution"),
+        ("GET", ["2020-05-31", "distribution"]) => Some("ListDistributions"),
+        _ => None,
+    }
 }
 
 fn route53_operation(method: &Method, path: &str) -> Option<&'static str> {

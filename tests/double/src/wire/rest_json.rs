@@ -23,7 +23,7 @@ pub fn input(service: Service, path: &str, query_text: &str, body: &[u8]) -> Res
     // Labels are every second segment, after the version that some services have.
     let at_first = parts
         .iter()
-        .position(|part| matches!(*part, "clusters" | "apis" | "event-source-mappings"))
+        .position(|part| matches!(*part, "clusters" | "apis" | "event-source-mappings" | "functions" | "domain"))
         .map_or(0, |at| at + 1);
     for (label, part) in labels.iter().zip(parts.iter().skip(at_first).step_by(2)) {
         input = input.with(label, query::decode(part));
@@ -69,6 +69,11 @@ fn route(service: Service, method: Option<&Method>, parts: &[&str]) -> Option<Ro
         (Service::Lambda, [_, "event-source-mappings", _]) if is("PUT") => {
             Some(("UpdateEventSourceMapping", &["UUID"]))
         }
+        (Service::Lambda, [_, "functions"]) if is("POST") => Some(("CreateFunction", &[])),
+        (Service::Lambda, [_, "functions", _]) if is("GET") => Some(("GetFunction", &["FunctionName"])),
+        (Service::Lambda, [_, "functions", _, "invocations"]) if is("POST") => Some(("Invoke", &["FunctionName"])),
+        (Service::OpenSearch, [_, "opensearch", "domain"]) if is("POST") => Some(("CreateDomain", &[])),
+        (Service::OpenSearch, [_, "opensearch", "domain", _]) if is("GET") => Some(("DescribeDomain", &["DomainName"])),
         (Service::Account, ["getRegionOptStatus"]) if is("POST") => Some(("GetRegionOptStatus", &[])),
         _ => None,
     }

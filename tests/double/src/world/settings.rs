@@ -106,6 +106,13 @@ pub struct Settings {
     pub target_healthy_ms: u64,
     /// Enabling or disabling an event source mapping.
     pub event_source_ms: u64,
+    /// From the call that creates a stack, VPC, EC2 instance, cache, domain, stream, function, document or distribution
+    /// until it is ready.
+    pub creation_ms: u64,
+    /// How long a function, a workflow or an SSM command runs.
+    pub execution_ms: u64,
+    /// Names of functions, state machines, SSM documents and stacks that fail.
+    pub failing: BTreeSet<String>,
 }
 
 impl Default for Settings {
@@ -166,6 +173,9 @@ impl Default for Settings {
             instance_ms: 600,
             target_healthy_ms: 400,
             event_source_ms: 400,
+            creation_ms: 500,
+            execution_ms: 300,
+            failing: BTreeSet::new(),
         }
     }
 }

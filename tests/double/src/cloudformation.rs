@@ -1,0 +1,56 @@
+//! CloudFormation: stacks that complete or roll back. The resources of a template are not created.
+
+use crate::error::ApiError;
+use crate::rds::allow;
+use crate::store::{Span, Store, arn};
+use crate::wire::Node;
+use crate::wire::request::Call;
+use crate::world::World;
+
+pub type Stacks = Store<Stack>;
+
+#[derive(Debug)]
+pub struct Stack {
+    id: String,
+    creation: Span,
+    fails: bool,
+}
+
+pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
+    let (region, input) = (call.region.as_str(), &call.input);
+    match call.operation.as_str() {
+        "CreateStack" => {
+            allow(input, &["StackName", "TemplateBody"])?;
+            let (name, uuid) = (input.need("StackName")?, world.uuid());
+            input.need("TemplateBody")?;
+            let id = arn(world, call, &format!("stack/{name}/{uuid}"));
+            let fails = world.settings.failing.contains(&name);
+            let stack = Stack { id: id.clone(), creation: Span::creation(world), fails };
+            if !world.stacks.add(region, &name, stack) {
+                return Err(ApiError::bad("AlreadyExistsException", format!("Stack [{name}] already exists")));
+            }
+            Ok(Node::map().with("StackId", id))
+        }
+        "DescribeStacks" => {
+            allow(input, &["StackName"])?;
+            let wanted = input.str("StackName");
+            let found = world.stacks.all(region);
+            let found = found.filter(|(name, stack)| wanted.as_ref().is_none_or(|it| it == name || *it == stack.id));
+            let shown: Vec<Node> = found.map(|(name, stack)| render(world, name, stack)).collect();
+            if let (true, Some(name)) = (shown.is_empty(), wanted) {
+                return Err(ApiError::bad("ValidationError", format!("Stack with id {name} does not exist")));
+            }
+            Ok(Node::map().with("Stacks", Node::List("member", shown)))
+        }
+        other => Err(ApiError::unsupported(format!("cloudformation {other}"))),
+    }
+}
+
+fn render(world: &World, name: &str, stack: &Stack) -> Node {
+    let result = if stack.fails { "ROLLBACK_COMPLETE" } else { "CREATE_COMPLETE" };
+    Node::map()
+        .with("StackId", &stack.id)
+        .with("StackName", name)
+        .with("CreationTime", Node::Time(stack.creation.start_ms))
+        .with("StackStatus", stack.creation.status(world, "CREATE_IN_PROGRESS", result))
+}
