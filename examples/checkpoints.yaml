@@ -38,6 +38,34 @@ procedures:
         region: target
         check: aws ec2 describe-vpcs --filters Name=tag:Name,Values=serverless-app-prod --query Vpcs[0].State --output text
         expect: available
+      # The groups exist, and none is open to all IPv4 addresses.
+      - name: security-groups
+        region: target
+        check: >-
+          aws ec2 describe-security-groups --filters Name=group-name,Values=serverless-app-*
+          --query "SecurityGroups && !contains(SecurityGroups[].IpPermissions[].IpRanges[].CidrIp, '0.0.0.0/0')"
+        expect: "true"
+      # IAM and CloudFront answer from us-east-1. Keep these two steps out of a failover that must work without that region.
+      - name: role
+        region: target
+        check: aws iam get-role-policy --role-name serverless-app-prod --policy-name data --query PolicyName --output text
+        expect: data
+      - name: distribution
+        region: target
+        check: >-
+          aws cloudfront list-distributions
+          --query "DistributionList.Items[?Comment=='serverless-app-prod'] | [0].Status" --output text
+        expect: Deployed
+        timeout: 30m
+      - name: image
+        region: target
+        check: aws ecr describe-images --repository-name serverless-app --image-ids imageTag=prod --query "length(imageDetails)"
+        expect: "1"
+      # `meshctl events setup` creates this rule.
+      - name: health-events
+        region: target
+        check: aws events describe-rule --name mesh-aws-health --query State --output text
+        expect: ENABLED
       - name: dax
         region: target
         check: aws dax describe-clusters --cluster-names serverless-app-prod --query Clusters[0].Status --output text
@@ -68,11 +96,20 @@ procedures:
           --query DeliveryStreamDescription.DeliveryStreamStatus --output text
         expect: ACTIVE
       # `invoke` ends with code 0 even if the function fails: only FunctionError shows it. A check is repeated, so this
-      # function must change nothing.
+      # invocation must change nothing.
       - name: function
         region: target
         check: aws lambda invoke --function-name serverless-app-processor-prod --query FunctionError --output text /dev/null
         expect: None
+      # An invocation that changes something is a `run`. The function sets the parameter last, so the check waits for its result.
+      # If the reply is lost before that, the run is held: let the function finish before `meshctl retry`.
+      - name: seed
+        region: target
+        run: >-
+          aws lambda invoke --function-name serverless-app-processor-prod
+          --cli-binary-format raw-in-base64-out --payload '{"action": "seed"}' /dev/null
+        check: aws ssm get-parameter --name /serverless-app/seeded --query Parameter.Value --output text
+        expect: done
       # The name makes the start idempotent: Step Functions refuses a second execution with it.
       - name: workflow
         region: target
@@ -83,6 +120,12 @@ procedures:
           aws stepfunctions list-executions --state-machine-arn arn:aws:states:{target}:123456789012:stateMachine:serverless-app-prod
           --query "length(executions[?name=='checkpoint'])"
         expect: "1"
+      - name: workflow-result
+        region: target
+        check: >-
+          aws stepfunctions list-executions --state-machine-arn arn:aws:states:{target}:123456789012:stateMachine:serverless-app-prod
+          --query "executions[?name=='checkpoint'] | [0].status" --output text
+        expect: SUCCEEDED
       - name: firewall
         region: target
         check: aws wafv2 list-web-acls --scope REGIONAL --query "length(WebACLs[?Name=='serverless-app-prod'])"
@@ -97,3 +140,10 @@ procedures:
         run: aws ssm send-command --document-name serverless-app-warm-up --targets Key=tag:app,Values=serverless-app --comment warm-up
         check: aws ssm list-commands --query "length(Commands[?Comment=='warm-up'])"
         expect: "1"
+      # A command that reaches no instance also ends with Success, so the check counts the instances.
+      - name: document-result
+        region: target
+        check: >-
+          aws ssm list-commands
+          --query "Commands[?Comment=='warm-up'] | [0].join(' ', [Status, to_string(TargetCount)])" --output text
+        expect: Success 2

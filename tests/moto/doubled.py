@@ -12,14 +12,16 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "boto3"))
 os.environ.setdefault("MESH_DOUBLE", str(BINARIES / "mesh-double"))
 
 import double  # noqa: E402
+import new_region  # noqa: E402, F401
 
 
 class Doubled(Stand):
     """`names`: of queues and global tables for AWS Health events. The agents use the first."""
 
-    def __init__(self, dir, names):
+    def __init__(self, dir, names=(), agents=""):
         self.inboxes = names
-        super().__init__(dir, agents=f'\n[aws_events]\nqueue = "{names[0]}"\ntable = "{names[0]}"\n')
+        events = f'\n[aws_events]\nqueue = "{names[0]}"\ntable = "{names[0]}"\n' if names else ""
+        super().__init__(dir, agents=events + agents)
 
     def raise_moto(self):
         world = json.loads(double.WORLD.read_text())

@@ -1,6 +1,5 @@
 """Commands of a team's own: the real AWS command line, run by agents, against moto."""
 
-import io
 import json
 import pathlib
 import re
@@ -8,10 +7,10 @@ import shutil
 import stat
 import sys
 import urllib.request
-import zipfile
 
 import pytest
 
+from doubled import new_region
 from stand import NEW, OLD, Stand, wait_for
 from test_failover import NAME, manifest, records, traffic_of, zone
 from test_shipped_programs import PROGRAMS, registered, target_group
@@ -306,49 +305,14 @@ def test_what_an_agent_does_not_allow_is_named_before_it_is_needed(stand):
     assert "[programs.kubectl]" in held, held
 
 
-def new_region(stand):
-    """What examples/checkpoints.yaml looks for. The key does not rotate yet."""
-    name, role = "serverless-app-prod", "arn:aws:iam::123456789012:role/app"
-
-    def aws(service):
-        return stand.client(service, NEW)
-
-    # Functions answer without a container.
-    config = urllib.request.Request(f"{stand.aws}/moto-api/config", json.dumps({"lambda": {"use_docker": False}}).encode())
+def test_the_checkpoints_of_a_new_region_wait_for_what_is_missing_and_change_things_once(stand):
+    # Functions answer without a container, and workflows come to an end.
+    settings = {"lambda": {"use_docker": False}, "stepfunctions": {"execute_state_machine": True}}
+    config = urllib.request.Request(f"{stand.aws}/moto-api/config", json.dumps(settings).encode())
     config.add_header("content-type", "application/json")
     urllib.request.urlopen(config, timeout=60)
-    aws("iam").create_role(RoleName="app", AssumeRolePolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": []}))
-    key = aws("kms").create_key()["KeyMetadata"]["KeyId"]
-    aws("kms").create_alias(AliasName=f"alias/{name}", TargetKeyId=key)
-    aws("cloudformation").create_stack(StackName=name, TemplateBody='{"Resources": {"Q": {"Type": "AWS::SQS::Queue"}}}')
-    tags = [{"ResourceType": "vpc", "Tags": [{"Key": "Name", "Value": name}]}]
-    aws("ec2").create_vpc(CidrBlock="10.1.0.0/16", TagSpecifications=tags)
-    aws("dax").create_cluster(ClusterName=name, NodeType="dax.t3.small", ReplicationFactor=1, IamRoleArn=role)
-    aws("elasticache").create_replication_group(
-        ReplicationGroupId=name, ReplicationGroupDescription="cache", Engine="redis", CacheNodeType="cache.t4g.micro"
-    )
-    aws("opensearch").create_domain(DomainName=name)
-    aws("kinesis").create_stream(StreamName="serverless-app-stream-prod", ShardCount=2)
-    destination = {"RoleARN": role, "BucketARN": "arn:aws:s3:::events"}
-    aws("firehose").create_delivery_stream(
-        DeliveryStreamName="serverless-app-s3-prod", ExtendedS3DestinationConfiguration=destination
-    )
-    code = io.BytesIO()
-    with zipfile.ZipFile(code, "w") as archive:
-        archive.writestr("app.py", "def handle(event, context): return {}")
-    aws("lambda").create_function(
-        FunctionName="serverless-app-processor-prod", Runtime="python3.12", Role=role, Handler="app.handle", Code={"ZipFile": code.getvalue()}
-    )
-    definition = json.dumps({"StartAt": "A", "States": {"A": {"Type": "Succeed"}}})
-    machine = aws("stepfunctions").create_state_machine(name=name, definition=definition, roleArn=role)["stateMachineArn"]
-    visibility = {"SampledRequestsEnabled": False, "CloudWatchMetricsEnabled": False, "MetricName": "app"}
-    aws("wafv2").create_web_acl(Name=name, Scope="REGIONAL", DefaultAction={"Allow": {}}, VisibilityConfig=visibility)
-    aws("logs").create_log_group(logGroupName="/aws/lambda/serverless-app-processor-prod")
-    return key, machine
-
-
-def test_the_checkpoints_of_a_new_region_wait_for_what_is_missing_and_change_things_once(stand):
-    key, machine = new_region(stand)
+    key, machine = new_region.create(lambda service: stand.client(service, NEW))
+    stand.client("ssm", NEW).put_parameter(**new_region.SEEDED)
     # The agents' own `aws`, in place of the installed one.
     stand.restart_agents(NEW, lambda config: re.sub(r'(\[programs\.aws\]\n)path = ".*"\n', r"\1", config))
     adopt(stand, (RUNBOOKS.parent.parent / "examples/checkpoints.yaml").read_text().replace("us-west-1", OLD))
