@@ -41,7 +41,8 @@ mod tests;
 mod tls;
 mod unfence;
 
-use connect::{ConnectError, Sessions};
+use connect::ConnectError;
+pub(crate) use connect::{Session, Sessions};
 use prospect::Prospect;
 use state::State;
 

@@ -42,7 +42,7 @@ pub use crate::trouble::{Answer, Trouble};
 pub(crate) use deadline::Deadline;
 pub(crate) use dial::{Dialed, Wrap};
 pub(crate) use http::Met;
-pub(crate) use tls::Alpn;
+pub(crate) use tls::{Alpn, Trust};
 
 pub(crate) fn is_url(url: &str) -> bool {
     http::Place::of(url).is_ok()

@@ -19,12 +19,15 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use crate::aws_command;
+use crate::built_in;
 use crate::config::{AwsConfig, ProvidersConfig};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
-/// The program that is built into the agent.
-const OWN: &str = "aws";
+/// The programs that are built into the agent.
+const BUILT_IN: [&str; 4] = ["aws", "curl", "kubectl", "psql"];
+/// The variables that pass the agent's `credentials_dir` and `nameservers` to a built-in program.
+pub(crate) const CREDENTIALS_DIR: &str = "MESH_CREDENTIALS_DIR";
+pub(crate) const NAMESERVERS: &str = "MESH_NAMESERVERS";
 /// Programs of one agent, patterns of one program, and its variables.
 const PROGRAMS_MAX: usize = 32;
 const PATTERNS_MAX: usize = 64;
@@ -61,7 +64,7 @@ const CREDENTIALS: &[&str] = &[
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProgramConfig {
-    /// The executable. `aws` needs no path, because it is built into the agent.
+    /// The executable. `aws`, `curl`, `kubectl` and `psql` need no path, because they are built into the agent.
     #[serde(default)]
     pub path: Option<PathBuf>,
     /// The arguments that it may get, word by word: `*` stands for any text in a word, and as the last word for all that
@@ -79,7 +82,7 @@ pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
         return Some(format!("at most {PROGRAMS_MAX} programs"));
     }
     programs.iter().find_map(|(name, program)| {
-        if program.path.as_ref().map_or(name != OWN, |path| !path.is_absolute()) {
+        if program.path.as_ref().map_or(!BUILT_IN.contains(&name.as_str()), |path| !path.is_absolute()) {
             return Some(format!("{name}: path must be the whole path of a program"));
         }
         if program.allow.len() > PATTERNS_MAX || program.environment.len() > PATTERNS_MAX {
@@ -98,6 +101,8 @@ pub(crate) struct Programs {
     region: RegionId,
     aws: AwsConfig,
     supervisor: Option<PathBuf>,
+    /// The variables that only built-in programs get.
+    for_built_in: Vec<(&'static str, OsString)>,
     /// Limits the checks that no run waits for. Their jobs are recognized by having no mesh time.
     turns: Semaphore,
 }
@@ -113,7 +118,13 @@ enum Answer {
 
 impl Programs {
     pub(crate) fn new(config: &ProvidersConfig) -> Self {
+        let nameservers: Vec<String> = config.nameservers.iter().map(ToString::to_string).collect();
+        // Programs run in the root directory.
+        let directory = config.credentials_dir.as_ref().and_then(|directory| std::path::absolute(directory).ok());
+        let mut for_built_in = vec![(NAMESERVERS, nameservers.join(",").into())];
+        for_built_in.extend(directory.map(|directory| (CREDENTIALS_DIR, directory.into())));
         Self {
+            for_built_in,
             programs: config.programs.clone(),
             region: config.region.clone(),
             aws: config.aws.clone(),
@@ -195,12 +206,12 @@ impl Programs {
         };
         let program =
             self.programs.get(name).ok_or_else(|| Failed::NotStarted(format!("this agent does not allow {name}")))?;
-        let (path, own): (_, &[&str]) = match (&program.path, &self.supervisor) {
+        let path = match (&program.path, &self.supervisor) {
             (Some(path), _) if !path.is_file() => {
                 return Err(Failed::NotStarted(format!("{name}: there is no file {}", path.display())));
             }
-            (Some(path), _) => (path, &[]),
-            (None, Some(agent)) => (agent, &["aws", "--"]),
+            (Some(path), _) => path,
+            (None, Some(agent)) => agent,
             (None, None) => return Err(Failed::NotStarted(format!("{name}: only a whole agent has its own"))),
         };
         let mut command = match &self.supervisor {
@@ -215,7 +226,11 @@ impl Programs {
                 command
             }
         };
-        command.args(own).args(arguments).env_clear().envs(self.environment()).current_dir("/");
+        command.env_clear().envs(self.environment()).current_dir("/");
+        if program.path.is_none() {
+            command.args([name, "--"]).envs(self.for_built_in.iter().cloned());
+        }
+        command.args(arguments);
         process::describe(&mut command, job);
         command.envs(&program.environment);
         process::run(command, within, keep).await
@@ -250,7 +265,8 @@ pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, words: &[Strin
     let (name, arguments) = words.split_first()?;
     let shown = words::join(words);
     let Some(program) = programs.get(name) else {
-        let path = if name == OWN { String::new() } else { format!(" with `path = \"/usr/bin/{name}\"`") };
+        let is_built_in = BUILT_IN.contains(&name.as_str());
+        let path = if is_built_in { String::new() } else { format!(" with `path = \"/usr/bin/{name}\"`") };
         return Some(format!(
             "this agent does not allow {name}; to allow it, add `[programs.{name}]`{path} to its configuration and restart it \
              (the step runs `{shown}`)"
@@ -258,7 +274,7 @@ pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, words: &[Strin
     };
     let allowed = program.allow.is_empty() || program.allow.iter().any(|pattern| allows(pattern, arguments));
     if allowed && program.path.is_none() {
-        return aws_command::refusal(arguments);
+        return built_in::refusal(name, arguments, &program.environment);
     }
     (!allowed).then(|| {
         let known = program.allow.iter().map(|pattern| format!("{pattern:?}")).collect::<Vec<_>>().join(", ");

@@ -14,6 +14,11 @@ pub(crate) struct Files {
     pub dir: Option<PathBuf>,
 }
 
+/// Whether `name` stays within the directory.
+pub(crate) fn is_file_name(name: &str) -> bool {
+    !name.contains(['/', '\0']) && !name.starts_with('.')
+}
+
 impl Files {
     pub(crate) async fn read(&self, name: &str) -> Result<Vec<u8>, Trouble> {
         let Some(dir) = &self.dir else {
@@ -21,7 +26,7 @@ impl Files {
         };
         // The manifest's validation also refuses this, but it must not be the only protection against paths outside the
         // directory.
-        if name.contains(['/', '\0']) || name.starts_with('.') {
+        if !is_file_name(name) {
             return Err(Trouble::Own(format!("{name:?} is no file name")));
         }
         let path = dir.join(name);

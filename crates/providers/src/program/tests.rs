@@ -31,6 +31,7 @@ impl Host {
                 ..AwsConfig::default()
             },
             supervisor: None,
+            for_built_in: Vec::new(),
             turns: Semaphore::new(CHECKS_AT_ONCE),
         };
         Self { dir: tempfile::tempdir().expect("a directory"), programs }
@@ -260,8 +261,8 @@ fn a_table_that_could_not_be_used_is_refused() {
     assert!(table("/usr/bin/aws", " ", "HOME").is_some_and(|why| why.contains("pattern")));
     assert!(table("/usr/bin/aws", "s3 *", "MESH_KEY").is_some_and(|why| why.contains("MESH_KEY")));
     let without_path = |name: &str| fault(&BTreeMap::from([(name.to_owned(), own())]));
-    assert_eq!(without_path("aws"), None);
-    assert!(without_path("kubectl").is_some_and(|why| why.contains("whole path")));
+    assert!(BUILT_IN.iter().all(|name| without_path(name).is_none()));
+    assert!(without_path("terraform").is_some_and(|why| why.contains("whole path")));
 }
 
 fn own() -> ProgramConfig {

@@ -12,13 +12,13 @@ use mesh_core::manifest::{PostgresInstance, TrafficRecord};
 use mesh_core::survey;
 use mesh_core::time::Timestamp;
 
-/// No agent here runs `aws`.
-mod aws_command {
-    pub fn refusal(_: &[String]) -> Option<String> {
+pub mod aws_events;
+/// No agent here runs a built-in program.
+mod built_in {
+    pub fn refusal(_: &str, _: &[String], _: &std::collections::BTreeMap<String, String>) -> Option<String> {
         None
     }
 }
-pub mod aws_events;
 #[path = "../../../../crates/providers/src/config.rs"]
 mod config;
 #[allow(dead_code)]

@@ -9,13 +9,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::AsyncReadExt;
 use http::HeaderValue;
-use http::header::AUTHORIZATION;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use kube::api::ListParams;
 use kube::core::{ObjectList, Request};
 use kube::{Client, Config, Resource};
+use mesh_core::execute::CallResult;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::failure::Failure;
 use crate::aws::bearer::Bearer;
@@ -85,6 +87,31 @@ impl Api {
             }
         }
         Err(ReadError::Unreadable(format!("{what}: more than {}", found.len())))
+    }
+
+    /// Reads any object or list. `path` may have a query.
+    pub(crate) async fn read(&self, cluster: &str, path: &str, accept: &str) -> Result<Value, ReadError> {
+        let what = format!("{cluster}: get {}", path.split_once('?').map_or(path, |(path, _)| path));
+        let unreadable = |error: &dyn std::error::Error| ReadError::Unreadable(format!("{what}: {error}"));
+        let request = http::Request::get(path).header(ACCEPT, accept).body(Vec::new());
+        let answer = self.send(cluster, request.map_err(|error| unreadable(&error))?).await?;
+        let answer = answer.map_err(|failure| failure.read_error(&what))?;
+        serde_json::from_slice(&answer).map_err(|error| unreadable(&error))
+    }
+
+    /// Sends one merge patch for the object at `path`.
+    pub(crate) async fn merge(&self, cluster: &str, path: &str, patch: &Value) -> CallResult {
+        let what = format!("{cluster}: patch {path}");
+        let request = http::Request::patch(format!("{path}?fieldManager=kubectl"));
+        let request = match request.header(CONTENT_TYPE, "application/merge-patch+json").body(patch.to_string().into()) {
+            Ok(request) => request,
+            Err(error) => return CallResult::Rejected { reason: format!("{what}: {error}") },
+        };
+        match self.send(cluster, request).await {
+            Ok(Ok(_)) => CallResult::Accepted { reference: path.to_owned() },
+            Ok(Err(failure)) => failure.call_result(&what),
+            Err(error) => CallResult::NotApplied { reason: format!("{what}: {}", error.reason()) },
+        }
     }
 
     /// The outer error means that the request could not be attempted; the inner error, that the attempt failed.
