@@ -41,6 +41,17 @@ pub fn needs(manifest: &Manifest, holder: &Holder<'_>) -> Needs {
         let known = match words.as_slice() {
             [] => Some(()),
             ["aws", rest @ ..] => needs.aws(rest, holder),
+            // They call no AWS API. Kubernetes has permissions of its own, but its address comes from EKS.
+            ["curl" | "psql", ..] => Some(()),
+            ["kubectl", ..] => {
+                let cluster = option(&words, "--context").filter(|name| !name.contains(':')).unwrap_or(ANY);
+                needs.allow(
+                    "eks",
+                    &["DescribeCluster"],
+                    [holder.arn_in("eks", holder.region.as_str(), &format!("cluster/{cluster}"))],
+                );
+                Some(())
+            }
             ["meshctl", ..] => needs.meshctl(&words, manifest, holder),
             [..] => None,
         };
@@ -222,6 +233,10 @@ impl Needs {
 
 /// The ARNs that an `aws` command names. `None` if it names no resource, or IAM does not limit the action to them.
 fn resources(prefix: &str, action: &str, words: &[&str], holder: &Holder<'_>) -> Option<Vec<String>> {
+    if action == "GetObject" && words.iter().any(|word| word.starts_with("--copy-source")) {
+        let source = option(words, "--copy-source").filter(|source| !source.starts_with("arn:"))?;
+        return Some(with_objects(source.trim_start_matches('/').split('/').next()?, holder).to_vec());
+    }
     if prefix == "s3" {
         return Some(with_objects(option(words, "--bucket")?, holder).to_vec());
     }
@@ -293,6 +308,20 @@ mod tests {
         );
         assert_eq!(allowed_on(&needed(MIGRATION, "us-west-2"), "dynamodb:CreateBackup"), [""; 0]);
         assert!(needed(MIGRATION, "eu-central-1").actions.is_empty(), "a witness runs no commands");
+    }
+
+    #[test]
+    fn a_copied_object_is_read_in_its_source_and_kubectl_may_find_its_cluster() {
+        let steps = "procedures:\n  own:\n    steps:\n      \
+            - { name: a, run: aws s3api copy-object --copy-source old/k --bucket new --key k, repeatable: true }\n      \
+            - { name: b, check: kubectl --context shop get nodes }\n      \
+            - { name: c, check: 'curl -f https://example.com' }\n";
+        let head = CHECKPOINTS.split("\nprocedures:").next().expect("the example's head");
+        let needs = needed(&format!("{head}\n{steps}"), "us-west-1");
+        assert_eq!(allowed_on(&needs, "s3:GetObject"), ["arn:aws:s3:::old", "arn:aws:s3:::old/*"]);
+        assert_eq!(allowed_on(&needs, "s3:PutObject"), ["arn:aws:s3:::new", "arn:aws:s3:::new/*"]);
+        assert_eq!(allowed_on(&needs, "eks:DescribeCluster"), ["arn:aws:eks:us-west-1:123456789012:cluster/shop"]);
+        assert_eq!(needs.unknown, BTreeSet::new());
     }
 
     #[test]
