@@ -148,7 +148,9 @@ fn checks(import: &Import, pair: &Pair) -> String {
 fn check(watch: &Watch, pair: &Pair) -> String {
     let known = [&pair.standby, &pair.primary].into_iter().find(|region| !region.starts_with('"'));
     let region = watch.region.as_ref().or(known).unwrap_or(&pair.standby);
-    let mut out = format!("  - name: {}{}\n", text::scalar(&text::name(&watch.name, "check")), at(watch.line));
+    let mut out: String =
+        watch.corrected.iter().map(|mistake| text::comment(2, &format!("Corrected: {mistake}."))).collect();
+    out.push_str(&format!("  - name: {}{}\n", text::scalar(&text::name(&watch.name, "check")), at(watch.line)));
     match &watch.measure {
         Measure::Alarm(alarm) => {
             out.push_str(&format!(

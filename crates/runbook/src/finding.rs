@@ -74,6 +74,8 @@ rules! {
     HttpApi "http-api" Error "A command for REST APIs on an HTTP API"
     ThrottlePath "throttle-path" Error "A path that API Gateway's throttling does not have"
     ThrottleBurst "throttle-burst" Warning "A throttle that still lets a burst of requests through"
+    JoinedStatistics "joined-statistics" Error "Statistics of CloudWatch that are separated by commas"
+    EmptyMetric "empty-metric" Error "A query for a metric that AWS does not publish, so that it never shows an error"
     StaleCount "stale-count" Error "A decision rests on ItemCount, which is up to six hours old"
     LagRegion "lag-region" Error "The replication lag of DynamoDB is read in the receiving region, which does not have it"
     SecretInTmp "secret-in-tmp" Error "A secret is written to a directory that everybody can read"

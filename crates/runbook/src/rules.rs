@@ -4,6 +4,7 @@ mod clusters;
 mod commands;
 mod databases;
 mod gateway;
+mod metrics;
 mod order;
 mod tables;
 mod terraform;
@@ -17,7 +18,7 @@ use crate::runbook::Runbook;
 
 type Check = fn(&Runbook<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 27] = [
+const CHECKS: [Check; 29] = [
     commands::refused,
     commands::broken_lines,
     commands::typographic_marks,
@@ -37,6 +38,8 @@ const CHECKS: [Check; 27] = [
     clusters::pods_before_nodes,
     gateway::http_apis,
     gateway::throttles,
+    metrics::joined_statistics,
+    metrics::empty_metrics,
     tables::stale_counts,
     tables::lag_regions,
     tables::legacy_global_tables,

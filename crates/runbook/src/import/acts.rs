@@ -274,11 +274,11 @@ fn of_terraform(step: &Step) -> Act {
     let plain: Vec<&str> =
         step.call.words.iter().skip(1).map(Value::raw).filter(|word| !word.starts_with('-')).collect();
     match plain.as_slice() {
-        ["fmt" | "validate" | "version" | "providers" | "graph" | "console", ..] => Act::Nothing(None),
-        // A plan file: each step plans anew.
-        ["show", _, ..] => Act::Nothing(None),
-        // The workspace stands in each later command.
-        ["workspace", "select" | "show", ..] => Act::Nothing(None),
+        ["fmt" | "validate" | "version" | "providers" | "graph" | "console", ..] => {
+            Act::Nothing(Some("it helps the author of the Terraform code, and changes nothing in AWS"))
+        }
+        ["show", _, ..] => Act::Nothing(Some("a step has no plan file")),
+        ["workspace", "select" | "show", ..] => Act::Nothing(Some("the agents' configuration sets the workspace")),
         ["plan" | "show" | "output" | "state", ..] if !step.has("rm") && !step.has("mv") && !step.has("push") => {
             Act::Look
         }

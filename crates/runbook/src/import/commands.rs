@@ -150,7 +150,10 @@ impl<'a> Commands<'a> {
             && !self.needed.contains(&last)
             && !(step.aws.is_some() && matches!(act, Act::Change(_) | Act::Hand(_)))
         {
-            return nothing;
+            let is_read = step.aws.is_some() || matches!(step.program(), "curl" | "kubectl" | "terraform");
+            // The command in a loop's condition becomes the check of a step that waits.
+            let is_unused = is_read && !place.is_in_loop && self.source.runbook.session.saves.contains_key(&last);
+            return Outcome::Nothing(is_unused.then(|| "no step needs what it prints".to_owned()));
         }
         if let Some(line) = self.other_option(step) {
             return Outcome::Nothing(Some(format!("another way to do what line {line} does")));
@@ -171,7 +174,9 @@ impl<'a> Commands<'a> {
         match act {
             Act::Nothing(why) => Outcome::Nothing(why.map(str::to_owned)),
             // The mesh watches the figure, unless a later command needs it now.
-            Act::Watch if !self.needed.contains(&last) => nothing,
+            Act::Watch if !self.needed.contains(&last) => Outcome::Nothing(
+                (!super::watches::is_watched(step)).then(|| "it shows a figure without a limit to check".to_owned()),
+            ),
             Act::Wait(_) if place.is_in_loop => nothing,
             Act::Wait(seconds) => Outcome::Steps(vec![self.made(step, "", Work::Wait(seconds))]),
             Act::Hand(why) => self.by_hand(step, why),

@@ -105,6 +105,17 @@ pub fn correct(source: &Source<'_>, step: &Step) -> Corrected {
     if corrected.rules.is_empty() {
         mend(aws, &mut corrected);
     }
+    let state = [("get-function", "Configuration.State"), ("get-function-configuration", "State")];
+    if let Some((_, query)) = state.iter().find(|(command, _)| aws.is("lambda", command))
+        && aws.option("query").is_none()
+        && !step.call.place.is_captured
+    {
+        corrected.words.extend(["--query", *query].map(Value::of_text));
+        corrected.notes.push("added: --query, since the function's variables may hold secrets".to_owned());
+    }
+    if aws.is("lambda", "invoke") {
+        corrected.notes.push("this succeeds even if the function fails: add a check of its effect".to_owned());
+    }
     if aws.is("lambda", "invoke")
         && let Some(file) = corrected
             .words

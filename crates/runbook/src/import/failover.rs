@@ -98,7 +98,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
                         continue;
                     }
                     without(run, &printed);
-                    if run.words.is_empty() && made.name != WORKSPACE {
+                    if run.words.is_empty() && made.name != WORKSPACE && !awaits_job(step) {
                         let (why, is_test) = ("it only shows something", run.expect.is_some());
                         if is_test {
                             tests.push((made, why));
@@ -179,6 +179,8 @@ fn replacement(step: &Step) -> Option<Replaced> {
         let is_scaling = step.has("scale") || (step.has("rollout") && step.has("status"));
         return match step.program() {
             "kubectl" if is_scaling => made("capacity", "`kubernetes-scale`"),
+            // The plan waits for nodes and deployments, not for jobs.
+            "kubectl" if awaits_job(step) => None,
             "kubectl" if ["get", "wait", "top", "cluster-info"].iter().any(|word| step.has(word)) => {
                 made("look", "`kubernetes-check`")
             }
@@ -212,6 +214,11 @@ fn replacement(step: &Step) -> Option<Replaced> {
         ("sns", "publish") => made("notice", "`sns-notify`"),
         _ => None,
     }
+}
+
+fn awaits_job(step: &Step) -> bool {
+    let is_job = |word: &Value| matches!(word.raw().split(['/', '.']).next(), Some("job" | "jobs"));
+    step.program() == "kubectl" && step.has("wait") && step.call.words.iter().any(is_job)
 }
 
 /// Does it only ask?

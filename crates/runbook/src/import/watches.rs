@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::chapters::{Chapters, Part};
 use super::names::of_text;
 use super::prose::Phrase;
 use super::regions::Regions;
-use super::{Said, Source};
+use super::{Said, Source, corrections, spell};
 use crate::aws::Aws;
+use crate::finding::Rule;
 use crate::runbook::Step;
 use crate::session::Value;
 
@@ -26,6 +28,8 @@ pub struct Watch {
     /// The region whose CloudWatch is asked.
     pub region: Option<String>,
     pub measure: Measure,
+    /// The mistake of the document that `measure` does not have.
+    pub corrected: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,14 +64,13 @@ pub fn find(source: &Source<'_>, regions: &Regions) -> Vec<Watch> {
     let limits: Vec<(Figure, Option<String>, Limit)> = source.prose.phrases.iter().flat_map(limits).collect();
     let limit = |figure| limits.iter().find(|(of, _, _)| *of == figure).map(|(_, _, limit)| limit.clone());
     let mut found: Vec<Watch> = Vec::new();
-    for step in &source.runbook.steps {
-        let Some(aws) = &step.aws else { continue };
-        let named = match aws.command.as_str() {
-            "describe-alarms" if aws.service == "cloudwatch" => alarms(step, aws),
-            "get-metric-statistics" => metric(step, aws, &limit).into_iter().collect(),
-            _ => Vec::new(),
-        };
-        found.extend(named);
+    let chapters = Chapters::of(source.prose);
+    for step in source.runbook.steps.iter().filter(|step| !matches!(chapters.part(step.call.line), Part::Trouble(_))) {
+        let mistake = corrections::finding(source, step, Rule::EmptyMetric);
+        found.extend(of_step(step, &limit).into_iter().map(|watch| match mistake {
+            Some(mistake) => corrected(watch, &mistake.problem),
+            None => watch,
+        }));
     }
     let mut seen = BTreeSet::new();
     found.retain(|watch| seen.insert(format!("{:?}", watch.measure)));
@@ -83,6 +86,32 @@ pub fn find(source: &Source<'_>, regions: &Regions) -> Vec<Watch> {
     found
 }
 
+/// Whether the command becomes a check.
+pub fn is_watched(step: &Step) -> bool {
+    !of_step(step, &|_| None).is_empty()
+}
+
+fn of_step(step: &Step, limit: &dyn Fn(Figure) -> Option<Limit>) -> Vec<Watch> {
+    let Some(aws) = &step.aws else { return Vec::new() };
+    match aws.command.as_str() {
+        "describe-alarms" if aws.service == "cloudwatch" => alarms(step, aws),
+        "get-metric-statistics" => metric(step, aws, limit).into_iter().collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Replaces a metric that never has data with the one that AWS publishes.
+fn corrected(mut watch: Watch, problem: &str) -> Watch {
+    if let Measure::Metric { metric, dimensions, .. } = &mut watch.measure {
+        dimensions.retain(|dimension| !dimension.starts_with("TableName="));
+        for dimension in dimensions.iter_mut().filter(|dimension| dimension.starts_with("ApiName=")) {
+            *dimension = format!("ApiId={}", spell::blank("id of the API"));
+        }
+        *metric = metric.replace("XXError", "xx");
+    }
+    Watch { corrected: Some(problem.to_owned()), ..watch }
+}
+
 fn alarms(step: &Step, aws: &Aws) -> Vec<Watch> {
     let names = aws.options.get("alarm-names").into_iter().flatten().filter_map(Value::known);
     let watch = |name: &str| Watch {
@@ -90,6 +119,7 @@ fn alarms(step: &Step, aws: &Aws) -> Vec<Watch> {
         line: step.call.line,
         region: step.region().map(str::to_owned),
         measure: Measure::Alarm(name.to_owned()),
+        corrected: None,
     };
     names.map(watch).collect()
 }
@@ -132,6 +162,7 @@ fn metric(step: &Step, aws: &Aws, limit: &dyn Fn(Figure) -> Option<Limit>) -> Op
             divided_by,
             above,
         },
+        corrected: None,
     })
 }
 
@@ -165,6 +196,7 @@ fn unnamed(figure: Figure, statistic: Option<String>, limit: &Limit, regions: &R
             divided_by: None,
             above: Some(limit.clone()),
         },
+        corrected: None,
     }
 }
 

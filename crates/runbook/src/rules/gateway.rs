@@ -9,16 +9,19 @@ const HTTP: [&str; 3] = ["aws_apigatewayv2_api", "AWS::ApiGatewayV2::Api", "aws 
 const REST: [&str; 4] = ["aws_api_gateway_rest_api", "AWS::ApiGateway::RestApi", "get-rest-apis", "create-rest-api"];
 const PATH: &str = "path=/*/*/throttling";
 
-pub fn http_apis(runbook: &Runbook<'_>) -> Vec<Finding> {
+/// The first line that names an HTTP API, if the document has no REST API.
+pub fn http_api_line(runbook: &Runbook<'_>) -> Option<usize> {
     let mentions =
         |marks: &[&str]| runbook.document.lines.iter().position(|line| marks.iter().any(|mark| line.contains(mark)));
-    let (Some(http), None) = (mentions(&HTTP), mentions(&REST)) else { return Vec::new() };
+    mentions(&HTTP).filter(|_| mentions(&REST).is_none()).map(|at| at + 1)
+}
+
+pub fn http_apis(runbook: &Runbook<'_>) -> Vec<Finding> {
+    let Some(http) = http_api_line(runbook) else { return Vec::new() };
     let rest = runbook.steps.iter().filter_map(|step| {
         let aws = step.aws.as_ref().filter(|aws| aws.service == "apigateway" && aws.option("rest-api-id").is_some())?;
-        let problem = format!(
-            "the API of this document is an HTTP API (line {}), and `aws apigateway` is for REST APIs",
-            http + 1
-        );
+        let problem =
+            format!("the API of this document is an HTTP API (line {http}), and `aws apigateway` is for REST APIs");
         let instead = match aws.command.as_str() {
             "update-stage" => {
                 "aws apigatewayv2 update-stage --api-id ID --stage-name NAME --default-route-settings \

@@ -374,3 +374,13 @@ fn a_file_that_the_document_writes_is_put_in_and_another_one_is_a_blank() {
     );
     assert!(shown[1].ends_with("--policy '<content of other.json>'"), "{shown:?}");
 }
+
+#[test]
+fn a_failover_still_waits_for_a_job() {
+    let script = "aws rds promote-read-replica --db-instance-identifier a --region us-west-2\n\
+                  kubectl wait --for=condition=complete job/migrate\n\
+                  kubectl wait --for=condition=Ready nodes --all";
+    let steps = read(script).steps;
+    let [Step { work: Work::Run(run), after: Some("promotion"), .. }] = steps.as_slice() else { panic!("{steps:?}") };
+    assert!(run.check.iter().flatten().any(|word| word == "job/migrate"), "{run:?}");
+}

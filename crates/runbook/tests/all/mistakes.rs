@@ -24,6 +24,11 @@ macro_rules! lag {
         )
     };
 }
+macro_rules! metric {
+    ($rest:expr) => {
+        concat!("aws cloudwatch get-metric-statistics --period 60 --start-time A --end-time B ", $rest)
+    };
+}
 /// A rule, commands with its mistake, and the same without.
 const EXAMPLES: &[(Rule, &str, &str)] = &[
     (Rule::UnknownCommand, "aws rds promote-replica", "aws rds promote-read-replica-db-cluster help"),
@@ -47,6 +52,23 @@ const EXAMPLES: &[(Rule, &str, &str)] = &[
         Rule::BrokenLine,
         "aws ecs describe-tasks --cluster web \\ \n  --tasks 1",
         "aws ecs describe-tasks --cluster web \\\n  --tasks 1",
+    ),
+    (
+        Rule::JoinedStatistics,
+        metric!("--namespace AWS/Lambda --metric-name Duration --statistics Average,Maximum"),
+        metric!("--namespace AWS/Lambda --metric-name Duration --statistics Average Maximum"),
+    ),
+    (
+        Rule::EmptyMetric,
+        metric!("--namespace AWS/DynamoDB --metric-name UserErrors --dimensions Name=TableName,Value=a"),
+        metric!("--namespace AWS/DynamoDB --metric-name UserErrors"),
+    ),
+    (
+        Rule::EmptyMetric,
+        metric!(
+            "--namespace AWS/ApiGateway --metric-name Count --dimensions Name=ApiName,Value=a\naws apigatewayv2 get-apis"
+        ),
+        metric!("--namespace AWS/ApiGateway --metric-name Count --dimensions Name=ApiName,Value=a"),
     ),
     (Rule::TypographicMark, "aws s3 ls \u{2013}-recursive", "aws s3 ls --recursive s3://a # \u{2013} all of it"),
     (
