@@ -11,20 +11,21 @@ use meshctl::output::Output;
 use serde_json::json;
 
 use crate::etcd::{Etcd, Security};
-use crate::procfs::{cpu_seconds, rss_mb, threads};
+use crate::procfs::{anonymous_mb, cpu_seconds, rss_mb, threads};
 use crate::report;
 use crate::site::Site;
 use crate::stats::{median, rounded};
 
 /// Start-up is over: manifests are applied, first probes made.
 const SETTLE: Duration = Duration::from_secs(10);
-const AGENT_MB_GOAL: f64 = 20.0;
-const COORDINATOR_MB_GOAL: f64 = 40.0;
+const AGENT_MB_GOAL: f64 = 12.0;
+const COORDINATOR_MB_GOAL: f64 = 25.0;
 
 #[derive(Debug)]
 struct Weight {
     rss_mb: f64,
     rss_mb_all: Vec<f64>,
+    anonymous_mb: f64,
     cpu_percent: f64,
     threads: usize,
     binary_mb: f64,
@@ -56,9 +57,11 @@ pub async fn run(site: &Site, window: Duration) -> anyhow::Result<()> {
     }
     let weigh = |pids: &[u32], program: &Path| -> anyhow::Result<Weight> {
         let rss = pids.iter().map(|pid| rss_mb(*pid)).collect::<anyhow::Result<Vec<_>>>()?;
+        let anonymous = pids.iter().map(|pid| anonymous_mb(*pid)).collect::<anyhow::Result<Vec<_>>>()?;
         Ok(Weight {
             rss_mb: rss.iter().copied().fold(0.0, f64::max),
             rss_mb_all: rss.iter().map(|mb| rounded(*mb, 1)).collect(),
+            anonymous_mb: anonymous.into_iter().fold(0.0, f64::max),
             cpu_percent: median(pids.iter().filter_map(|pid| spent.get(pid).copied())),
             threads: pids.first().map_or(Ok(0), |pid| threads(*pid))?,
             binary_mb: std::fs::metadata(program)?.len() as f64 / (1024.0 * 1024.0),
@@ -78,6 +81,8 @@ pub async fn run(site: &Site, window: Duration) -> anyhow::Result<()> {
         json!({
             "goal": goal, "all": own.rss_mb_all, "idle_cpu_percent": rounded(own.cpu_percent, 2),
             "threads": own.threads, "binary_mb": rounded(own.binary_mb, 1), "window_s": window.as_secs(),
+            "anonymous_mb": rounded(own.anonymous_mb, 1),
+            "peer_anonymous_mb": peer.as_ref().map(|peer| rounded(peer.anonymous_mb, 1)),
             "skipped": u32::from(peer.is_none()),
             "peer_idle_cpu_percent": peer.as_ref().map(|peer| rounded(peer.cpu_percent, 2)),
             "peer_binary_mb": peer.as_ref().map(|peer| rounded(peer.binary_mb, 1)),

@@ -29,6 +29,11 @@ use clap::{Parser, Subcommand};
 
 use site::Site;
 
+/// musl's own allocator makes all threads wait for one lock.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Longest that one bench may take; what it started ends with it.
 const BENCH_MAX: Duration = Duration::from_secs(900);
 

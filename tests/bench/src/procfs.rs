@@ -4,8 +4,17 @@ use anyhow::Context;
 
 /// `VmRSS` in MB.
 pub fn rss_mb(pid: u32) -> anyhow::Result<f64> {
+    megabytes(pid, "VmRSS:")
+}
+
+/// `RssAnon` in MB: without the pages of the program's file, which processes share and the kernel can drop.
+pub fn anonymous_mb(pid: u32) -> anyhow::Result<f64> {
+    megabytes(pid, "RssAnon:")
+}
+
+fn megabytes(pid: u32, field: &str) -> anyhow::Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).with_context(|| format!("no {field}"))?;
     let kib: f64 = line.trim().trim_end_matches("kB").trim().parse()?;
     Ok(kib / 1024.0)
 }

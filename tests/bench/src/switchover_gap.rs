@@ -22,6 +22,8 @@ use crate::stats::{at_percent, median, rounded};
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 /// In the old region before, in the new one after.
 const WRITES: usize = 50;
+/// Each `protect` restarts a server. A region whose server restarts three times in a row counts as flapping.
+const MOVES_OF_A_MESH: usize = 4;
 /// The goal for the median, by the round trip between all regions. Other distances have no goal.
 const GOAL_MS: [(u64, f64); 2] = [(0, 250.0), (60, 600.0)];
 
@@ -49,7 +51,12 @@ pub fn run(site: &Site, options: &Options) -> anyhow::Result<()> {
         for (name, proxied) in [("switchover_gap", false), ("switchover_gap_proxied", true)] {
             let terms = Fast::default();
             let setting = Setting { round_trips: rtt.round_trips(), automatic: "off", terms, fsync: true, proxied };
-            let (gaps, failed) = moves(site, options, &setting)?;
+            let (mut gaps, mut failed) = (Vec::new(), Vec::new());
+            for done in (0..options.runs).step_by(MOVES_OF_A_MESH) {
+                let (more, failure) = moves(site, options, &setting, options.runs - done)?;
+                gaps.extend(more);
+                failed.extend(failure);
+            }
             let goal = goal.map(|(_, goal)| *goal).filter(|_| !proxied);
             let more = json!({
                 "rtt_ms": rtt.to_string(), "runs": gaps.len(), "failed": failed, "p99": rounded(at_percent(&gaps, 99), 0),
@@ -65,24 +72,21 @@ pub fn run(site: &Site, options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn moves(site: &Site, options: &Options, setting: &Setting) -> anyhow::Result<(Vec<f64>, Vec<String>)> {
+fn moves(site: &Site, options: &Options, setting: &Setting, left: u32) -> anyhow::Result<(Vec<f64>, Option<String>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let orders = Orders::raise(&site.programs, setting).await.map_err(anyhow::Error::msg)?;
-        let (mut gaps, mut failed) = (Vec::new(), Vec::new());
+        let mut gaps = Vec::new();
         let (mut from, mut to) = (PRIMARY, STANDBY);
-        for _ in 0..options.runs {
+        for _ in (0..left).take(MOVES_OF_A_MESH) {
             match one(&orders, (from, to), options.each).await {
                 Ok(gap) => gaps.push(gap),
                 // What follows would start from somewhere else.
-                Err(why) => {
-                    failed.push(why);
-                    break;
-                }
+                Err(why) => return Ok((gaps, Some(why))),
             }
             (from, to) = (to, from);
         }
-        Ok((gaps, failed))
+        Ok((gaps, None))
     })
 }
 

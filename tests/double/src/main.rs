@@ -7,6 +7,11 @@ use mesh_double::{Binding, Running, WorldFile};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
+/// musl's own allocator makes all threads wait for one lock.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// A strict double of the AWS services that a failover needs, for tests and the demo.
 #[derive(Parser)]
 #[command(name = "mesh-double", version)]
