@@ -102,6 +102,8 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::NoteLoss { run, .. } => ("note-loss", format!("{run}/loss")),
         Command::ChangeTarget { run, .. } => ("change-target", format!("{run}/target")),
         Command::Rollout { service, order, .. } => (order.name(), format!("{service}/rollout")),
+        Command::Abort { run, .. } => ("abort", format!("{run}/order")),
+        Command::Retry { run, .. } => ("retry", format!("{run}/order")),
         Command::Revoke { run } => ("revoke", format!("{run}/revoke")),
         Command::ProveClosed { run, .. } => ("prove-closed", format!("{run}/closed")),
         Command::NoteNewer { service, .. } => ("note-newer", format!("{service}/newer")),
@@ -127,8 +129,6 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         | Command::NoteAddress { .. }
         | Command::Pause { .. }
         | Command::Resume { .. }
-        | Command::Abort { .. }
-        | Command::Retry { .. }
         | Command::Approve { .. }
         | Command::EnrollKey { .. }
         | Command::RevokeKey { .. }
@@ -192,6 +192,17 @@ mod tests {
         }
         let steps = (0..100).filter(|step| proposals.begin(&format!("step/{step}"), Mono::ZERO)).count();
         assert_eq!(steps, FLYING_MAX - FLYING_WITH_NOTICES_MAX);
+    }
+
+    #[test]
+    fn a_refused_retry_of_one_run_does_not_delay_the_abort_of_another() {
+        let (run, by) = (|name| RunId::new(name).expect("a name"), || "mesh".to_owned());
+        let retry = subject(&Command::Retry { run: run("maip-g1"), by: by() });
+        let abort = subject(&Command::Abort { run: run("shop-g1"), by: by(), reason: String::new() });
+        let mut proposals = Proposals::default();
+        assert!(proposals.begin(&retry, Mono::ZERO));
+        proposals.record_failure(retry, Mono::ZERO);
+        assert!(proposals.begin(&abort, Mono::ZERO));
     }
 
     #[test]
