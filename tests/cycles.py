@@ -29,8 +29,6 @@ ACCEPTED = {
     ("crates/core", "manifest", "kinds"),
     # An action is a step of some kind, and a kind's module also says which actions move its database.
     ("crates/core", "kinds", "plan"),
-    # The configuration holds the table of each program, and programs get their environment from the configuration.
-    ("crates/providers", "config", "program"),
 }
 
 NOT_CODE = re.compile(r"""//[^\n]*|/\*.*?\*/|\bb?r(#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])'""", re.S)

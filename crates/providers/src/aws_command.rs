@@ -20,6 +20,9 @@ mod shorthand;
 mod value;
 mod wait;
 
+/// Added to the error of a change whose answer was lost.
+pub(crate) const MAY_HAVE_RUN: &str = "it may have been carried out, and was not sent again";
+
 /// Why a command ended without a result.
 #[derive(Debug, PartialEq, Eq)]
 enum Failed {
@@ -46,6 +49,16 @@ impl Failed {
             Self::Service(_) | Self::Bucket { .. } => 254,
             Self::Other(_) => 255,
         }
+    }
+
+    fn may_have_run(mut self) -> Self {
+        let (Self::Usage(reason)
+        | Self::Configuration(reason)
+        | Self::Service(reason)
+        | Self::Bucket { reason, .. }
+        | Self::Other(reason)) = &mut self;
+        *reason = format!("{reason}: {MAY_HAVE_RUN}");
+        self
     }
 
     fn reason(&self) -> &str {

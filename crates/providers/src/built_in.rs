@@ -10,18 +10,15 @@ use std::path::PathBuf;
 
 use mesh_core::words;
 
-use crate::aws_command;
+use crate::aws_command::{self, MAY_HAVE_RUN};
+use crate::config::{CREDENTIALS_DIR, NAMESERVERS};
 use crate::dns::Resolver;
 use crate::probe::files::{Files, is_file_name};
-use crate::program::{CREDENTIALS_DIR, NAMESERVERS};
 
 mod curl;
 mod kubectl;
 mod options;
 mod psql;
-
-/// Added to the error of a change whose answer was lost.
-const MAY_HAVE_RUN: &str = "it may have been carried out, and was not sent again";
 
 type Environment = BTreeMap<String, String>;
 

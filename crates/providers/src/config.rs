@@ -11,12 +11,14 @@ use serde::Deserialize;
 
 use crate::hook::HookConfig;
 use crate::postgres::PostgresConfig;
-use crate::program::ProgramConfig;
 
 /// One AWS call, connection included. RDS and Route 53 answer within one or two seconds when they are well.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// RDS publishes ReplicaLag once a minute.
 pub const CLOUDWATCH_PERIOD_S: u32 = 60;
+/// The variables that pass the agent's `credentials_dir` and `nameservers` to a built-in program.
+pub(crate) const CREDENTIALS_DIR: &str = "MESH_CREDENTIALS_DIR";
+pub(crate) const NAMESERVERS: &str = "MESH_NAMESERVERS";
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -131,6 +133,22 @@ impl AwsConfig {
             period => Err(SetupError::Period(period)),
         }
     }
+}
+
+/// One `[programs.NAME]` table of the agent's configuration.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProgramConfig {
+    /// The executable. `aws`, `curl`, `kubectl` and `psql` need no path, because they are built into the agent.
+    #[serde(default)]
+    pub path: Option<PathBuf>,
+    /// The arguments that it may get, word by word: `*` stands for any text in a word, and as the last word for all that
+    /// follow. Empty: any.
+    #[serde(default)]
+    pub allow: Vec<String>,
+    /// Further variables of its environment.
+    #[serde(default)]
+    pub environment: BTreeMap<String, String>,
 }
 
 #[cfg(test)]

@@ -14,20 +14,17 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::plan::{PROGRAM_LIFETIME, Program};
 use mesh_core::words;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
 use crate::built_in;
-use crate::config::{AwsConfig, ProvidersConfig};
+pub use crate::config::ProgramConfig;
+use crate::config::{AwsConfig, CREDENTIALS_DIR, NAMESERVERS, ProvidersConfig};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
 /// The programs that are built into the agent.
 const BUILT_IN: [&str; 4] = ["aws", "curl", "kubectl", "psql"];
-/// The variables that pass the agent's `credentials_dir` and `nameservers` to a built-in program.
-pub(crate) const CREDENTIALS_DIR: &str = "MESH_CREDENTIALS_DIR";
-pub(crate) const NAMESERVERS: &str = "MESH_NAMESERVERS";
 /// Programs of one agent, patterns of one program, and its variables.
 const PROGRAMS_MAX: usize = 32;
 const PATTERNS_MAX: usize = 64;
@@ -59,22 +56,6 @@ const CREDENTIALS: &[&str] = &[
     "AWS_CA_BUNDLE",
     "HOME",
 ];
-
-/// One `[programs.NAME]` table of the agent's configuration.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ProgramConfig {
-    /// The executable. `aws`, `curl`, `kubectl` and `psql` need no path, because they are built into the agent.
-    #[serde(default)]
-    pub path: Option<PathBuf>,
-    /// The arguments that it may get, word by word: `*` stands for any text in a word, and as the last word for all that
-    /// follow. Empty: any.
-    #[serde(default)]
-    pub allow: Vec<String>,
-    /// Further variables of its environment.
-    #[serde(default)]
-    pub environment: BTreeMap<String, String>,
-}
 
 /// Validates the programs' configuration, and returns the first problem.
 pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {

@@ -17,7 +17,16 @@ const READS: [&str; 7] = ["Describe", "Get", "List", "Head", "Query", "Scan", "B
 
 pub(super) async fn send(plain: &Plain, operation: &str, input: &Value) -> Result<Answer, Failed> {
     let answer = attempts(plain, operation, input).await;
-    answer.map_err(|error| described(operation, &error))
+    answer.map_err(|error| {
+        let failed = described(operation, &error);
+        let is_unknown = matches!(call_failure(plain.codes, operation, &error), CallResult::Unknown { .. });
+        let was_redirected = matches!(failed, Failed::Bucket { .. });
+        if is_unknown && !is_read(operation) && !was_redirected { failed.may_have_run() } else { failed }
+    })
+}
+
+fn is_read(operation: &str) -> bool {
+    READS.iter().any(|read| operation.starts_with(read))
 }
 
 /// A change is sent again only if it certainly was not applied.
@@ -29,7 +38,7 @@ pub(super) async fn attempts(plain: &Plain, operation: &str, input: &Value) -> R
             Err(error) => error,
         };
         let nothing_happened = matches!(call_failure(plain.codes, operation, &error), CallResult::NotApplied { .. });
-        let reads = READS.iter().any(|read| operation.starts_with(read)) && is_unreachable(plain.codes, &error);
+        let reads = is_read(operation) && is_unreachable(plain.codes, &error);
         // The SDK has already retried to load the credentials.
         if attempt >= ATTEMPTS_MAX || is_without_credentials(&error) || !(nothing_happened || reads) {
             return Err(error);
