@@ -75,3 +75,21 @@ def test_a_replica_does_not_replace_a_secret(east, west):
     status = lambda: east.describe_secret(SecretId="db")["ReplicationStatus"][0]
     assert "already exists" in eventually(lambda: status()["Status"] == "Failed" and status()["StatusMessage"], "it fails")
     assert value(west)[0] == "its own"
+
+
+def test_a_deleted_secret_is_described_but_neither_listed_nor_read_until_it_is_restored(east):
+    east.create_secret(Name="db", SecretString="one", Tags=[{"Key": "a", "Value": "1"}, {"Key": "b", "Value": "1"}])
+    east.tag_resource(SecretId="db", Tags=[{"Key": "b", "Value": "2"}])
+    with refused("InvalidParameterException", 400):
+        east.delete_secret(SecretId="db", RecoveryWindowInDays=1)
+    ends = east.delete_secret(SecretId="db", RecoveryWindowInDays=7)["DeletionDate"]
+    described = east.describe_secret(SecretId="db")
+    assert (ends - described["DeletedDate"]).days == 7
+    assert described["Tags"] == [{"Key": "a", "Value": "1"}, {"Key": "b", "Value": "2"}]
+    assert east.list_secrets()["SecretList"] == []
+    with refused("InvalidRequestException", 400):
+        value(east)
+    with refused("InvalidRequestException", 400):
+        east.create_secret(Name="db", SecretString="new")
+    east.restore_secret(SecretId="db")
+    assert value(east)[0] == "one"

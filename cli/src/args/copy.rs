@@ -22,7 +22,8 @@ pub enum CopyCommand {
     Bucket(CopyBucket),
     /// Copy secrets. Their values are never written to disk or shown.
     ///
-    /// Creates secrets that the target does not have. Run the command again after a rotation.
+    /// Creates secrets that the target does not have. If the source no longer has one that this command created,
+    /// schedules its deletion in 30 days. Run the command again after a rotation.
     Secrets(CopySecrets),
     /// Compare source and target, and list the differences. Exit code 1 if there are any.
     Verify {
@@ -113,6 +114,10 @@ pub struct CopyBucket {
     /// With --follow: the time between two comparisons of the whole bucket.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = lasting)]
     pub every: Duration,
+    /// Both buckets are equal now: objects of the same size count as copied, unless S3 shows that they differ. Start
+    /// this before the first write in a new region, and you can return without loss.
+    #[arg(long, conflicts_with = "keep_existing")]
+    pub only_changes: bool,
     /// Allow a target that has other objects with the same keys. They stay as they are.
     #[arg(long)]
     pub keep_existing: bool,

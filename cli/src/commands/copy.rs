@@ -81,6 +81,7 @@ async fn copy_bucket(context: &Context, args: &CopyBucket) -> Outcome {
         kms_key: args.kms_key.clone(),
         part_bytes: args.part_size * MIB,
         keep_existing: args.keep_existing,
+        only_changes: args.only_changes,
         follow: args.follow.then_some(args.every),
         ..bucket_options(&args.bucket)?
     };
@@ -110,6 +111,7 @@ fn bucket_options(args: &Bucket) -> Result<bucket::Options, Failure> {
         kms_key: None,
         part_bytes: 0,
         keep_existing: false,
+        only_changes: false,
         follow: None,
         home: home(args.state.clone(), &place)?,
     })

@@ -130,6 +130,10 @@ pub fn secrets(outcomes: &[Outcome], paint: Paint) -> String {
             Fate::Empty => "has no value in the source",
             Fate::Managed => "left out: it is managed by another AWS service",
             Fate::Deleted => "waits for its deletion: aws secretsmanager restore-secret",
+            Fate::Removed => "deleted, as in the source; aws secretsmanager restore-secret undoes this for 30 days",
+            Fate::Surplus => "is still there, but deleted in the source",
+            Fate::Changed => "stays: it is deleted in the source, but somebody has changed it here. Delete it yourself",
+            Fate::Orphaned => "stays: the source has no such secrets at all. Delete it yourself if it is not needed",
         };
         table.row(vec![name.clone(), said.to_owned()]);
     }

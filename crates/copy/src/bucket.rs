@@ -45,6 +45,8 @@ pub struct Options {
     pub part_bytes: u64,
     /// Objects that the target has already stay as they are, and are no error.
     pub keep_existing: bool,
+    /// Both buckets are equal when the copy begins, also where their ETags differ.
+    pub only_changes: bool,
     /// Goes on until it is stopped, with so long between two passes.
     pub follow: Option<Duration>,
     pub home: PathBuf,

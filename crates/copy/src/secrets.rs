@@ -1,4 +1,7 @@
 //! Secrets, copied without a note on disk: each copy has the version id of its source, which tells whether there is anything to do.
+//!
+//! A secret that the copy creates gets a tag with the source's region and the copied version. Only such a secret is ever deleted,
+//! and only while it has that version.
 
 use std::time::Duration;
 
@@ -49,14 +52,28 @@ pub enum Fate {
     Managed,
     /// In the target it waits for its deletion, and takes no value.
     Deleted,
+    /// It was deleted in the source, and its copy now waits for its deletion too.
+    Removed,
+    /// It was deleted in the source, and its copy is still there.
+    Surplus,
+    /// It was deleted in the source, and its copy stays: somebody has changed it.
+    Changed,
+    /// The source has no secrets at all, as after its clean-up. The copy stays: it may be the only one.
+    Orphaned,
 }
 
 impl Fate {
     /// Does the target have what it should have?
     pub fn is_good(self) -> bool {
         match self {
-            Self::Created | Self::Updated | Self::Replica | Self::Equal | Self::Empty | Self::Managed => true,
-            Self::Differs | Self::Missing | Self::Deleted => false,
+            Self::Created
+            | Self::Updated
+            | Self::Replica
+            | Self::Equal
+            | Self::Empty
+            | Self::Managed
+            | Self::Removed => true,
+            Self::Differs | Self::Missing | Self::Deleted | Self::Surplus | Self::Changed | Self::Orphaned => false,
         }
     }
 }
@@ -73,16 +90,26 @@ struct Run<'a> {
     target: Secrets,
 }
 
-/// Every secret of the source that fits, by name. What was copied before is not opened again.
+/// Every secret of the source that fits, by name, then the copies of deleted ones. What was copied before is not opened again.
 pub async fn copy(options: &Options) -> Result<Vec<Outcome>, CopyError> {
     let run = Run::new(options).await?;
-    run.each(async |secret| run.bring(secret).await).await
+    let mut outcomes = run.each(async |secret| run.bring(secret).await).await?;
+    for Outcome { name, mut fate } in run.left_over(&outcomes).await? {
+        if fate == Fate::Surplus {
+            run.target.delete(&name).await?;
+            fate = Fate::Removed;
+        }
+        outcomes.push(Outcome { name, fate });
+    }
+    Ok(outcomes)
 }
 
 /// The same without a change.
 pub async fn verify(options: &Options) -> Result<Vec<Outcome>, CopyError> {
     let run = Run::new(options).await?;
-    run.each(async |secret| run.look(secret).await.map(|(fate, _)| fate)).await
+    let mut outcomes = run.each(async |secret| run.look(secret).await.map(|(fate, _)| fate)).await?;
+    outcomes.extend(run.left_over(&outcomes).await?);
+    Ok(outcomes)
 }
 
 impl<'a> Run<'a> {
@@ -99,13 +126,39 @@ impl<'a> Run<'a> {
     async fn each(&self, work: impl AsyncFn(&Secret) -> Result<Fate, CopyError>) -> Result<Vec<Outcome>, CopyError> {
         let (secrets, work) = (self.source.list(&self.options.prefix).await?, &work);
         let fates = stream::iter(&secrets).map(|secret| async move {
-            let fate = work(secret).await?;
-            Ok(Outcome { name: secret.name.clone(), fate })
+            match work(secret).await {
+                // It was deleted since the listing.
+                Err(CopyError::Call(error)) if self.source.is_gone(&secret.name, &error).await? => Ok(None),
+                fate => fate.map(|fate| Some(Outcome { name: secret.name.clone(), fate })),
+            }
         });
-        fates.buffered(COPIERS).try_collect().await
+        let outcomes: Vec<Option<Outcome>> = fates.buffered(COPIERS).try_collect().await?;
+        Ok(outcomes.into_iter().flatten().collect())
     }
 
-    /// How the secret is now, and whether it may be given the source's value.
+    /// The copies of secrets that the source no longer has. `in_source` is sorted by name.
+    async fn left_over(&self, in_source: &[Outcome]) -> Result<Vec<Outcome>, CopyError> {
+        let Options { from, to, prefix, .. } = self.options;
+        let is_copy =
+            |secret: &Secret| secret.is_copy_from(from) && !secret.is_replica_in(to) && secret.deleted_date.is_none();
+        let mut left = Vec::new();
+        for Secret { name, .. } in self.target.list(prefix).await?.into_iter().filter(is_copy) {
+            // A listing can be five minutes old (ListSecrets), so both sides are asked about the secret itself.
+            if in_source.binary_search_by(|one| one.name.cmp(&name)).is_ok() || !self.source.lacks(&name).await? {
+                continue;
+            }
+            let Some(there) = self.target.describe(&name).await?.filter(is_copy) else { continue };
+            let fate = match (in_source.is_empty(), there.is_as_copied_from(from)) {
+                (true, _) => Fate::Orphaned,
+                (false, true) => Fate::Surplus,
+                (false, false) => Fate::Changed,
+            };
+            left.push(Outcome { name, fate });
+        }
+        Ok(left)
+    }
+
+    /// How the secret is now, and whether the copy may write to it.
     async fn look(&self, secret: &Secret) -> Result<(Fate, bool), CopyError> {
         if secret.owning_service.is_some() {
             return Ok((Fate::Managed, false));
@@ -115,11 +168,13 @@ impl<'a> Run<'a> {
         if there.deleted_date.is_some() {
             return Ok((Fate::Deleted, false));
         }
-        if there.primary_region.as_deref().is_some_and(|region| region != self.target.region().as_str()) {
+        if there.is_replica_in(self.target.region()) {
             return Ok((Fate::Replica, false));
         }
+        let from = &self.options.from;
         if there.current() == Some(current) {
-            return Ok((Fate::Equal, false));
+            // A killed copy may have written the value and not yet the tag.
+            return Ok((Fate::Equal, there.is_copy_from(from) && !there.is_as_copied_from(from)));
         }
         let Some(held) = there.current() else { return Ok((Fate::Differs, true)) };
         let (one, other) = tokio::try_join!(self.source.open(&secret.name), self.target.open(&secret.name))?;
@@ -127,7 +182,7 @@ impl<'a> Run<'a> {
             return Ok((Fate::Equal, false));
         }
         // A version that the source had before was copied from there.
-        let is_older = secret.version_ids_to_stages.contains_key(held);
+        let is_older = secret.version_ids_to_stages.contains_key(held) || there.is_as_copied_from(from);
         let may_replace = self.options.replace || is_older || self.source.has_version(&secret.name, held).await?;
         Ok((Fate::Differs, may_replace))
     }
@@ -138,7 +193,11 @@ impl<'a> Run<'a> {
         if !is_open {
             return Ok(fate);
         }
-        let key = self.options.kms_key.as_deref();
+        let (from, key) = (&self.options.from, self.options.kms_key.as_deref());
+        if let Some(version) = secret.current().filter(|_| fate == Fate::Equal) {
+            self.target.mark(name, from, version).await?;
+            return Ok(fate);
+        }
         if fate != Fate::Missing {
             let value = self.source.open(name).await?;
             let version = value.version()?;
@@ -147,10 +206,13 @@ impl<'a> Run<'a> {
             if let Some(other) = there.as_ref().and_then(Secret::current).filter(|current| **current != version) {
                 self.target.promote(name, &version, other).await?;
             }
+            if there.is_some_and(|there| there.is_copy_from(from)) {
+                self.target.mark(name, from, &version).await?;
+            }
             return Ok(Fate::Updated);
         }
         if !self.options.replicate {
-            self.target.create(secret, &self.source.open(name).await?, key).await?;
+            self.target.create((from, secret), &self.source.open(name).await?, key).await?;
             return Ok(Fate::Created);
         }
         self.source.replicate(name, &self.options.to, key).await?;

@@ -1,5 +1,5 @@
-//! Secrets Manager: secrets with versions and staging labels, and replicas in other regions. Rotation and deletion are not
-//! modelled.
+//! Secrets Manager: secrets with versions and staging labels, and replicas in other regions. Rotation is not modelled, and
+//! the recovery window of a deleted secret never ends.
 
 pub mod replica;
 
@@ -14,6 +14,8 @@ const CURRENT: &str = "AWSCURRENT";
 const PREVIOUS: &str = "AWSPREVIOUS";
 const TOKEN_LENGTHS: std::ops::RangeInclusive<usize> = 32..=64;
 const PAGE_MAX: usize = 100;
+const RECOVERY_DAYS: std::ops::RangeInclusive<i64> = 7..=30;
+const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// Region and name.
 pub type SecretKey = (String, String);
@@ -28,6 +30,8 @@ pub struct Secret {
     /// What AWS appends to the name in the ARN.
     suffix: String,
     created_ms: u64,
+    /// When its deletion was scheduled.
+    deleted_ms: Option<u64>,
     description: Option<String>,
     kms_key: Option<String>,
     tags: Option<Node>,
@@ -49,6 +53,9 @@ pub fn call(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         "UpdateSecretVersionStage" => promote(world, region, input),
         "GetSecretValue" => value(world, region, input),
         "DescribeSecret" => describe(world, region, input),
+        "TagResource" => tag(world, region, input),
+        "DeleteSecret" => delete(world, region, input),
+        "RestoreSecret" => restore(world, region, input),
         "ListSecrets" => list(world, region, input),
         "ReplicateSecretToRegions" => replica::add(world, region, input),
         "StopReplicationToReplica" => replica::stop(world, region, input),
@@ -81,6 +88,13 @@ fn secret<'a>(world: &'a mut World, key: &SecretKey) -> Result<&'a mut Secret, A
     found.ok_or_else(|| ApiError::bad("ResourceNotFoundException", "Secrets Manager can't find the specified secret."))
 }
 
+/// One that does not wait for its deletion.
+fn living<'a>(world: &'a mut World, key: &SecretKey) -> Result<&'a mut Secret, ApiError> {
+    let found = secret(world, key)?;
+    let text = "You can't perform this operation on the secret because it was marked for deletion.";
+    if found.deleted_ms.is_some() { Err(ApiError::bad("InvalidRequestException", text)) } else { Ok(found) }
+}
+
 fn arn(world: &World, (region, name): &SecretKey, secret: &Secret) -> String {
     format!("arn:aws:secretsmanager:{region}:{}:secret:{name}-{}", world.account, secret.suffix)
 }
@@ -111,6 +125,11 @@ fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErro
     let given = given(input)?;
     let version = given.map(|value| Ok::<_, ApiError>((token(input)?, value))).transpose()?;
     if let Some(there) = world.secretsmanager.secrets.get(&key) {
+        if there.deleted_ms.is_some() {
+            let text =
+                "You can't create this secret because a secret with this name is already scheduled for deletion.";
+            return Err(ApiError::bad("InvalidRequestException", text));
+        }
         let is_repeated = version.as_ref().is_some_and(|(id, value)| there.versions.get(id) == Some(value));
         if !is_repeated {
             let text = format!("The operation failed because the secret {} already exists.", key.1);
@@ -120,6 +139,7 @@ fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErro
         let made = Secret {
             suffix: world.random_id(6),
             created_ms: world.now_ms,
+            deleted_ms: None,
             description: input.str("Description"),
             kms_key,
             tags: input.get("Tags").cloned(),
@@ -144,7 +164,7 @@ fn put(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> 
     let key = key(world, region, input)?;
     let id = token(input)?;
     let value = given(input)?.ok_or_else(|| invalid("You must provide either SecretString or SecretBinary."))?;
-    let found = secret(world, &key)?;
+    let found = living(world, &key)?;
     if found.primary_region != region {
         return Err(ApiError::bad("InvalidRequestException", "You can't modify a replica secret. Modify the primary."));
     }
@@ -177,7 +197,7 @@ fn promote(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErr
     }
     let key = key(world, region, input)?;
     let (to, from) = (input.str("MoveToVersionId").unwrap_or_default(), input.str("RemoveFromVersionId"));
-    let found = secret(world, &key)?;
+    let found = living(world, &key)?;
     if found.stages.get(CURRENT) != from.as_ref() {
         return Err(invalid(
             "The staging label AWSCURRENT is attached to another version: name that in RemoveFromVersionId.",
@@ -197,7 +217,7 @@ fn promote(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiErr
 fn value(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
     allow(input, &["SecretId", "VersionId"])?;
     let key = key(world, region, input)?;
-    let found = secret(world, &key)?.clone();
+    let found = living(world, &key)?.clone();
     let wanted = input.str("VersionId").or_else(|| found.stages.get(CURRENT).cloned());
     let version = wanted.and_then(|id| found.versions.get(&id).map(|value| (id, value)));
     let none = "Secrets Manager can't find the specified secret value.";
@@ -205,6 +225,39 @@ fn value(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError
     let stages = found.stages.iter().filter(|(_, of)| **of == id).map(|(stage, _)| stage);
     let node = Node::map().with("ARN", arn(world, &key, &found)).with("Name", &key.1).with("VersionId", &id);
     Ok(node.with(member, text).with("VersionStages", Node::texts("member", stages)))
+}
+
+fn tag(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
+    allow(input, &["SecretId", "Tags"])?;
+    let key = key(world, region, input)?;
+    let found = living(world, &key)?;
+    let before = Node::map().with_some("Tags", found.tags.clone());
+    let all = before.list("Tags").into_iter().chain(input.list("Tags"));
+    let tags: BTreeMap<Option<String>, Node> = all.map(|tag| (tag.str("Key"), tag.clone())).collect();
+    found.tags = Some(Node::List("member", tags.into_values().collect()));
+    Ok(Node::map())
+}
+
+fn delete(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
+    allow(input, &["SecretId", "RecoveryWindowInDays"])?;
+    let days = input.int("RecoveryWindowInDays")?.unwrap_or(*RECOVERY_DAYS.end());
+    if !RECOVERY_DAYS.contains(&days) {
+        return Err(invalid("The RecoveryWindowInDays value must be between 7 and 30 days (inclusive)."));
+    }
+    let (key, now_ms) = (key(world, region, input)?, world.now_ms);
+    let found = living(world, &key)?;
+    if found.primary_region != region || !found.replicas.is_empty() {
+        return Err(ApiError::unsupported("the deletion of a replicated secret"));
+    }
+    found.deleted_ms = Some(now_ms);
+    Ok(answer(world, &key)?.with("DeletionDate", Node::Time(now_ms + days.unsigned_abs() * DAY_MS)))
+}
+
+fn restore(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
+    allow(input, &["SecretId"])?;
+    let key = key(world, region, input)?;
+    secret(world, &key)?.deleted_ms = None;
+    answer(world, &key)
 }
 
 fn describe(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiError> {
@@ -226,6 +279,7 @@ fn render(world: &World, key: &SecretKey, secret: &Secret, versions: &str) -> No
         .with_some("Tags", secret.tags.clone())
         .with(versions, Node::Map(stages))
         .with("CreatedDate", Node::Time(secret.created_ms))
+        .with_some("DeletedDate", secret.deleted_ms.map(Node::Time))
         .with("PrimaryRegion", &secret.primary_region)
         .with_some("ReplicationStatus", replica::status(secret))
 }
@@ -242,6 +296,7 @@ fn list(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
     let fits = |name: &String| prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix));
     let after = input.str("NextToken").unwrap_or_default();
     let own = world.secretsmanager.secrets.iter().filter(|((of, name), _)| of == region && fits(name) && *name > after);
+    let own = own.filter(|(_, secret)| secret.deleted_ms.is_none());
     let size = input.int("MaxResults")?.and_then(|size| usize::try_from(size).ok()).unwrap_or(PAGE_MAX).min(PAGE_MAX);
     let found: Vec<_> = own.take(size + 1).collect();
     let more = found.get(size.saturating_sub(1)).filter(|_| found.len() > size).map(|((_, name), _)| name);

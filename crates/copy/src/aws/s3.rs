@@ -105,13 +105,17 @@ impl Bucket {
 
     /// Up to a thousand keys after this one, in the order of their bytes; and whether there are no more. Never none if there are.
     pub async fn list(&self, prefix: &str, after: &str) -> Result<(Vec<(String, Object)>, bool), CallError> {
+        self.page(prefix, after, "").await
+    }
+
+    async fn page(&self, prefix: &str, after: &str, more: &str) -> Result<(Vec<(String, Object)>, bool), CallError> {
         let action = "s3:ListBucket";
         let encoded = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string();
         let (prefix, after) = (encoded(prefix), encoded(after));
         let path = if self.path.is_empty() { "/" } else { &self.path };
         let mut begin = format!("&start-after={after}");
         loop {
-            let target = format!("{path}?encoding-type=url&list-type=2&prefix={prefix}{begin}");
+            let target = format!("{path}?encoding-type=url&list-type=2{more}&prefix={prefix}{begin}");
             let answer = self.service.call(&request(action, "GET", target, Headers::new())).await?;
             let unreadable = || CallError::Unreadable { action, reason: "the listing cannot be read".to_owned() };
             let root = xml::parse(&answer.body).ok_or_else(unreadable)?;
@@ -125,6 +129,13 @@ impl Bucket {
             let token = root.text_of("NextContinuationToken").ok_or_else(unreadable)?;
             begin = format!("&continuation-token={}", encoded(token));
         }
+    }
+
+    /// One object as a listing shows it now. None: there is no such object.
+    pub async fn listed(&self, key: &str) -> Result<Option<Object>, CallError> {
+        // A key is the first of those that begin with it.
+        let (first, _) = self.page(key, "", "&max-keys=1").await?;
+        Ok(first.into_iter().find(|(found, _)| found == key).map(|(_, object)| object))
     }
 
     /// With its checksums, if it has any. None: there is no such object.

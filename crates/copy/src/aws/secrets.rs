@@ -16,6 +16,12 @@ const PROTOCOL: &str = "1.1";
 /// An account has 500,000 secrets at most, and each page names a hundred.
 const PAGES_MAX: usize = 5001;
 const CURRENT: &str = "AWSCURRENT";
+/// The tag of a secret that a copy has created. Its value is a [`mark`].
+const MARK: &str = "mesh:copied-from";
+/// A secret takes no more.
+const TAGS_MAX: usize = 50;
+/// The longest time for which AWS can restore a deleted secret.
+const RECOVERY_DAYS: u32 = 30;
 
 #[derive(Clone)]
 pub(crate) struct Secrets {
@@ -69,6 +75,33 @@ impl Secret {
         let has = |stages: &Vec<String>| stages.iter().any(|stage| stage == CURRENT);
         self.version_ids_to_stages.iter().find(|(_, stages)| has(stages)).map(|(id, _)| id)
     }
+
+    fn mark(&self) -> Option<&str> {
+        self.tags.iter().find(|tag| is_mark(tag))?.get("Value")?.as_str()
+    }
+
+    /// Has a copy from this region created it?
+    pub fn is_copy_from(&self, region: &RegionId) -> bool {
+        self.mark().and_then(|mark| mark.split_once(' ')).is_some_and(|(from, _)| from == region.as_str())
+    }
+
+    /// Has a copy from this region created it, and written its current value?
+    pub fn is_as_copied_from(&self, region: &RegionId) -> bool {
+        self.current().is_some_and(|version| self.mark() == Some(&mark(region, version)))
+    }
+
+    pub fn is_replica_in(&self, region: &RegionId) -> bool {
+        self.primary_region.as_deref().is_some_and(|primary| primary != region.as_str())
+    }
+}
+
+/// The source's region and the version that was copied last, in the characters that a tag may have.
+fn mark(from: &RegionId, version: &str) -> String {
+    format!("{from} {}", version.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "_"))
+}
+
+fn is_mark(tag: &Value) -> bool {
+    tag.get("Key").is_some_and(|key| key == MARK)
 }
 
 impl Opened {
@@ -157,14 +190,21 @@ impl Secrets {
 
     /// Under the same version id as in the source, so that a repetition changes nothing, and the two can be compared without
     /// their values.
-    pub async fn create(&self, secret: &Secret, value: &Opened, key: Option<&str>) -> Result<(), CallError> {
+    pub async fn create(
+        &self,
+        (from, secret): (&RegionId, &Secret),
+        value: &Opened,
+        key: Option<&str>,
+    ) -> Result<(), CallError> {
         let mut members = vec![("Name", json!(secret.name))];
         let description = secret.description.as_ref().filter(|text| !text.is_empty());
         members.extend(description.map(|text| ("Description", json!(text))));
         members.extend(key.map(|key| ("KmsKeyId", json!(key))));
-        if !secret.tags.is_empty() {
-            members.push(("Tags", json!(secret.tags)));
+        let mut tags: Vec<Value> = secret.tags.iter().filter(|tag| !is_mark(tag)).cloned().collect();
+        if tags.len() < TAGS_MAX {
+            tags.push(json!({ "Key": MARK, "Value": mark(from, &value.version()?) }));
         }
+        members.push(("Tags", json!(tags)));
         self.call("secretsmanager:CreateSecret", sealed(&members, value)?).await.map(drop)
     }
 
@@ -179,6 +219,33 @@ impl Secrets {
             "SecretId": name, "VersionStage": CURRENT, "MoveToVersionId": version, "RemoveFromVersionId": instead_of,
         });
         self.call("secretsmanager:UpdateSecretVersionStage", input.to_string().into()).await.map(drop)
+    }
+
+    /// Notes on a secret that a copy has created which version it has copied last.
+    pub async fn mark(&self, name: &str, from: &RegionId, version: &str) -> Result<(), CallError> {
+        let input = json!({ "SecretId": name, "Tags": [{ "Key": MARK, "Value": mark(from, version) }] });
+        self.call("secretsmanager:TagResource", input.to_string().into()).await.map(drop)
+    }
+
+    /// Schedules the deletion. Nobody can read the secret from now on, but it can be restored.
+    pub async fn delete(&self, name: &str) -> Result<(), CallError> {
+        let input = json!({ "SecretId": name, "RecoveryWindowInDays": RECOVERY_DAYS });
+        match self.call("secretsmanager:DeleteSecret", input.to_string().into()).await {
+            // An earlier attempt may have done it.
+            Err(error) if self.is_gone(name, &error).await? => Ok(()),
+            answered => answered.map(drop),
+        }
+    }
+
+    /// Did a call about this secret fail because the secret is deleted?
+    pub async fn is_gone(&self, name: &str, error: &CallError) -> Result<bool, CallError> {
+        let may_be = error.is("InvalidRequestException") || error.is("ResourceNotFoundException");
+        Ok(may_be && self.lacks(name).await?)
+    }
+
+    /// True also while the secret waits for its deletion.
+    pub async fn lacks(&self, name: &str) -> Result<bool, CallError> {
+        Ok(self.describe(name).await?.is_none_or(|secret| secret.deleted_date.is_some()))
     }
 
     /// AWS copies the secret itself, and keeps the replica as it is here.

@@ -22,7 +22,7 @@ const NO_UPLOAD: &str = "NoSuchUpload";
 
 pub(super) enum Brought {
     Copied(Copied),
-    /// It has changed meanwhile: the next pass sees how it is.
+    /// It has changed meanwhile: it must be listed again.
     Later,
     Failed(String),
 }
@@ -38,7 +38,7 @@ impl Run<'_> {
             Ok(etag) => return Ok(Brought::Copied(copied(etag))),
             Err(error) => error,
         };
-        if is_doubtful && (error.is("PreconditionFailed") || error.is(NO_UPLOAD)) {
+        if is_doubtful && CHANGED.contains(&error.code()) {
             // An earlier attempt got no answer. If it has written, the target no longer holds what this one expected.
             let held = self.target.head(key).await?.and_then(|answer| answer.header("etag").map(str::to_owned));
             let expected = match over {

@@ -6,15 +6,19 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::bring::Brought;
 use super::notes::{Reader, Writer};
+use super::verify::{Verdict, contents};
 use super::{Run, Under, lock, note};
 use crate::error::CopyError;
 use crate::plan::merge::{Merge, Step, Which};
-use crate::plan::object::{Begun, Conflict, Copied, Deed, Known};
+use crate::plan::object::{Begun, Conflict, Copied, Deed, Known, Object};
 
 /// Keys that are under way between two notes.
 const CHUNK: usize = 1000;
 /// Objects that are copied side by side.
 const COPIERS: usize = 64;
+/// How often an object that changed on its way is listed and copied again at once. In a busy bucket, some object has always
+/// changed since its page was listed.
+const LOOKS_MAX: usize = 8;
 /// S3 dates objects in whole seconds.
 const SECOND_MS: u64 = 1000;
 
@@ -24,6 +28,16 @@ struct Lists {
     source_after: String,
     target_after: String,
     copied: Reader,
+}
+
+/// What became of a key.
+struct Done {
+    key: String,
+    is_in_source: bool,
+    /// What the next list says of it.
+    copied: Option<Copied>,
+    /// It changed on its way, and is not in the target yet.
+    is_later: bool,
 }
 
 impl Run<'_> {
@@ -77,8 +91,9 @@ impl Run<'_> {
                 self.state().pass = Some(under.clone());
                 self.save()?;
             }
-            let done = stream::iter(deeds).map(|deed| self.carry_out(deed)).buffered(COPIERS);
-            for (key, is_in_source, copied, is_later) in done.try_collect::<Vec<_>>().await? {
+            let mut done = self.carry_out_all(deeds).await?;
+            self.catch_up(&mut done, &mut under).await?;
+            for Done { key, is_in_source, copied, is_later } in done {
                 if let Some(copied) = copied {
                     notes.add(&key, &copied)?;
                 }
@@ -145,11 +160,52 @@ impl Run<'_> {
         Ok(chunk)
     }
 
-    /// Returns the key, whether the source has it, what the next list says of it, and whether the next pass must look at it.
-    async fn carry_out(
-        &self,
-        (key, known, deed): (String, Known, Deed),
-    ) -> Result<(String, bool, Option<Copied>, bool), CopyError> {
+    /// Tries again the keys of a chunk that changed on their way, each as it is now.
+    async fn catch_up(&self, done: &mut [Done], under: &mut Under) -> Result<(), CopyError> {
+        for _ in 0..LOOKS_MAX {
+            let open: Vec<&mut Done> = done.iter_mut().filter(|one| one.is_later).collect();
+            if open.is_empty() {
+                break;
+            }
+            let looks = open.iter().map(|one| self.look_again(one.key.clone(), one.copied.clone()));
+            let deeds: Vec<(String, Known, Deed)> = stream::iter(looks).buffered(COPIERS).try_collect().await?;
+            under.begun.extend(deeds.iter().filter_map(|(key, known, deed)| Some((key.clone(), known.begun(deed)?))));
+            self.state().pass = Some(under.clone());
+            self.save()?;
+            for (one, now) in open.into_iter().zip(self.carry_out_all(deeds).await?) {
+                *one = now;
+            }
+        }
+        Ok(())
+    }
+
+    async fn look_again(&self, key: String, copied: Option<Copied>) -> Result<(String, Known, Deed), CopyError> {
+        let (source, target) = tokio::try_join!(self.source.listed(&key), self.target.listed(&key))?;
+        let known = Known { source, target, copied };
+        let deed = known.deed(None);
+        Ok((key, known, deed))
+    }
+
+    async fn carry_out_all(&self, deeds: Vec<(String, Known, Deed)>) -> Result<Vec<Done>, CopyError> {
+        stream::iter(deeds).map(|deed| self.carry_out(deed)).buffered(COPIERS).try_collect().await
+    }
+
+    /// With `only_changes`: the note for an object of the target that is the source's, although their ETags differ. A copy gets
+    /// another ETag if it is encrypted with KMS, or if one of the two was written in parts.
+    async fn as_equal(&self, key: &str, known: &Known) -> Result<Option<Copied>, CopyError> {
+        let may_be = |(source, target): &(&Object, &Object)| self.options.only_changes && source.size == target.size;
+        let Some((source, target)) = known.source.as_ref().zip(known.target.as_ref()).filter(may_be) else {
+            return Ok(None);
+        };
+        let is_equal = match contents(&self.source, &self.target, key).await? {
+            Verdict::Equal => true,
+            Verdict::Unproven => known.copied.is_none() && self.state().through_ms.is_none(),
+            Verdict::Differs(_) => false,
+        };
+        Ok(is_equal.then(|| Copied::new(source, target.etag.clone())))
+    }
+
+    async fn carry_out(&self, (key, known, deed): (String, Known, Deed)) -> Result<Done, CopyError> {
         let is_in_source = known.source.is_some() && !self.is_excluded(&key);
         let (copied, is_later) = match (deed, &known.source) {
             (Deed::Copy { over }, Some(object)) => match self.bring(&key, object, &over).await? {
@@ -181,11 +237,14 @@ impl Run<'_> {
             },
             (Deed::Forget, _) => (None, false),
             (Deed::Conflict(conflict), _) => {
-                self.conflict(&key, conflict);
-                (known.copied, false)
+                let equal = self.as_equal(&key, &known).await?;
+                if equal.is_none() {
+                    self.conflict(&key, conflict);
+                }
+                (equal.or(known.copied), false)
             }
             (Deed::Leave | Deed::Copy { .. }, _) => (known.copied, false),
         };
-        Ok((key, is_in_source, copied, is_later))
+        Ok(Done { key, is_in_source, copied, is_later })
     }
 }

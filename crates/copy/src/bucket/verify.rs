@@ -38,7 +38,7 @@ pub struct Comparison {
     pub unproven: u64,
 }
 
-enum Verdict {
+pub(super) enum Verdict {
     Equal,
     Differs(&'static str),
     Unproven,
@@ -115,11 +115,23 @@ async fn compare(source: &Bucket, target: &Bucket, key: String, known: Known) ->
             let is_ours = |copied: &Copied| copied.source == one.etag && copied.target == other.etag;
             match known.copied.as_ref().is_some_and(is_ours) {
                 true => Verdict::Equal,
-                false => checksums(source.head(&key).await?.as_ref(), target.head(&key).await?.as_ref()),
+                false => contents(source, target, &key).await?,
             }
         }
     };
     Ok((key, verdict))
+}
+
+/// What S3 knows about the contents of two objects with different ETags.
+pub(super) async fn contents(source: &Bucket, target: &Bucket, key: &str) -> Result<Verdict, CopyError> {
+    let (one, other) = tokio::try_join!(source.head(key), target.head(key))?;
+    Ok(checksums(one.as_ref(), other.as_ref()))
+}
+
+/// The ETag, if it is the MD5 of the content: the object was written in one piece, and not with a KMS key.
+fn md5(answer: &Answer) -> Option<String> {
+    let is_plain = answer.header("x-amz-server-side-encryption").is_none_or(|kind| kind == "AES256");
+    answer.header("etag").filter(|etag| is_plain && !etag.contains('-')).map(str::to_owned)
 }
 
 fn checksums(one: Option<&Answer>, other: Option<&Answer>) -> Verdict {
@@ -127,7 +139,7 @@ fn checksums(one: Option<&Answer>, other: Option<&Answer>) -> Verdict {
     // A checksum of checksums, with the number of parts behind a hyphen, depends on the parts.
     let of = |answer: &Answer, name| answer.header(name).filter(|sum| !sum.contains('-')).map(str::to_owned);
     let both = CHECKSUMS.iter().find_map(|name| Some((of(one, name)?, of(other, name)?)));
-    match both {
+    match both.or_else(|| md5(one).zip(md5(other))) {
         Some((one, other)) if one == other => Verdict::Equal,
         Some(_) => Verdict::Differs("another content"),
         None => Verdict::Unproven,

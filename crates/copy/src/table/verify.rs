@@ -105,8 +105,9 @@ pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, Co
         of(&in_source) != of(&in_target)
     };
     let keys: BTreeSet<&Vec<u8>> = in_source.keys().chain(in_target.keys()).filter(differs).collect();
-    let find = |key: &Vec<u8>| in_source.get(key).or_else(|| in_target.get(key)).map(|(key, _)| key.clone());
-    let named: Vec<Value> = keys.iter().take(NAMED_MAX).filter_map(|key| find(key)).collect();
+    let find = |key: &Vec<u8>| in_source.get(key).or_else(|| in_target.get(key)).map(|(key, _)| key.as_bytes());
+    let named = keys.iter().take(NAMED_MAX).filter_map(|key| find(key));
+    let named: Vec<Value> = named.map(|key| read("dynamodb:Scan", key)).collect::<Result<_, _>>()?;
     comparison.items = still_differing(&source, &target, named).await?;
     // A range is equal after all if its items were only on their way.
     let is_explained = keys.len() <= NAMED_MAX && comparison.items.is_empty();
@@ -122,8 +123,8 @@ pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, Co
     Ok(comparison)
 }
 
-/// By canonical key: the key, and the digest of the item.
-type Items = BTreeMap<Vec<u8>, (Value, Digest)>;
+/// By canonical key: the key as JSON text, and the digest of the item. As a `Value`, each key would take two nodes of a tree.
+type Items = BTreeMap<Vec<u8>, (String, Digest)>;
 
 impl Side {
     fn new(table: Table, described: &Description, share: f64) -> Self {
@@ -148,7 +149,7 @@ impl Side {
             let key = key_of(item, &self.key);
             let name = canonical(&key);
             if wanted.contains(&Range::of(&name)) {
-                lock(&items).insert(name, (key, digest(&canonical(item))));
+                lock(&items).insert(name, (key.to_string(), digest(&canonical(item))));
             }
         };
         self.each(&keep, &|_| ()).await?;

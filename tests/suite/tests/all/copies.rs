@@ -20,6 +20,7 @@ const ITEMS: usize = 20_000;
 /// `tests/soak.sh` copies a million items and 100,000 objects.
 const ITEMS_VARIABLE: &str = "COPY_ITEMS";
 const KILLS: usize = 4;
+const CHANGES: usize = 7;
 const PART_BYTES: usize = 5 * 1024 * 1024;
 const POLL: Duration = Duration::from_millis(50);
 /// Three minutes.
@@ -194,6 +195,94 @@ async fn a_copy_keeps_to_its_share_names_a_missing_permission_and_has_a_way_back
     site.double().world(|world| world.access_keys.get_mut("test").expect("it is there").policy = Some(policy));
     let denied = site.run(&["copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST]).await.expect(4);
     assert!(denied.stderr.contains("need the permission dynamodb:Scan"), "{denied:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_that_changes_after_each_listing_of_the_bucket_is_copied() {
+    let site = Site::raise(None, &json!({})).await;
+    write_object(&site.double(), FROM, "busy", Some("0"));
+    let hold = || {
+        let held = json!({ "service": "s3", "operation": "CopyObject", "kind": "hold-before" });
+        let held = serde_json::from_value(held).expect("a fault");
+        site.double().faults(|faults| faults.add(held)).expect("there is room for it")
+    };
+    // More often than a copy goes through the whole bucket.
+    let holds: Vec<u64> = (0..CHANGES).map(|_| hold()).collect();
+    let change = async {
+        for id in holds {
+            let has_fired =
+                || site.double().faults(|faults| faults.all().iter().any(|one| one.id == id && one.fired > 0));
+            until("the object is on its way", has_fired).await;
+            write_object(&site.double(), FROM, "busy", Some(&id.to_string().repeat(2)));
+            site.double().faults(|faults| faults.remove(id));
+        }
+    };
+    tokio::join!(async { site.run(&COPY_BUCKET).await.expect(0) }, change);
+    assert!(site.differing().is_empty(), "{:?}", site.differing());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_has_a_way_back_although_its_copies_have_other_etags() {
+    let site = Site::raise(None, &json!({})).await;
+    site.fill(0, 3);
+    site.run(&with(&COPY_BUCKET, &["--kms-key", "alias/west"])).await.expect(0);
+    site.run(&["copy", "bucket", TO, FROM]).await.expect(3).says("another object of that name");
+    let back = ["copy", "bucket", TO, FROM, "--only-changes"];
+    site.run(&back).await.expect(0).says("0 objects copied");
+    write_object(&site.double(), TO, "folder-0/object-0", Some("new"));
+    write_object(&site.double(), TO, "folder-1/object-1", None);
+    site.run(&back).await.expect(0);
+    assert!(site.differing().is_empty(), "{:?}", site.differing());
+
+    // Without its notes, it does not take a change for what was there before.
+    write_object(&site.double(), TO, "folder-0/object-0", Some("NEW"));
+    let elsewhere = site.home().join("elsewhere").display().to_string();
+    site.run(&with(&back, &["--state", &elsewhere])).await.expect(3).says("folder-0/object-0");
+    site.run(&["copy", "verify", "bucket", TO, FROM]).await.expect(1).says("another content");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_secret_that_the_copy_has_created_and_nobody_has_changed_is_deleted() {
+    let site = Site::raise(None, &json!({})).await;
+    let call = |region, operation, input| site.call(Service::SecretsManager, region, operation, input);
+    let named = |name: &str| Node::map().with("SecretId", name);
+    let version =
+        |input: Node, at: u32| input.with("ClientRequestToken", format!("{at:032}")).with("SecretString", VALUE);
+    let names = ["changed", "gone", "last", "rotated", "theirs"];
+    for name in names {
+        call(EAST, "CreateSecret", version(Node::map().with("Name", name), 1));
+    }
+    call(WEST, "CreateSecret", version(Node::map().with("Name", "theirs"), 2));
+    let deleted = |region| -> Vec<&str> {
+        let is_deleted = |name: &&str| call(region, "DescribeSecret", named(name)).get("DeletedDate").is_some();
+        names.into_iter().filter(is_deleted).collect()
+    };
+    let copy = ["copy", "secrets", "--from", EAST, "--to", WEST];
+    let verify = ["copy", "verify", "secrets", "--from", EAST, "--to", WEST];
+    site.run(&copy).await.expect(0);
+    call(
+        EAST,
+        "PutSecretValue",
+        named("rotated").with("ClientRequestToken", "3".repeat(32)).with("SecretString", "new"),
+    );
+    site.run(&copy).await.expect(0).says("updated");
+
+    for name in ["gone", "rotated", "theirs"] {
+        call(EAST, "DeleteSecret", named(name));
+    }
+    site.run(&verify).await.expect(1).says("is still there");
+    assert_eq!(deleted(WEST), [""; 0], "a comparison changes nothing");
+    // The double refuses a deletion without a recovery window.
+    site.run(&copy).await.expect(0).says("restore-secret");
+    assert_eq!(deleted(WEST), ["gone", "rotated"]);
+    site.run(&verify).await.expect(0);
+
+    call(WEST, "PutSecretValue", version(named("changed"), 4));
+    call(EAST, "DeleteSecret", named("changed"));
+    site.run(&copy).await.expect(1).says("somebody has changed it");
+    call(EAST, "DeleteSecret", named("last"));
+    site.run(&copy).await.expect(1).says("no such secrets at all");
+    assert_eq!(deleted(WEST), ["gone", "rotated"], "the old region was cleaned up, and the new one needs its secrets");
 }
 
 const VALUE: &str = "hunter2-which-nobody-may-see";
