@@ -24,7 +24,7 @@ pub async fn check(context: &Context, args: &Check) -> Outcome {
     let manifest = find(context, &args.what).await?;
     let none = || {
         Failure::usage(format!(
-            "the manifest of {} has no `infrastructure`, so there is nothing to check, so there is nothing to check",
+            "the manifest of {} has no `infrastructure`, so there is nothing to check",
             manifest.service
         ))
         .hint("list your buckets, tables and environments there: docs/check.md has an example")

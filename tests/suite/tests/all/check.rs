@@ -4,7 +4,7 @@
 
 use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
-use mesh_suite::copying::{EAST, FROM, Site, TO};
+use mesh_suite::copying::{EAST, FROM, Site, TO, WEST};
 use serde_json::{Value, json};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -78,4 +78,17 @@ async fn what_is_wrong_is_mended_by_the_command_beside_it_and_what_is_denied_is_
     let unknown = findings(&site.shell(check).await.expect(2).json(), "unknown");
     assert_eq!(unknown.len(), 1, "{unknown:?}");
     assert!(unknown.iter().all(|(_, mend)| mend.contains("s3:GetEncryptionConfiguration")), "{unknown:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_the_account_has_not_opted_in_to_is_a_problem() {
+    let site = Site::raise(None, &json!({ "disabled_regions": [WEST] })).await;
+    let manifest = MANIFEST.split("  buckets:").next().expect("it has a beginning");
+    let manifest = format!("{manifest}  tables: [{{ name: orders }}]\n");
+    std::fs::write(site.home().join("site-data.yaml"), manifest).expect("it can be written");
+    let check = "meshctl check site-data.yaml -e prod --json";
+    let enable = (format!("region {WEST}"), format!("aws account enable-region --region-name {WEST}"));
+    assert_eq!(findings(&site.shell(check).await.expect(1).json(), "problem"), [enable]);
+    site.double().world(|world| world.settings.disabled_regions.clear());
+    site.shell(check).await.expect(0);
 }
