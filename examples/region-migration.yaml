@@ -6,7 +6,8 @@
 #   meshctl migrate start serverless-app
 #   meshctl migrate status serverless-app
 #
-# The agents need [hooks.stop-writers], [programs.aws], and [programs.meshctl] with allow = ["check *", "copy *", "terraform *"].
+# The agents need [hooks.stop-writers], [programs.aws], [programs.curl], and [programs.meshctl] with
+# allow = ["check *", "copy *", "terraform *"].
 apiVersion: mesh/v1
 service: serverless-app
 description: An API with functions, a table, a bucket and secrets
@@ -15,7 +16,7 @@ regions: { us-west-1: primary, us-west-2: standby }
 objectives: { rto: 15m, rpo: 5m }
 
 checks:
-  # From the first minute after the cutover to the end of the watch: fewer errors than 0.1 %, and a p99 below 100 ms.
+  # Under the load test, and from the cutover to the end of the watch: fewer errors than 0.1 %, and a p99 below 100 ms.
   - name: errors
     cloudwatch:
       metrics:
@@ -91,7 +92,7 @@ migration:
     - name: files
       copy: meshctl copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
       verify: meshctl copy verify bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
-      back: meshctl copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
+      back: meshctl copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp --only-changes
     # Terraform has made them with a value of its own.
     - name: secrets
       copy: meshctl copy secrets --from {source} --to {target} --prefix serverless-app --replace
@@ -106,7 +107,29 @@ migration:
       region: target
       run: meshctl check /etc/mesh/serverless-app.yaml
       repeatable: true
-    - { name: load, approve: "Functions, API and web firewall pass their tests, and the load test has a p99 below 100 ms" }
+    - name: table-encrypted
+      region: target
+      check: aws dynamodb describe-table --table-name serverless_app_primary_prod --query Table.SSEDescription.Status --output text
+      expect: ENABLED
+    - name: key-enabled
+      region: target
+      check: aws kms describe-key --key-id alias/serverless-app-prod --query KeyMetadata.KeyState --output text
+      expect: Enabled
+    - name: no-open-ports
+      region: target
+      check: >-
+        aws ec2 describe-security-groups --filters Name=tag:Name,Values=serverless-app-* Name=ip-permission.cidr,Values=0.0.0.0/0
+        --query "length(SecurityGroups)"
+      expect: "0"
+    - name: firewall
+      region: target
+      check: >-
+        curl --silent --output /dev/null --write-out %{http_code} --user-agent sqlmap/1.0
+        https://new1234567.execute-api.us-west-2.amazonaws.com/prod/process
+      expect: "403"
+    # The table and the bucket of the new region must not be written before the cutover.
+    - { name: load, approve: "Functions and API pass their tests, and a load test that only reads is running" }
+    - { name: latency, wait: 10m, gates: [errors, latency] }
 
   watch: 24h
   gates: [errors, latency]

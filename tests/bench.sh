@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
 # One JSON line a figure, each beside a peer or a floor of the same run; docs/benchmarks.md says what they mean.
-#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [protect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [incident] [names] [aws_events] [patroni] [copy] [page]   default: all
+#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [protect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
 # Without them the figures come without the peer or the count, and the line says so. The mesh runs as release builds, which
 # are built here first; the AWS double as the debug build that every test uses.
 # region_loss and switchover_gap need PostgreSQL, root and TUN devices; RUNS, RTT, LEADER and SIDE_BY_SIDE choose their runs,
 # incident: PROGRAMS names a directory with other builds of the three programs, as those of an earlier commit.
+# copy, cutover_pause: PROGRAMS names a directory with meshctl, mesh-double, mesh-agent, mesh-coordinator and mesh-demo, built already.
 # PROFILE=fastest: region_loss and false_failovers with the times of that profile of the manifest.
 # names has BIND, Knot DNS and PowerDNS beside it: `apt-get install bind9 knot pdns-server pdns-backend-sqlite3 sqlite3`.
 # BUILD=debug takes the debug builds. patroni needs Debian's patroni; its runs are RUNS_PATRONI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
-benches=${*:-commit leader_kill footprint run_overhead protect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest incident names aws_events patroni copy page}
+benches=${*:-commit leader_kill footprint run_overhead protect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest incident names aws_events patroni copy cutover_pause page}
 build=${BUILD:-release}
 skipped=0
 
@@ -78,11 +79,23 @@ aws_events() {
 
 # A table and a bucket: ITEMS, OBJECTS, ROUNDS. The AWS double is a release build here, or it would be what is measured.
 copy() {
-  cargo build --locked --release -p meshctl -p mesh-double
+  local programs=${PROGRAMS:-$target/release}
+  [ "${PROGRAMS:-}" ] || cargo build --locked --release -p meshctl -p mesh-double
   [ -x "$target/venv/bin/python" ] || python3 -m venv "$target/venv"
   "$target/venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/moto/requirements.txt
-  MESH_BINARIES="$target/release" MESH_DOUBLE="$target/release/mesh-double" timeout 3600 "$target/venv/bin/python" \
+  MESH_BINARIES="$programs" MESH_DOUBLE="$programs/mesh-double" timeout 3600 "$target/venv/bin/python" \
     tests/bench/copies.py --items "${ITEMS:-100000}" --objects "${OBJECTS:-10000}" --rounds "${ROUNDS:-3}"
+}
+
+# A whole migration of ITEMS items and a tenth as many objects, under an application that writes: one line for each of RUNS.
+cutover_pause() {
+  [ "${PROGRAMS:-}" ] || cargo build --locked --release -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-double
+  local programs
+  programs=$(realpath "${PROGRAMS:-$target/release}")
+  for _ in $(seq 1 "${RUNS:-3}"); do
+    MESH_BINARIES=$programs MIGRATION_KILLS=0 COPY_ITEMS=${ITEMS:-100000} \
+      timeout 3600 cargo test --locked -p mesh-suite --test all -- --nocapture migrations::no_acknowledged_write | grep '^{.*"cutover_pause"'
+  done
 }
 
 # The web page with SERVICES services, in Debian's chromium-driver.
@@ -150,6 +163,7 @@ for bench in $benches; do
     names) mesh_bench names --changes "${RUNS:-20}" ;;
     aws_events) aws_events ;;
     copy) copy ;;
+    cutover_pause) cutover_pause ;;
     page) page ;;
     region_loss) region_loss ;;
     region_loss_fastest) PROFILE=fastest RTT=${RTT:-60} region_loss ;;

@@ -5,7 +5,7 @@
 #   LOG_CUTS=500 power cuts of a coordinator's log while commands of up to 100 KB are written
 #   HISTORIES=25 histories of what clients are answered under faults, judged by two checkers (docs/linearizability.md)
 #   STORMS=25    storms between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
-#   COPY_ITEMS=1000000 items of a table, and a tenth as many objects, copied while they are written and the copy is killed
+#   COPY_ITEMS=1000000 items of a table, and a tenth as many objects, copied and migrated while they are written and processes are killed
 #   SEEDS=100000 seeds of the core simulator, 80 a second on two cores
 #   ROUNDS=3     the whole-mesh suite again and again
 #   SEED=…       where the seeds begin; by default the date
@@ -69,6 +69,9 @@ MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite storms::
 echo "soak: a copy of $copy_items items: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
 MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite copies::a_table_and_a_bucket_arrive_whole
 
+echo "soak: a migration of $copy_items items and its rollback: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
+MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite migrations::no_acknowledged_write
+
 echo "soak: the rows of docs/failure-model.md: MESH_SOAK_ROWS=all"
 MESH_SOAK_ROWS=all suite partitions::
 MESH_SOAK_ROWS=all suite losses::
@@ -92,4 +95,4 @@ for round in $(seq 1 "$rounds"); do
   echo "soak: round $round of $rounds of the whole-mesh suite"
   cargo test --locked -p mesh-suite --no-fail-fast
 done
-echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, a copy of $copy_items items, the rows of the failure model, $seeds seeds of the core, $rounds rounds of the suite: all passed"
+echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $rounds rounds of the suite: all passed"

@@ -187,7 +187,7 @@ impl Needs {
         self.allow("secretsmanager", &["ListSecrets"], [ANY.to_owned()]);
         self.allow("secretsmanager", &["DescribeSecret", "GetSecretValue"], [source, target.clone()]);
         if writes {
-            let changes = ["CreateSecret", "PutSecretValue", "TagResource", "UpdateSecretVersionStage"];
+            let changes = ["CreateSecret", "DeleteSecret", "PutSecretValue", "TagResource", "UpdateSecretVersionStage"];
             self.allow("secretsmanager", &changes, [target]);
         }
     }
@@ -296,6 +296,8 @@ mod tests {
         for region in ["us-west-1", "us-west-2"] {
             let table = format!("arn:aws:dynamodb:{region}:123456789012:table/serverless_app_primary_prod");
             assert_eq!(allowed_on(&needed(MIGRATION, region), "dynamodb:PutItem"), [table]);
+            let secrets = format!("arn:aws:secretsmanager:{region}:123456789012:secret:serverless-app*");
+            assert_eq!(allowed_on(&needed(MIGRATION, region), "secretsmanager:DeleteSecret"), [secrets]);
         }
     }
 
@@ -327,7 +329,7 @@ mod tests {
     #[test]
     fn commands_with_unknown_permissions_are_named() {
         let unknown = needed(MIGRATION, "us-west-2").unknown;
-        assert_eq!(Vec::from_iter(unknown), ["meshctl terraform apply", "meshctl terraform check"]);
+        assert_eq!(Vec::from_iter(unknown), ["curl", "meshctl terraform apply", "meshctl terraform check"]);
     }
 
     #[test]

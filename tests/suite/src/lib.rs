@@ -7,6 +7,7 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 #![allow(clippy::panic, clippy::indexing_slicing, reason = "a rig that cannot do what it was told fails its test")]
 
+pub mod application;
 pub mod by_itself;
 pub mod clocks;
 pub mod copying;
@@ -40,7 +41,11 @@ pub use wide::Wide;
 use std::path::PathBuf;
 
 /// Where cargo puts binaries: two levels above a test executable, `target/<profile>/deps/<test>`.
+/// `MESH_BINARIES` names another directory, such as that of a release build.
 pub fn binaries() -> PathBuf {
+    if let Some(given) = std::env::var_os("MESH_BINARIES") {
+        return std::path::absolute(given).expect("MESH_BINARIES is a path");
+    }
     let own = std::env::current_exe().expect("a running test has an executable");
     let profile = own.parent().and_then(|deps| deps.parent()).expect("a test lies in target/<profile>/deps");
     profile.to_owned()

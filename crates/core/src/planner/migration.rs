@@ -20,6 +20,7 @@ use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibilit
 const PEOPLE_TO_FINISH: u32 = 2;
 /// Clients follow a cutover as late as this.
 const TTL_MAX_SECONDS: u32 = 60;
+const PREPARE: &str = "prepare";
 
 pub fn plan_migration(service: &Service, to: &RegionId) -> Result<Plan, PlanError> {
     let (manifest, from) = (&service.manifest, &service.active);
@@ -59,7 +60,7 @@ pub(super) fn migration_steps(manifest: &Manifest, from: &RegionId, to: &RegionI
     let Some(migration) = &manifest.migration else { return Ok(Vec::new()) };
     let ends = Ends { source: from, target: Some(to) };
     let mut phases = Phases { ends, saved: BTreeMap::new(), steps: Vec::new() };
-    let prepared = phases.side_by_side("prepare", &migration.prepare)?;
+    let prepared = phases.side_by_side(PREPARE, &migration.prepare)?;
     let settled = if manifest.traffic.is_empty() {
         prepared.clone()
     } else {
@@ -89,7 +90,12 @@ impl Phases<'_> {
     }
 
     fn own(&mut self, phase: &str, given: &ProcedureStep, after: BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let step = procedure_step(&format!("{phase}.{}", given.name), given, self.ends, &self.saved, after)?;
+        let mut step = procedure_step(&format!("{phase}.{}", given.name), given, self.ends, &self.saved, after)?;
+        // Gates judge the region of their step. Once the new region is being built, that is the one in question.
+        let has_gates = matches!(&step.action, Action::Wait { gates, .. } if !gates.is_empty());
+        if let Some(target) = self.ends.target.filter(|_| has_gates && phase != PREPARE) {
+            step.region = target.clone();
+        }
         Ok(self.push(step))
     }
 
