@@ -93,7 +93,7 @@ pub fn stalled<'a>(run: &'a Run, id: &StepId) -> Option<&'a Stall> {
 pub(crate) fn one_way_step_taken(run: &Run) -> Option<String> {
     run.plan.steps.iter().find_map(|step| {
         let is_answer = matches!(step.action, Action::Approve { .. });
-        if step.reversibility != Reversibility::OneWay || !(step.action.is_promotion() || is_answer) {
+        if step.reversibility != Reversibility::OneWay || !(step.action.lets_write() || is_answer) {
             return None;
         }
         let work = &run.steps.get(&step.id)?.forward;

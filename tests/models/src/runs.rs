@@ -15,4 +15,4 @@ pub mod mesh;
 
 pub use fault::{Armed, Call, Fault, Place, Point, Who, places};
 pub use judge::{Broken, judge};
-pub use mesh::{Abort, Mesh, protect, runbook, switchover};
+pub use mesh::{Abort, Mesh, migration, protect, runbook, switchover};

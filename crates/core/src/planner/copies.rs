@@ -10,7 +10,7 @@ use crate::ids::{RegionId, StepId};
 use crate::manifest::Manifest;
 use crate::manifest::migration::Copied;
 use crate::manifest::steps::{OnFailure, Side, Task};
-use crate::plan::{Action, Again, Step};
+use crate::plan::{Action, Again, Reversibility, Step};
 
 /// DynamoDB keeps the changes of a table for 24 hours: there are several turns in this time, should one fail.
 const AGAIN_EVERY: Duration = Duration::from_secs(6 * 3600);
@@ -110,6 +110,10 @@ impl Builder<'_> {
             grant.after.extend(rest.iter().map(|step| step.id.clone()));
         }
         self.steps.splice(at..at, rest);
+        // Like a promotion: an undo would leave behind what the target has accepted. Only a move back copies that.
+        for step in self.steps.iter_mut().filter(|step| step.action.lets_write() && step.region == *to) {
+            (step.reversibility, step.undo) = (Reversibility::OneWay, None);
+        }
         Ok(())
     }
 }

@@ -75,6 +75,10 @@ impl Cloud {
                 Err(reason) => Observation::Ambiguous { reason },
             };
         }
+        if let Action::RunProgram { program } = &job.action {
+            let has_run = !program.check.is_empty() && thing.values.get("ran") == Some(&job.key);
+            return if accepted || has_run || program.run.is_empty() { satisfied("{}") } else { ready("{}", false) };
+        }
         if thing.busy_until > now {
             return Observation::Pending { note: "it is in change".to_owned() };
         }
@@ -177,6 +181,8 @@ impl Cloud {
                 }
                 thing.token = Some(job.token);
             }
+            // A command runs as often as it is started.
+            Action::RunProgram { .. } => {}
             _ if is == wanted => return CallResult::Accepted { reference: "unchanged".to_owned() },
             _ => {}
         }
@@ -222,6 +228,9 @@ pub fn wanted(job: &Job) -> Option<(&'static str, String)> {
         Action::Rds(RdsStep::SetAside { former }) => ("kept", former.aside.clone()),
         Action::Rds(RdsStep::CreateReplica { former }) => ("source", former.source_instance.clone()),
         Action::Rds(RdsStep::SetParameterGroup { former }) => ("parameters", format!("as those of {}", former.aside)),
+        Action::HookFence { .. } => ("gate", "closed".to_owned()),
+        Action::HookUnfence { .. } => ("gate", "open".to_owned()),
+        Action::RunProgram { .. } => ("ran", job.key.clone()),
         Action::Route53Replace { sets, .. } => ("sets", format!("{sets:?}")),
         Action::Kind { act: Act::Eks(deed) } => {
             let own = deed.resource.clusters.get(&deed.to)?;
@@ -255,6 +264,7 @@ fn initially(aspect: &str) -> String {
 fn takes(aspect: &str) -> u64 {
     match aspect {
         "source" => 20 * SECOND,
+        "ran" => 0,
         "nodes" => 10 * SECOND,
         "restart" => 30 * SECOND,
         _ => 2 * SECOND,

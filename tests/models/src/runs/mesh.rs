@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::access::loss_subject;
+use mesh_core::access::{loss_subject, step_subject};
 use mesh_core::detect::Verdict;
+use mesh_core::engine::procedures::{self, Start};
 use mesh_core::engine::{self, AgentPresence, View};
 use mesh_core::execute::{self, CallResult, Job, Next};
 use mesh_core::fleet::{Command, Fleet, Reply, Service};
 use mesh_core::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
+use mesh_core::lease::{Holder, Stamp};
+use mesh_core::ledger::{Ledger, due};
 use mesh_core::plan::{Action, Plan, PlanKind};
 use mesh_core::planner::{self, Evidence};
 use mesh_core::run::{Approval, Cause, Direction, Outcome, OutcomeResult, Run, RunState};
@@ -73,6 +76,9 @@ pub struct Mesh {
     /// Commands of a leader that stood still, and when it goes on.
     late_commands: Vec<(u64, Command)>,
     arrivals: Vec<Arrival>,
+    /// The leader's and the agents' sides of the leases, if the service has any.
+    ledger: Ledger,
+    holders: BTreeMap<AgentId, Holder>,
 }
 
 /// The run of a manifest's failover, just begun: its first region is left for its second.
@@ -113,6 +119,16 @@ pub fn protect(yaml: &str) -> Mesh {
     mesh
 }
 
+/// The manifest's migration to its second region, just begun.
+///
+/// # Panics
+/// When the manifest has no such plan.
+pub fn migration(yaml: &str) -> Mesh {
+    let mut mesh = at_rest(yaml);
+    mesh.start(|service| planner::plan_migration(service, other_region(service)).expect("a plan"));
+    mesh
+}
+
 fn other_region(service: &Service) -> &RegionId {
     service.manifest.regions.keys().find(|region| **region != service.active).expect("a second region")
 }
@@ -135,6 +151,8 @@ fn at_rest(yaml: &str) -> Mesh {
         last_heard: BTreeMap::new(),
         late_commands: Vec::new(),
         arrivals: Vec::new(),
+        ledger: Ledger::elected(Duration::from_millis(BEGIN)),
+        holders: BTreeMap::new(),
     };
     mesh.apply(&Command::NameMesh { mesh: "model".to_owned() });
     let (source, by) = (yaml.to_owned(), "admin".to_owned());
@@ -158,20 +176,24 @@ fn at_rest(yaml: &str) -> Mesh {
 
 impl Mesh {
     fn start(&mut self, plan: impl FnOnce(&Service) -> Plan) {
+        match self.ask_for("operator".to_owned(), plan) {
+            Reply::RunStarted { run, .. } => self.run = run,
+            other => panic!("the run does not start: {other:?}"),
+        }
+    }
+
+    fn ask_for(&mut self, by: String, plan: impl FnOnce(&Service) -> Plan) -> Reply {
         let service = self.fleet.services.values().next().expect("the manifest's service");
         let start = Command::StartRun {
             plan: Box::new(plan(service)),
             plan_hash: Hash32([7; 32]),
-            by: "operator".to_owned(),
+            by,
             cause: Cause::Asked,
             loss: None,
             safety: Vec::new(),
             approvals: Vec::new(),
         };
-        match self.apply(&start) {
-            Reply::RunStarted { run, .. } => self.run = run,
-            other => panic!("the run does not start: {other:?}"),
-        }
+        self.apply(&start)
     }
 
     fn adopt_traffic(&mut self, service: &mesh_core::ids::ServiceId) {
@@ -230,6 +252,37 @@ impl Mesh {
         let now = mesh.now;
         mesh.agents.iter_mut().filter(lost).for_each(|agent| (agent.up_at, agent.connected_at) = (now, now));
         mesh
+    }
+
+    /// People answer a question of the procedure, as many as it asks for.
+    ///
+    /// # Panics
+    /// When it does not ask this now.
+    pub fn answer(&mut self, step: &StepId) {
+        let asked = mesh_core::migration::asked(self.the_run());
+        let people = asked.iter().find(|asked| asked.step == step).expect("it is asked").question.people;
+        for (key, _) in PEOPLE.into_iter().zip(0..people) {
+            let approval = Approval {
+                key: KeyId::new(key).expect("a name"),
+                subject: step_subject(&self.run, step, &self.the_run().plan_hash),
+                expires_at: Timestamp::from_millis(self.now + STANDSTILL),
+                signature: Vec::new(),
+                at: Timestamp::default(),
+            };
+            let reply = self.apply(&Command::Approve { run: self.run.clone(), approval, by: key.to_owned() });
+            assert_eq!(reply, Reply::Ok, "{step}");
+        }
+    }
+
+    pub fn roll_back(&mut self) {
+        let (run, by, reason) = (self.run.clone(), "operator".to_owned(), "as the test has it".to_owned());
+        self.apply(&Command::Abort { run, by, reason });
+    }
+
+    /// The run, and the runs that are steps of it.
+    fn runs(&self) -> impl Iterator<Item = &Run> {
+        let has_steps_that_are_runs = self.the_run().plan.is_migration();
+        self.fleet.runs.values().filter(move |run| has_steps_that_are_runs || run.id == self.run)
     }
 
     pub fn the_run(&self) -> &Run {
@@ -316,7 +369,8 @@ impl Mesh {
             Some((agent.id.clone(), AgentPresence { region: agent.region.clone(), last_heard, load }))
         });
         // The region that a failover leaves stays down.
-        let is_planned = matches!(self.the_run().plan.kind, PlanKind::Switchover | PlanKind::Protect);
+        let is_planned =
+            matches!(self.the_run().plan.kind, PlanKind::Switchover | PlanKind::Protect | PlanKind::Procedure);
         let verdict = if is_planned { Verdict::Healthy } else { Verdict::Down };
         View {
             now: Timestamp::from_millis(self.now),
@@ -337,6 +391,14 @@ impl Mesh {
         }
         for agent in self.agents.iter().filter(|agent| agent.is_connected(self.now)) {
             self.last_heard.insert(agent.id.clone(), self.now);
+        }
+        self.lease();
+        for Start { kind, to, by, .. } in procedures::to_start(&self.fleet, Timestamp::from_millis(self.now)) {
+            // A refused one is asked for again in the next turn.
+            self.ask_for(by, |service| match kind == PlanKind::Switchover {
+                true => planner::plan_switchover(service, &to).expect("a plan"),
+                false => planner::plan_traffic_repair(service).expect("a plan"),
+            });
         }
         for command in engine::next(&self.fleet, &self.view()) {
             if let Command::OpenIntent { step, direction, agent, .. } = &command {
@@ -364,8 +426,29 @@ impl Mesh {
         }
     }
 
+    /// Renewals and acknowledgements, then what follows from them.
+    fn lease(&mut self) {
+        let Some((id, service)) = self.fleet.services.iter().find(|(_, one)| one.manifest.fence.is_leased()) else {
+            return;
+        };
+        let mono = Duration::from_millis(self.now);
+        let now = Stamp { boottime: mono, monotonic: mono, realtime: mono };
+        for agent in self.agents.iter().filter(|agent| agent.is_connected(self.now)) {
+            let holder = self.holders.entry(agent.id.clone()).or_default();
+            if let Some(news) = self.ledger.news(id, service, &agent.id, &self.fleet.agents, mono) {
+                holder.hear(&news, now, now);
+            }
+            self.ledger.acknowledged(id, &agent.id, holder.ack(now), mono);
+        }
+        self.ledger.take_over(self.fleet.services.iter());
+        for command in due::due(&self.fleet, &self.view(), &self.ledger, mono).commands {
+            self.apply(&command);
+        }
+    }
+
     fn elect(&mut self) {
         self.led_since = self.now + ELECTION;
+        self.ledger = Ledger::elected(Duration::from_millis(self.led_since));
         self.last_heard.clear();
         for agent in &mut self.agents {
             agent.connected_at = agent.connected_at.max(self.led_since + 100);
@@ -393,8 +476,7 @@ impl Mesh {
         };
         if due && self.leads() {
             self.abort = None;
-            let (run, by, reason) = (self.run.clone(), "operator".to_owned(), "as the test has it".to_owned());
-            self.apply(&Command::Abort { run, by, reason });
+            self.roll_back();
         }
     }
 
@@ -443,17 +525,18 @@ impl Mesh {
         }
         self.agents[at].heard = Some(self.now);
         let id = self.agents[at].id.clone();
-        let mine: Vec<(StepId, Direction)> = {
-            let open = self.the_run().open_intents().filter(|(_, _, intent)| intent.agent == id);
-            open.map(|(step, direction, _)| (step.id.clone(), direction)).collect()
-        };
-        for (step, direction) in mine {
-            let open = self.the_run().work(&step, direction).and_then(mesh_core::run::Work::open_intent);
+        let mut mine: Vec<(RunId, StepId, Direction)> = Vec::new();
+        for run in self.runs() {
+            let open = run.open_intents().filter(|(_, _, intent)| intent.agent == id);
+            mine.extend(open.map(|(step, direction, _)| (run.id.clone(), step.id.clone(), direction)));
+        }
+        for (run, step, direction) in mine {
+            let open = self.fleet.runs[&run].work(&step, direction).and_then(mesh_core::run::Work::open_intent);
             if let Some(seq) = open.map(|intent| intent.seq).filter(|seq| self.agents[at].journal.contains_key(seq)) {
                 self.agents[at].offered.insert(seq);
                 continue;
             }
-            let job = engine::job(&self.fleet, &self.run, &step, direction, Timestamp::from_millis(self.now));
+            let job = engine::job(&self.fleet, &run, &step, direction, Timestamp::from_millis(self.now));
             if let Some(job) = job {
                 self.agents[at].accept(job, self.now);
             }
@@ -468,7 +551,7 @@ impl Mesh {
             outcomes.map(|(seq, job, outcome)| (*seq, job.clone(), outcome.clone())).collect()
         };
         for (seq, job, outcome) in ended {
-            let (run, step, direction) = (self.run.clone(), job.step, job.direction);
+            let (run, step, direction) = (job.run, job.step, job.direction);
             self.apply(&Command::CloseIntent { run, step, direction, seq, outcome });
             self.agents[at].journal.remove(&seq);
             self.agents[at].settled.insert(seq);
