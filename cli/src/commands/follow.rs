@@ -122,7 +122,9 @@ pub async fn pace_of(mesh: &Mesh, run: &RunId) -> Result<Pace, Failure> {
     let plan = mesh.run(run).await?.plan;
     let known = mesh.runs(Some(&plan.service), RUNS_LOOKED_AT).await?;
     let kinds: Vec<String> = drilled_as(plan.kind).iter().map(ToString::to_string).chain([plan.what()]).collect();
-    let done = known.iter().filter(|known| known.state == RunState::Done.name() && kinds.contains(&known.kind));
+    let done = known.iter().filter(|known| {
+        known.state == RunState::Done.name() && kinds.contains(&known.kind) && known.to == plan.to.as_str()
+    });
     let mut former = Vec::new();
     for line in done.take(FORMER_MAX) {
         let id: RunId = line.run.parse().map_err(Failure::answer)?;

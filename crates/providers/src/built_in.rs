@@ -33,8 +33,15 @@ struct Failed {
 /// Why the built-in program `name` cannot run these arguments. They may have `${NAME}` for the output of an earlier
 /// step. `environment` is that of `[programs.NAME]`.
 pub(crate) fn refusal(name: &str, arguments: &[String], environment: &Environment) -> Option<String> {
-    // A digit is a safe placeholder: it is valid as a name, as a number and as a host.
-    let filled: Result<Vec<_>, _> = arguments.iter().map(|word| words::fill(word, |_| Some("0".to_owned()))).collect();
+    // The outputs are not known yet. The command is refused only if no number, name or header would make it valid.
+    let mut refusals = ["0", "a", "a: a"].into_iter().map(|output| refusal_with(output, name, arguments, environment));
+    let first = refusals.next()??;
+    refusals.all(|refusal| refusal.is_some()).then_some(first)
+}
+
+fn refusal_with(output: &str, name: &str, arguments: &[String], environment: &Environment) -> Option<String> {
+    let filled: Result<Vec<_>, _> =
+        arguments.iter().map(|word| words::fill(word, |_| Some(output.to_owned()))).collect();
     let filled = filled.ok()?;
     let (reads, wrong): (fn(&str) -> bool, _) = match name {
         "curl" => (curl::reads_variable, curl::Command::read(&filled).err()),
@@ -103,4 +110,19 @@ fn file_name(given: &str) -> Result<String, String> {
 fn resolver(environment: &Environment) -> Resolver {
     let listed = environment.get(NAMESERVERS).into_iter().flat_map(|list| list.split(','));
     Resolver::new(listed.filter_map(|address| address.parse().ok()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_of_an_earlier_step_may_be_a_domain_or_a_header() {
+        let refused = |words: &[&str]| {
+            refusal("curl", &words.iter().map(ToString::to_string).collect::<Vec<_>>(), &Environment::new())
+        };
+        assert_eq!(refused(&["-f", "https://api.${DOMAIN}/health"]), None);
+        assert_eq!(refused(&["-H", "${HEADER}", "https://example.com/"]), None);
+        assert!(refused(&["--ftp-pasv", "https://api.${DOMAIN}/"]).is_some());
+    }
 }

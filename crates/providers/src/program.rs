@@ -56,6 +56,8 @@ const CREDENTIALS: &[&str] = &[
     "AWS_CA_BUNDLE",
     "HOME",
 ];
+/// The variables that name the host's CA certificates.
+const AUTHORITIES: &[&str] = &["SSL_CERT_FILE", "SSL_CERT_DIR"];
 
 /// Validates the programs' configuration, and returns the first problem.
 pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
@@ -230,7 +232,8 @@ impl Programs {
             ("TF_IN_AUTOMATION", "1".into()),
             ("TF_INPUT", "0".into()),
         ];
-        variables.extend(CREDENTIALS.iter().filter_map(|name| Some((*name, std::env::var_os(name)?))));
+        variables
+            .extend(CREDENTIALS.iter().chain(AUTHORITIES).filter_map(|name| Some((*name, std::env::var_os(name)?))));
         if let (Some(id), Some(secret)) = (&self.aws.access_key_id, &self.aws.secret_access_key) {
             // Remove variables of another identity, which would override these credentials.
             variables.retain(|(name, _)| !name.starts_with("AWS_SESSION") && *name != "AWS_PROFILE");
@@ -259,12 +262,23 @@ pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, words: &[Strin
     }
     (!allowed).then(|| {
         let known = program.allow.iter().map(|pattern| format!("{pattern:?}")).collect::<Vec<_>>().join(", ");
-        let first = arguments.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ");
+        let pattern = suggested(name, arguments);
         format!(
-            "this agent does not allow `{shown}`; to allow it, add \"{first} *\" to `allow` in `[programs.{name}]` of its \
+            "this agent does not allow `{shown}`; to allow it, add {pattern:?} to `allow` in `[programs.{name}]` of its \
              configuration and restart it (allowed now: {known})"
         )
     })
+}
+
+/// A pattern that allows these arguments. For some programs it must not end in `*`: a further argument could name
+/// another server, and send credentials there.
+fn suggested(name: &str, arguments: &[String]) -> String {
+    if !matches!(name, "curl" | "kubectl" | "psql") {
+        return arguments.iter().take(2).map(String::as_str).chain(["*"]).collect::<Vec<_>>().join(" ");
+    }
+    // A pattern has no quotes, so `*` takes the place of spaces within a word.
+    let each = arguments.iter().map(|word| word.replace(char::is_whitespace, "*"));
+    each.collect::<Vec<_>>().join(" ")
 }
 
 /// Substitutes the saved outputs of earlier steps. The error names the output that is missing.

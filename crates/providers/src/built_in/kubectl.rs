@@ -69,10 +69,13 @@ impl Cluster<'_> {
         match output {
             Output::Table { has_header } => print(table::format(self.answers(TABLE).await?, *has_header)),
             Output::Names => self.objects().await?.iter().for_each(|object| print(self.named(object) + "\n")),
-            Output::JsonPath(template) => match (self.objects().await?.as_slice(), self.command.names.len()) {
-                ([object], 1) => print(template.text(object)),
-                (objects, _) => print(template.text(&json!({ "kind": "List", "items": objects }))),
-            },
+            Output::JsonPath(template) => {
+                let text = match (self.objects().await?.as_slice(), self.command.names.len()) {
+                    ([object], 1) => template.text(object),
+                    (objects, _) => template.text(&json!({ "kind": "List", "items": objects })),
+                };
+                print(text.map_err(ReadError::Unreadable)?);
+            }
         }
         Ok(())
     }
@@ -82,7 +85,11 @@ impl Cluster<'_> {
         let is_deletion = matches!(awaited, Awaited::Deletion);
         let mut objects = if is_deletion { self.remaining().await? } else { self.existing().await? };
         let first: Vec<String> = objects.iter().map(|object| self.named(object)).collect();
+        let uid = |object: &Value| state::text(object, "/metadata/uid").to_owned();
+        let first_uids: Vec<String> = objects.iter().map(uid).collect();
         loop {
+            // A StatefulSet creates a new pod under the name of the deleted one.
+            objects.retain(|object| !is_deletion || first_uids.contains(&uid(object)));
             let unmet: Vec<_> = objects.iter().filter(|object| !awaited.is_met(object)).map(name).collect();
             if unmet.is_empty() && (is_deletion || !objects.is_empty()) {
                 let met = if is_deletion { first } else { objects.iter().map(|object| self.named(object)).collect() };

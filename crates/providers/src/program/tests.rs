@@ -294,3 +294,11 @@ async fn what_the_agents_own_aws_does_not_have_is_refused_before_it_runs() {
         assert!(refused(line).await.is_some_and(|reason| reason.contains(says)), "{line}: {:?}", refused(line).await);
     }
 }
+
+#[test]
+fn the_suggested_pattern_allows_the_step_and_no_second_address() {
+    let step = ["-fsS", "-X", "POST", "-H", "Accept: text/plain", "https://cdn.example.com/purge"].map(str::to_owned);
+    let pattern = suggested("curl", &step);
+    assert!(allows(&pattern, &step), "{pattern}");
+    assert!(!allows(&pattern, &[&step[..], &["https://elsewhere.example".to_owned()]].concat()), "{pattern}");
+}

@@ -80,7 +80,7 @@ pub(super) struct Kind {
 }
 
 pub(in crate::built_in) fn reads_variable(name: &str) -> bool {
-    name == CLUSTER || name.starts_with("AWS_")
+    name == CLUSTER || name.starts_with("AWS_") || name.starts_with("SSL_CERT_")
 }
 
 impl Command {

@@ -36,10 +36,14 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    pub(super) fn text(&self, object: &Value) -> String {
+    /// Like kubectl, it fails for an index beyond the end of an array: `.items[0]` of no pods must not pass as a check.
+    pub(super) fn text(&self, object: &Value) -> Result<String, String> {
         let each = self.0.iter().map(|piece| match piece {
-            Piece::Text(text) => text.clone(),
-            Piece::Path(path) => path.find(object).into_iter().map(shown).collect::<Vec<_>>().join(" "),
+            Piece::Text(text) => Ok(text.clone()),
+            Piece::Path(path) => {
+                path.check_indexes(object)?;
+                Ok(path.find(object).into_iter().map(shown).collect::<Vec<_>>().join(" "))
+            }
         });
         each.collect()
     }
@@ -54,6 +58,20 @@ impl Path {
             rest = after;
         }
         Ok(Self(steps))
+    }
+
+    fn check_indexes(&self, object: &Value) -> Result<(), String> {
+        let mut found = vec![object];
+        for step in &self.0 {
+            let shortest = found.iter().filter_map(|value| value.as_array()).map(Vec::len).min();
+            if let (Step::Index(at), Some(length)) = (step, shortest)
+                && *at >= length
+            {
+                return Err(format!("array index out of bounds: index {at}, length {length}"));
+            }
+            found = found.into_iter().flat_map(|value| step.find(value)).collect();
+        }
+        Ok(())
     }
 
     /// A missing field matches nothing.
@@ -115,4 +133,20 @@ fn bracket(text: &str) -> Option<(Step, &str)> {
 
 fn unsupported(path: &str) -> String {
     format!("the JSONPath {{{path}}} is not supported: use fields, [0], [*] and [?(@.field==\"text\")]")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_first_of_no_items_is_an_error_and_a_missing_field_is_empty() {
+        let first = Template::read("{.items[0].metadata.name}").expect("it is supported");
+        assert_eq!(first.text(&json!({ "items": [{ "metadata": { "name": "db-0" } }] })).as_deref(), Ok("db-0"));
+        assert_eq!(first.text(&json!({ "items": [{}] })).as_deref(), Ok(""));
+        let none = first.text(&json!({ "items": [] }));
+        assert_eq!(none, Err("array index out of bounds: index 0, length 0".to_owned()));
+    }
 }
