@@ -82,6 +82,12 @@ pub fn exit_of(code: Code) -> Exit {
     }
 }
 
+impl From<mesh_view::deed::NotNow> for Failure {
+    fn from(refusal: mesh_view::deed::NotNow) -> Self {
+        Self { exit: Exit::Refused, message: refusal.message, details: refusal.details, hint: refusal.hint }
+    }
+}
+
 impl From<mesh_view::Unreadable> for Failure {
     fn from(error: mesh_view::Unreadable) -> Self {
         Self::answer(error)

@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::access::{enroll_subject, loss_subject, proceed_subject, revoke_subject, skip_subject, step_subject};
+use mesh_core::access::{enroll_subject, revoke_subject, skip_subject};
 use mesh_core::ids::StepId;
-use mesh_core::manifest::steps::Question;
 use mesh_core::plan::{Action, Step};
-use mesh_core::progress::fence::{closes_old_region, unanswered_fence};
-use mesh_core::progress::{questions, stalled};
-use mesh_core::run::{Approval, Direction, Need, Run, RunState, WorkState};
+use mesh_core::progress::stalled;
+use mesh_core::run::{Approval, Direction, Need, Run, RunState};
 use mesh_runtime::clock::unix_now;
+use mesh_view::deed::{Offer, closes_old_region_now, valid_for};
 use serde_json::json;
 
 use super::Context;
@@ -140,24 +139,19 @@ pub fn approval(context: &Context, command: ApprovalCommand) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// The time allowed for the second signature. A region that is not known to be down keeps writing meanwhile, so without
-/// this margin the approvals would lapse before they count.
-const SECOND_PERSON_WITHIN: Duration = Duration::from_secs(120);
-
 pub async fn approve(context: &Context, args: &Approve) -> Outcome {
     let mesh = context.mesh()?;
     let signer = signer(context, &args.signing)?;
     let run = mesh.run(&args.run).await?;
     let (shown, subject) = match &args.skip {
         Some(step) => (what_is_skipped(&run, step)?, skip_subject(&run.id, step, &run.plan_hash)),
-        None if args.step.is_some() || questions(&run).next().is_some() => {
-            what_is_asked(&run, args.step.as_ref(), &signer.owner)?
+        None => {
+            let offer = Offer::approve(&run, args.step.as_ref(), &signer.owner)?;
+            (offer.to_string(), offer.subject)
         }
-        None if is_release(&run) => (what_is_released(&run)?, proceed_subject(&run.id, &run.plan_hash, &run.loss)),
-        None => (what_is_approved(&run)?, loss_subject(&run.id, &run.plan_hash, &run.loss.after(SECOND_PERSON_WITHIN))),
     };
     let (run, missing) = sign(context, &mesh, &signer, &run, (&shown, &subject), &args.signing).await?;
-    let early = run.state == RunState::Running && run.plan.steps.iter().any(|step| closing(&run, step));
+    let early = closes_old_region_now(&run);
     let value = json!({ "run": shapes::run(&run), "missing": missing });
     context.output.either(&value, || match missing {
         0 if early => format!(
@@ -197,29 +191,9 @@ pub(super) async fn sign(
     context.output.note(shown);
     let question = format!("Type {} to sign this with {}:", run.id, signer.key);
     confirm(&question, &["yes", run.id.as_str()], how.yes, "approve")?;
-    // The second person may come tomorrow.
-    let usual = if subject.starts_with("approve-step ") { 24 * 60 } else { 15 };
-    let lasting = Duration::from_secs(how.minutes.unwrap_or(usual) * 60);
+    let lasting = how.minutes.map_or_else(|| valid_for(subject), |minutes| Duration::from_secs(minutes * 60));
     let approval = signer.sign(mesh.name(), subject, unix_now(), lasting)?;
     mesh.approve(&run.id, &approval).await
-}
-
-/// The procedure's question that was named, or else the first that this person may answer, with the subject to sign.
-pub(super) fn what_is_asked(run: &Run, named: Option<&StepId>, owner: &str) -> Result<(String, String), Failure> {
-    let may_answer = |question: &Question| question.by.is_empty() || question.by.contains(owner);
-    let fits =
-        |(step, question): &(&StepId, &Question)| named.map_or_else(|| may_answer(question), |named| named == *step);
-    let Some((step, question)) = questions(run).find(fits) else {
-        let asked = questions(run).map(|(step, question)| format!("{step} needs an answer of {}", question.whom()));
-        return Err(
-            Failure::refused(format!("{} does not need an answer of {owner} now", run.id)).details(asked.collect())
-        );
-    };
-    let shown = format!(
-        "You are about to approve {step} of {}.\n  service        {}\n  plan           {}\n  asked          {}",
-        run.id, run.plan.service, run.plan_hash, question.text
-    );
-    Ok((shown, step_subject(&run.id, step, &run.plan_hash)))
 }
 
 fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
@@ -287,97 +261,4 @@ pub fn approval_key(context: &Context, given: Option<&Path>) -> Result<PathBuf, 
             "give --key FILE, or write `approval_key = \"FILE\"` into your profile; `meshctl keys generate` makes one",
         )
     })
-}
-
-/// Is the step a part of the proof that the old region is closed, and not done?
-fn closing(run: &Run, step: &Step) -> bool {
-    let open = run.steps.get(&step.id).is_some_and(|work| !work.forward.state.is_settled());
-    open && closes_old_region(&run.plan, step)
-}
-
-fn what_is_approved(run: &Run) -> Result<String, Failure> {
-    let region = &run.plan.from;
-    let because = match &run.state {
-        RunState::Held { reason, need: Need::Consent { .. } } => format!("held because   {reason}"),
-        RunState::Running if run.plan.steps.iter().any(|step| closing(run, step)) => match unanswered_fence(run) {
-            Some((_, stall)) => format!("now            {region} does not answer ({})", stall.reason),
-            None => format!("now            {region} is being closed; your signature is used only if that fails"),
-        },
-        state @ (RunState::Running
-        | RunState::Unwinding
-        | RunState::Held { .. }
-        | RunState::Done
-        | RunState::Compensated
-        | RunState::Refused { .. }) => {
-            return Err(Failure::refused(format!("{} is {}: it does not wait for consent", run.id, state.name()))
-                .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
-        }
-    };
-    Ok(format!(
-        "You are about to accept that {region} is NOT proven closed.\n  run            {}\n  service        {}: {} → \
-         {}\n  plan           {}\n  {because}\n  expected loss  {}\n  Clients of {region} may still write there; what \
-         they write, and what was not replicated, will be missing in {}.\n{}  The loss may grow until the second \
-         person has signed: you accept up to {} more.",
-        run.id,
-        run.plan.service,
-        run.plan.from,
-        run.plan.to,
-        run.plan_hash,
-        text::loss(&run.loss),
-        run.plan.to,
-        names_left(run),
-        text::duration(SECOND_PERSON_WITHIN)
-    ))
-}
-
-/// The names that could not be checked, because Route 53 or their server was lost with the region.
-fn names_left(run: &Run) -> String {
-    let unseen = run.plan.steps.iter().filter_map(|step| {
-        let (Action::Route53Check { record, .. } | Action::DnsCheck { record, .. }) = &step.action else { return None };
-        let state = &run.steps.get(&step.id)?.forward.state;
-        matches!(state, WorkState::Skipped { .. }).then_some(record.as_str())
-    });
-    match unseen.collect::<Vec<&str>>().join(", ") {
-        names if names.is_empty() => names,
-        names => {
-            format!("  {names} cannot be changed now: clients stay at {} until DNS can be changed.\n", run.plan.from)
-        }
-    }
-}
-
-/// In mode `fence`: whether the signature is for the release rather than for accepting a loss.
-fn is_release(run: &Run) -> bool {
-    match &run.state {
-        RunState::Held { need, .. } => matches!(need, Need::Approval { .. }),
-        RunState::Running => unanswered_fence(run).is_none() && awaiting(run).is_some(),
-        RunState::Unwinding | RunState::Done | RunState::Compensated | RunState::Refused { .. } => false,
-    }
-}
-
-/// The first step that a run of mode `fence` does not begin without an approval.
-fn awaiting(run: &Run) -> Option<&Step> {
-    run.plan.steps.iter().find(|step| run.awaits_release(step))
-}
-
-fn what_is_released(run: &Run) -> Result<String, Failure> {
-    let step = awaiting(run).ok_or_else(|| Failure::refused(format!("{} does not wait for an approval", run.id)))?;
-    let people = if let RunState::Held { need: Need::Approval { people, .. }, .. } = &run.state {
-        format!("{people} wanted")
-    } else {
-        "one is enough, unless more may be lost than the objective allows: then two".to_owned()
-    };
-    Ok(format!(
-        "You are about to let {} do its first step that cannot be undone.\n  run            {}\n  service        {}: \
-         {} → {}\n  plan           {}\n  next step      {}: {}\n  expected loss  {}\n  signatures     {people}\n  If \
-         the expected loss grows before that, your approval no longer counts.",
-        run.id,
-        run.id,
-        run.plan.service,
-        run.plan.from,
-        run.plan.to,
-        run.plan_hash,
-        step.id,
-        step.title,
-        text::loss(&run.loss),
-    ))
 }

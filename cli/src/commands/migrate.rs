@@ -7,12 +7,13 @@ use mesh_core::ids::{RunId, ServiceId, StepId};
 use mesh_core::migration::{self, CUTOVER, FINISH, MOVE};
 use mesh_core::plan::{MIGRATION, PlanKind};
 use mesh_core::run::{Run, RunState};
+use mesh_view::deed::Offer;
 use serde_json::json;
 
 use super::Context;
 use super::failover::{How, run_plans};
 use super::follow::{Followed, exit_of, follow, follow_move};
-use super::keys::{sign, signer, what_is_asked};
+use super::keys::{sign, signer};
 use super::plan::{nothing_to_do, rehearse};
 use crate::args::Signing;
 use crate::args::migrate::{Migrate, MigrateTo};
@@ -121,8 +122,8 @@ async fn answer(
         .hint(format!("`meshctl migrate status {}` shows what it waits for", run.plan.service)));
     }
     let signer = signer(context, signing)?;
-    let (shown, subject) = what_is_asked(run, Some(&step), &signer.owner)?;
-    sign(context, mesh, &signer, run, (&shown, &subject), signing).await
+    let offer = Offer::approve(run, Some(&step), &signer.owner)?;
+    sign(context, mesh, &signer, run, (&offer.to_string(), &offer.subject), signing).await
 }
 
 async fn cutover(context: &Context, id: &ServiceId, signing: &Signing, no_wait: bool) -> Outcome {

@@ -2,6 +2,7 @@
 //! pages of that web API. Pure functions of what the coordinators answer.
 
 pub mod audit;
+pub mod deed;
 pub mod expected;
 pub mod history;
 pub mod json;

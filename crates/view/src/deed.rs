@@ -1,0 +1,236 @@
+//! What a person confirms before they approve, pause or freeze. `meshctl` and the web page show the same words.
+
+use std::fmt;
+use std::time::Duration;
+
+use mesh_core::access::{Role, is_allowed};
+use mesh_core::fleet::Freeze;
+use mesh_core::ids::{RunId, ServiceId, StepId};
+use mesh_core::run::Run;
+use mesh_core::time::Timestamp;
+
+use crate::status::View;
+use crate::text;
+
+mod approval;
+
+pub use approval::{closes_old_region_now, valid_for, wants_approval};
+
+/// An action that the web page and `meshctl top` offer. A freeze without a service is that of the whole mesh.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Deed {
+    Approve(RunId, Option<StepId>),
+    Pause(RunId),
+    Resume(RunId),
+    Freeze(Option<ServiceId>),
+    Unfreeze(Option<ServiceId>),
+}
+
+impl Deed {
+    /// The command of `meshctl` that does the same.
+    pub const fn verb(&self) -> &'static str {
+        match self {
+            Self::Approve(..) => "approve",
+            Self::Pause(_) => "pause",
+            Self::Resume(_) => "resume",
+            Self::Freeze(_) => "freeze",
+            Self::Unfreeze(_) => "unfreeze",
+        }
+    }
+
+    /// Whether the table of roles lets `role` make the call that carries this out.
+    pub fn is_allowed(&self, role: Role) -> bool {
+        let call = match self {
+            Self::Approve(..) => "/mesh.v1.Operator/Approve",
+            Self::Pause(_) | Self::Resume(_) => "/mesh.v1.Operator/ControlRun",
+            Self::Freeze(_) => "/mesh.v1.Operator/Freeze",
+            Self::Unfreeze(_) => "/mesh.v1.Operator/Unfreeze",
+        };
+        is_allowed(role, call)
+    }
+
+    /// Resumes the run if it is paused, and pauses it otherwise.
+    pub fn pause_or_resume(run: &Run) -> Self {
+        if run.paused.is_some() { Self::Resume(run.id.clone()) } else { Self::Pause(run.id.clone()) }
+    }
+
+    /// Ends the freeze if there is one, and freezes otherwise.
+    pub fn freeze_or_unfreeze(view: &View, service: Option<&ServiceId>) -> Self {
+        match freeze_in_force(view, service) {
+            Some(_) => Self::Unfreeze(service.cloned()),
+            None => Self::Freeze(service.cloned()),
+        }
+    }
+}
+
+/// What a person reads before they confirm.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Offer {
+    pub headline: String,
+    pub facts: Vec<(&'static str, String)>,
+    pub notes: Vec<String>,
+    /// Names the decision, and the pause or freeze that it replaces. An approval signs this text.
+    pub subject: String,
+}
+
+/// Why the action is not possible in the current state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotNow {
+    pub message: String,
+    pub details: Vec<String>,
+    pub hint: Option<String>,
+}
+
+impl NotNow {
+    fn new(message: String) -> Self {
+        Self { message, details: Vec::new(), hint: None }
+    }
+}
+
+impl Offer {
+    pub fn pause(run: &Run) -> Result<Self, NotNow> {
+        if run.state.is_terminal() {
+            return Err(NotNow::new(format!("{} has ended: it is {}", run.id, run.state.name())));
+        }
+        Ok(Self {
+            headline: format!("You are about to pause {}.", run.id),
+            facts: run_facts(run),
+            notes: vec!["The run takes no further step until somebody resumes it.".to_owned()],
+            subject: format!("pause {}", run.id),
+        })
+    }
+
+    pub fn resume(run: &Run) -> Result<Self, NotNow> {
+        let pause = run.paused.as_ref().ok_or_else(|| NotNow::new(format!("{} is not paused", run.id)))?;
+        let mut facts = run_facts(run);
+        facts.push(("paused", format!("by {} at {}", text::person(&pause.by), text::time(pause.at))));
+        Ok(Self {
+            headline: format!("You are about to resume {}.", run.id),
+            facts,
+            notes: vec!["The run continues with its next steps.".to_owned()],
+            subject: format!("resume {} {}", run.id, pause.at.as_millis()),
+        })
+    }
+
+    pub fn freeze(view: &View, service: Option<&ServiceId>) -> Result<Self, NotNow> {
+        if let Some(missing) = service.filter(|id| !view.services.contains_key(*id)) {
+            return Err(NotNow::new(format!("no service {missing}")));
+        }
+        let (what, former) = (frozen_name(service), freeze_in_force(view, service));
+        let effect = "No automatic failover starts, and running ones take no further step.".to_owned();
+        let replaces = former.map(|_| "The new freeze replaces this one.".to_owned());
+        Ok(Self {
+            headline: format!("You are about to freeze {what}."),
+            facts: former.map(freeze_facts).unwrap_or_default(),
+            notes: replaces.into_iter().chain([effect]).collect(),
+            subject: format!("freeze {what} {}", former.map_or(0, |freeze| freeze.at.as_millis())),
+        })
+    }
+
+    pub fn unfreeze(view: &View, service: Option<&ServiceId>) -> Result<Self, NotNow> {
+        let what = frozen_name(service);
+        let freeze = freeze_in_force(view, service).ok_or_else(|| NotNow::new(format!("{what} is not frozen")))?;
+        let effect = match service {
+            Some(_) if freeze_in_force(view, None).is_some() => {
+                "The freeze of the whole mesh still applies afterwards."
+            }
+            Some(_) => "Runs continue, and an automatic failover can start at once.",
+            None => "Runs continue, and automatic failovers can start at once. A service's own freeze still applies.",
+        };
+        Ok(Self {
+            headline: format!("You are about to end the freeze of {what}."),
+            facts: freeze_facts(freeze),
+            notes: vec![effect.to_owned()],
+            subject: format!("unfreeze {what} {}", freeze.at.as_millis()),
+        })
+    }
+
+    /// Whether a person who was shown the subject `shown` was asked for this decision. The accepted loss may differ,
+    /// because the estimate changes with time: the core refuses a signature that does not cover the current one.
+    pub fn is_still(&self, shown: &str) -> bool {
+        without_loss(&self.subject) == without_loss(shown)
+    }
+}
+
+/// For a terminal.
+impl fmt::Display for Offer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.headline)?;
+        self.facts.iter().try_for_each(|(name, value)| write!(f, "\n  {name:<15}{value}"))?;
+        self.notes.iter().try_for_each(|note| write!(f, "\n  {note}"))
+    }
+}
+
+/// The result of a pause. It is complete only once every agent has confirmed it.
+pub fn paused(run: &RunId, unacknowledged: &[String], silent_after: Duration) -> String {
+    format!("{run} is paused. {}", stopped(unacknowledged, silent_after))
+}
+
+pub fn frozen(
+    service: Option<&ServiceId>,
+    until: Timestamp,
+    unacknowledged: &[String],
+    silent_after: Duration,
+) -> String {
+    format!("Frozen until {}: {}. {}", text::time(until), frozen_name(service), stopped(unacknowledged, silent_after))
+}
+
+pub fn resumed(run: &RunId) -> String {
+    format!("{run} is no longer paused.")
+}
+
+pub fn unfrozen(service: Option<&ServiceId>) -> String {
+    format!("The freeze of {} has ended.", frozen_name(service))
+}
+
+pub fn approved(run: &RunId, missing: u32) -> String {
+    match missing {
+        0 => format!("Signed. {run} has all signatures it needs."),
+        missing => format!("Signed. Signatures of other people still needed: {missing}."),
+    }
+}
+
+fn stopped(unacknowledged: &[String], silent_after: Duration) -> String {
+    if unacknowledged.is_empty() {
+        return "Every agent at work has confirmed it.".to_owned();
+    }
+    format!(
+        "NOT yet confirmed by {}: for up to {}, a change may still be sent, and a command that has started may still \
+         finish.",
+        unacknowledged.join(", "),
+        text::duration(silent_after)
+    )
+}
+
+fn without_loss(subject: &str) -> &str {
+    let has_loss = subject.starts_with("accept-loss ") || subject.starts_with("proceed ");
+    subject.rsplit_once(' ').filter(|_| has_loss).map_or(subject, |(decision, _)| decision)
+}
+
+fn freeze_in_force<'v>(view: &'v View, service: Option<&ServiceId>) -> Option<&'v Freeze> {
+    let freeze = match service {
+        Some(id) => view.services.get(id)?.freeze.as_ref(),
+        None => view.freeze.as_ref(),
+    };
+    freeze.filter(|freeze| freeze.until > view.now)
+}
+
+fn frozen_name(service: Option<&ServiceId>) -> &str {
+    service.map_or("the whole mesh", ServiceId::as_str)
+}
+
+fn freeze_facts(freeze: &Freeze) -> Vec<(&'static str, String)> {
+    vec![
+        ("frozen by", text::person(&freeze.by)),
+        ("until", text::time(freeze.until)),
+        ("reason", freeze.reason.clone()),
+    ]
+}
+
+fn run_facts(run: &Run) -> Vec<(&'static str, String)> {
+    vec![("service", way(run)), ("state", run.state.name().to_owned())]
+}
+
+fn way(run: &Run) -> String {
+    format!("{}: {} → {}", run.plan.service, run.plan.from, run.plan.to)
+}
