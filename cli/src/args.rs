@@ -92,6 +92,9 @@ pub enum Command {
     /// Show what needs a person, then services, regions, agents and coordinators.
     Status(Status),
     /// Show the same on one screen that updates itself, with runs and notifications. Works over ssh.
+    ///
+    /// Keys: `a` approves the chosen service's run, `p` pauses or resumes it, `f` freezes or unfreezes the service, and
+    /// `F` the whole mesh. Each asks first.
     Top {
         /// Print the screen once and exit, for scripts.
         #[arg(long)]
@@ -360,6 +363,9 @@ pub enum Command {
         /// Also show the link as a QR code, for a phone.
         #[arg(long)]
         qr: bool,
+        /// Let the browser approve, pause and freeze for one hour, as far as your role allows. Default: it only looks.
+        #[arg(long)]
+        act: bool,
     },
     /// Print a completion script: `meshctl completions bash > /etc/bash_completion.d/meshctl`.
     Completions { shell: clap_complete::Shell },
@@ -589,7 +595,7 @@ pub struct Signing {
 }
 
 /// `90s`, `30m`, `2h`, `1d`.
-fn lasting(given: &str) -> Result<Duration, String> {
+pub(crate) fn lasting(given: &str) -> Result<Duration, String> {
     let (number, unit) = given.split_at_checked(given.len().saturating_sub(1)).unwrap_or(("", given));
     let seconds = match unit {
         "s" => 1,

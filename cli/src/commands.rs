@@ -164,7 +164,7 @@ pub async fn dispatch(context: &Context, command: Command) -> Outcome {
         Command::Replay(args) => replay::replay(context, &args),
         Command::Iam(args) => iam::iam(context, &args),
         Command::Simulate(args) => simulate::simulate(context, &args),
-        Command::Ui { qr } => ui::ui(context, qr).await,
+        Command::Ui { qr, act } => ui::ui(context, qr, act).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut habits::command(), "meshctl", &mut script);

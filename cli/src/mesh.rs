@@ -21,6 +21,8 @@ use mesh_runtime::connect_error::ConnectError;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use mesh_runtime::telemetry::runs::{self, Place};
 use mesh_runtime::{telemetry, tls::Identities};
+use mesh_view::page::sign_in::LINK_ACTS;
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -477,12 +479,18 @@ impl Mesh {
         Ok(BackupStream(self.with_limits(SLOW).call(call).await?))
     }
 
-    /// A link to the web page of a coordinator that serves one, and how long it is good.
-    pub async fn web_link(&self) -> Result<(String, Duration), Failure> {
+    /// A link to the web page of a coordinator that serves one, and how long it is good. With `acts`, the link gives the
+    /// caller's role.
+    pub async fn web_link(&self, acts: bool) -> Result<(String, Duration), Failure> {
         let mut tried: Vec<String> = Vec::new();
         loop {
-            let call =
-                |channel: Channel| async move { Client::new(channel).make_web_link(v1::MakeWebLinkRequest {}).await };
+            let call = |channel: Channel| async move {
+                let mut request = Request::new(v1::MakeWebLinkRequest {});
+                if acts {
+                    request.metadata_mut().insert(LINK_ACTS, MetadataValue::from_static("yes"));
+                }
+                Client::new(channel).make_web_link(request).await
+            };
             match self.client.call(call).await {
                 Ok(answer) => {
                     let answer = answer.into_inner();

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use mesh_proto::v1;
+use mesh_view::page::sign_in::LINK_ACTS;
 use tonic::{Request, Response, Status};
 
 use crate::denials;
@@ -318,6 +319,9 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::MakeWebLinkRequest>,
     ) -> Result<Response<v1::MakeWebLinkResponse>, Status> {
-        self.node.sign_ins.make_link(Asked::of(request)?.caller).map(Response::new)
+        let acts = request.metadata().contains_key(LINK_ACTS);
+        let asked = Asked::of(request)?;
+        // A link that a coordinator got in a person's name would still work after that coordinator was denied.
+        self.node.sign_ins.make_link(asked.caller, acts && !asked.passed_on).map(Response::new)
     }
 }

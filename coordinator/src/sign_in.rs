@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::rand;
 use axum::http::{HeaderMap, header};
-use mesh_core::access::Identity;
+use mesh_core::access::{Identity, Role};
 use mesh_core::time::duration_millis;
 use mesh_proto::v1;
 use sha2::{Digest, Sha256};
@@ -19,6 +19,8 @@ use crate::hex::hex;
 const LINK_FOR: Duration = Duration::from_secs(5 * 60);
 /// Long enough for a night shift. A wall screen uses a client certificate instead.
 pub const SESSION_FOR: Duration = Duration::from_secs(12 * 60 * 60);
+/// How long a session may act, if its link allows that. Long enough for an incident; a phone that is lost later only shows.
+const ACTS_FOR: Duration = Duration::from_secs(60 * 60);
 /// Beyond this limit, the entry that would expire first is dropped.
 const LINKS_MAX: usize = 64;
 const SESSIONS_MAX: usize = 256;
@@ -38,7 +40,25 @@ pub struct SignIns {
 #[derive(Clone)]
 struct Pass {
     person: Identity,
+    /// `None` if the link was made only for looking.
+    acts_until: Option<Instant>,
     until: Instant,
+}
+
+/// A visitor who is signed in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Admitted {
+    /// As their certificate names them. A denial applies to this identity.
+    pub person: Identity,
+    /// The role that they have on the page.
+    pub role: Role,
+}
+
+impl Pass {
+    fn admitted(&self, now: Instant) -> Admitted {
+        let role = if self.acts_until.is_some_and(|until| until > now) { self.person.role } else { Role::Viewer };
+        Admitted { person: self.person.clone(), role }
+    }
 }
 
 impl SignIns {
@@ -46,26 +66,27 @@ impl SignIns {
         let _ = self.url.set(url);
     }
 
-    pub fn make_link(&self, person: Identity) -> Result<v1::MakeWebLinkResponse, Status> {
+    /// With `acts`, the link gives the person's role; without, a viewer's.
+    pub fn make_link(&self, person: Identity, acts: bool) -> Result<v1::MakeWebLinkResponse, Status> {
         let url = self.url.get().ok_or_else(|| {
             Status::failed_precondition("this coordinator serves no web page: its configuration has no [web] table")
         })?;
-        let token = issue(&self.links, person, LINK_FOR, LINKS_MAX)?;
+        let token = issue(&self.links, person, acts, LINK_FOR, LINKS_MAX)?;
         Ok(v1::MakeWebLinkResponse { url: format!("{url}/enter/{token}"), valid_ms: duration_millis(LINK_FOR) })
     }
 
     /// The person whom a link would sign in. This does not use up the link.
-    pub(crate) fn invited(&self, token: &str) -> Option<Identity> {
+    pub(crate) fn invited(&self, token: &str) -> Option<Admitted> {
         find(&self.links, token)
     }
 
     /// Uses a link up. Returns the secret of the new session.
     pub(crate) fn enter(&self, token: &str) -> Option<Result<String, Status>> {
         let used = locked(&self.links).remove(&hash(token)).filter(|pass| pass.until > Instant::now())?;
-        Some(issue(&self.sessions, used.person, SESSION_FOR, SESSIONS_MAX))
+        Some(issue(&self.sessions, used.person, used.acts_until.is_some(), SESSION_FOR, SESSIONS_MAX))
     }
 
-    pub(crate) fn person(&self, secrets: &[String]) -> Option<Identity> {
+    pub(crate) fn person(&self, secrets: &[String]) -> Option<Admitted> {
         secrets.iter().find_map(|secret| find(&self.sessions, secret))
     }
 
@@ -85,13 +106,15 @@ fn hash(secret: &str) -> Hash {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-fn find(passes: &Mutex<BTreeMap<Hash, Pass>>, secret: &str) -> Option<Identity> {
-    locked(passes).get(&hash(secret)).filter(|pass| pass.until > Instant::now()).map(|pass| pass.person.clone())
+fn find(passes: &Mutex<BTreeMap<Hash, Pass>>, secret: &str) -> Option<Admitted> {
+    let now = Instant::now();
+    locked(passes).get(&hash(secret)).filter(|pass| pass.until > now).map(|pass| pass.admitted(now))
 }
 
 fn issue(
     passes: &Mutex<BTreeMap<Hash, Pass>>,
     person: Identity,
+    acts: bool,
     lasting: Duration,
     most: usize,
 ) -> Result<String, Status> {
@@ -106,7 +129,7 @@ fn issue(
     {
         passes.remove(&first);
     }
-    passes.insert(hash(&secret), Pass { person, until: now + lasting });
+    passes.insert(hash(&secret), Pass { person, acts_until: acts.then(|| now + ACTS_FOR), until: now + lasting });
     Ok(secret)
 }
 
@@ -138,6 +161,10 @@ mod tests {
         "spiffe://demo/region/us-east-1/operator/ann".parse().expect("an identity")
     }
 
+    fn looking() -> Admitted {
+        Admitted { person: ann(), role: Role::Viewer }
+    }
+
     fn open() -> SignIns {
         let sign_ins = SignIns::default();
         sign_ins.open("https://c1:7443".to_owned());
@@ -145,7 +172,7 @@ mod tests {
     }
 
     fn token(sign_ins: &SignIns) -> String {
-        let link = sign_ins.make_link(ann()).expect("a link").url;
+        let link = sign_ins.make_link(ann(), false).expect("a link").url;
         link.strip_prefix("https://c1:7443/enter/").expect("a token").to_owned()
     }
 
@@ -153,14 +180,26 @@ mod tests {
     fn a_link_opens_one_session_and_looking_at_it_does_not_use_it_up() {
         let sign_ins = open();
         let token = token(&sign_ins);
-        assert_eq!(sign_ins.invited(&token), Some(ann()));
+        assert_eq!(sign_ins.invited(&token), Some(looking()));
         let secret = sign_ins.enter(&token).expect("a good link").expect("a session");
         assert!(sign_ins.enter(&token).is_none() && sign_ins.invited(&token).is_none(), "it is used up");
         let secrets = [secret];
-        assert_eq!(sign_ins.person(&secrets), Some(ann()));
+        assert_eq!(sign_ins.person(&secrets), Some(looking()));
         assert_eq!(sign_ins.person(&[token]), None, "a link is no session");
         sign_ins.leave(&secrets);
         assert_eq!(sign_ins.person(&secrets), None);
+    }
+
+    #[test]
+    fn a_session_that_may_act_only_looks_after_an_hour() {
+        let sign_ins = open();
+        let link = sign_ins.make_link(ann(), true).expect("a link").url;
+        let token = link.rsplit('/').next().expect("a token");
+        let before = Instant::now();
+        let secret = sign_ins.enter(token).expect("a good link").expect("a session");
+        let pass = locked(&sign_ins.sessions)[&hash(&secret)].clone();
+        assert_eq!(pass.admitted(before).role, Role::Operator);
+        assert_eq!(pass.admitted(Instant::now() + ACTS_FOR), looking());
     }
 
     #[test]
@@ -168,13 +207,13 @@ mod tests {
         let sign_ins = open();
         let first = token(&sign_ins);
         let last = (0..LINKS_MAX).map(|_| token(&sign_ins)).last().expect("a link");
-        assert_eq!((sign_ins.invited(&first), sign_ins.invited(&last)), (None, Some(ann())));
+        assert_eq!((sign_ins.invited(&first), sign_ins.invited(&last)), (None, Some(looking())));
         assert_eq!(locked(&sign_ins.links).len(), LINKS_MAX);
     }
 
     #[test]
     fn a_coordinator_without_a_page_makes_no_link() {
-        let refused = SignIns::default().make_link(ann()).expect_err("refused");
+        let refused = SignIns::default().make_link(ann(), false).expect_err("refused");
         assert!(refused.message().contains("[web]"), "{refused}");
     }
 

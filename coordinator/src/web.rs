@@ -1,17 +1,18 @@
-//! The web page of this coordinator and its JSON API, over HTTPS, read-only.
+//! The web page of this coordinator and its JSON API, over HTTPS.
 //!
 //! A client with a certificate of the mesh, or with a session ([`sign_in`]), sees what a viewer may see. [`read`] asks
-//! the leader as `meshctl` does, and shows this node's own state if there is no leader.
+//! the leader as `meshctl` does, and shows this node's own state if there is no leader. The API is read-only. [`act`]
+//! has the only requests that change the mesh.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
 use anyhow::Context;
-use axum::extract::{Request, State};
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use mesh_core::access::{Identity, Role};
@@ -23,13 +24,19 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 
 use crate::node::Node;
-use crate::sign_in;
+use crate::sign_in::{self, Admitted};
 
+mod act;
 mod api;
+mod forms;
 mod pages;
 mod read;
 
+use forms::Forms;
 use read::Reader;
+
+/// Longest body of a request. The longest form has a reason of 1,024 bytes.
+const BODY_BYTES_MAX: usize = 16 * 1024;
 
 /// The `[web]` table of the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -59,6 +66,7 @@ pub struct Bound {
     listener: TcpListener,
     tls: Arc<BrowserTls>,
     url: String,
+    forms: Arc<Forms>,
 }
 
 /// The files that the table names, or an error that names one that cannot be used.
@@ -73,7 +81,7 @@ pub async fn bind(config: &WebConfig, advertise: &str, identities: &Identities) 
     let listener = listener.with_context(|| format!("binding {} of [web]", config.listen))?;
     let url = config.url(advertise, listener.local_addr()?.port());
     tracing::info!(%url, "the web page listens");
-    Ok(Bound { listener, tls: Arc::new(tls), url })
+    Ok(Bound { listener, tls: Arc::new(tls), forms: Arc::new(Forms::new(url.clone())?), url })
 }
 
 /// Serves until the node drains.
@@ -82,17 +90,17 @@ pub async fn serve(bound: Bound, node: Arc<Node>) {
     let reader = Arc::new(Reader::new(Arc::clone(&node)));
     let stop = node.draining.clone();
     tokio::select! {
-        () = https::serve(bound.listener, bound.tls, routes(Arc::clone(&reader)), stop.clone()) => {}
+        () = https::serve(bound.listener, bound.tls, routes(Arc::clone(&reader), bound.forms), stop.clone()) => {}
         () = reader.keep() => {}
     }
     stop.cancelled().await;
 }
 
-/// The person who views the page. They get at most a viewer's rights, whatever their role.
+/// The person who views the page, with the role that they have on it.
 #[derive(Clone, Debug)]
 struct Viewer(Identity);
 
-fn routes(reader: Arc<Reader>) -> Router {
+fn routes(reader: Arc<Reader>, forms: Arc<Forms>) -> Router {
     let signed_in = Router::new()
         .route("/", get(pages::overview))
         .route("/services/{service}", get(pages::service))
@@ -100,6 +108,8 @@ fn routes(reader: Arc<Reader>) -> Router {
         .route("/runs/{run}", get(pages::run))
         .route("/notices", get(pages::notices))
         .route("/audit", get(pages::audit))
+        .route("/act/{verb}", get(act::ask).post(act::confirm))
+        .route("/key", get(act::key))
         .route("/api/status", get(api::status))
         .route("/api/services/{service}", get(api::service))
         .route("/api/services/{service}/why-not", get(api::why_not))
@@ -113,7 +123,21 @@ fn routes(reader: Arc<Reader>) -> Router {
         .route("/enter/{token}", get(pages::ask_to_enter))
         .route("/enter", post(pages::enter))
         .route("/leave", post(pages::leave));
-    open.merge(signed_in).layer(middleware::map_response(protect)).with_state(reader)
+    open.merge(signed_in)
+        .layer(middleware::from_fn(refuse_other_sites))
+        .layer(Extension(forms))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(middleware::map_response(protect))
+        .with_state(reader)
+}
+
+/// Refuses a form that another site has sent, so that it cannot sign a browser in or out either.
+async fn refuse_other_sites(Extension(forms): Extension<Arc<Forms>>, request: Request, next: Next) -> Response {
+    let headers = request.headers();
+    if request.method() == Method::POST && headers.contains_key(header::ORIGIN) && !forms.is_own_origin(headers) {
+        return (StatusCode::FORBIDDEN, "Nothing was changed: the request came from another site.").into_response();
+    }
+    next.run(request).await
 }
 
 /// Admits people who are signed in and not denied.
@@ -125,7 +149,8 @@ async fn admit(
 ) -> Response {
     let node = reader.node();
     let signed_in = || node.sign_ins.person(&sign_in::cookies(request.headers(), node.id));
-    let Some(person) = certified.or_else(signed_in) else {
+    let certified = certified.map(|person| Admitted { role: person.role, person });
+    let Some(Admitted { person, role }) = certified.or_else(signed_in) else {
         let reason = "You are not signed in, or your session has ended.";
         return pages::refuse(node, request.uri().path(), StatusCode::UNAUTHORIZED, reason);
     };
@@ -136,7 +161,7 @@ async fn admit(
     if let Some(reason) = node.peers.denials().refusal(&person) {
         return pages::refuse(node, request.uri().path(), StatusCode::FORBIDDEN, &reason);
     }
-    request.extensions_mut().insert(Viewer(Identity { role: Role::Viewer, ..person }));
+    request.extensions_mut().insert(Viewer(Identity { role, ..person }));
     next.run(request).await
 }
 
@@ -145,10 +170,12 @@ static POLICY: LazyLock<HeaderValue> =
 
 /// Adds the security headers that every response has.
 async fn protect(mut response: Response) -> Response {
-    const FIXED: [(HeaderName, HeaderValue); 5] = [
+    const FIXED: [(HeaderName, HeaderValue); 6] = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
-        (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
+        // With `no-referrer`, a browser sends `Origin: null` with the page's own forms.
+        (header::REFERRER_POLICY, HeaderValue::from_static("same-origin")),
+        (HeaderName::from_static("cross-origin-opener-policy"), HeaderValue::from_static("same-origin")),
         (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
         (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
     ];
@@ -179,7 +206,7 @@ mod tests {
 
     #[test]
     fn the_page_asks_nothing_that_a_viewer_may_not_ask() {
-        for call in ["GetStatus", "GetRun", "ListRuns", "WhyNot", "ExportAudit"] {
+        for call in ["GetStatus", "GetRun", "ListRuns", "WhyNot", "ExportAudit", "ListKeys"] {
             assert!(is_allowed(Role::Viewer, &format!("/mesh.v1.Operator/{call}")), "{call}");
         }
     }

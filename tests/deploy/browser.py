@@ -74,10 +74,10 @@ class Browser:
         return [one["message"] for one in said if "Failed to load resource" not in one["message"]]
 
     def pictures(self, name):
-        """The page at every size, light and dark. No part of it may be wider than the screen."""
+        """The page at every size, light and dark. No part of it may be wider than the screen. The map cuts off its own coasts."""
         for size, (width, height, scale, mobile) in SIZES.items():
             self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale, mobile=mobile)
-            wide = self.run("return [...document.querySelectorAll('body *')].filter(one => one.getBoundingClientRect().right > " + str(width + 1) + ").map(one => one.outerHTML.slice(0, 200))")
+            wide = self.run("return [...document.querySelectorAll('body :not(.land)')].filter(one => one.getBoundingClientRect().right > " + str(width + 1) + ").map(one => one.outerHTML.slice(0, 200))")
             assert not wide, f"{name} on a {size}: {wide}"
             for scheme in ("light", "dark"):
                 self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])

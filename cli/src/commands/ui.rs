@@ -12,14 +12,19 @@ use crate::render::text;
 /// Light modules that a reader needs around a code (ISO/IEC 18004).
 const QUIET_ZONE: i32 = 4;
 
-pub async fn ui(context: &Context, qr: bool) -> Outcome {
-    let (url, valid) = context.mesh()?.web_link().await?;
+pub async fn ui(context: &Context, qr: bool, acts: bool) -> Outcome {
+    let (url, valid) = context.mesh()?.web_link(acts).await?;
     let code = if qr { format!("\n{}", code(&url)?) } else { String::new() };
     let value = json!({ "url": url, "valid_ms": duration_millis(valid) });
     context.output.either(&value, || format!("{url}{code}"))?;
     if !context.output.json {
         let valid = text::duration(valid);
-        context.output.note(&format!("Open it within {valid}. It signs one browser in, to look and not to change."));
+        let may = if acts {
+            "to act in your name for one hour. Do not pass it on"
+        } else {
+            "to look and not to change. With --act it can also approve, pause and freeze"
+        };
+        context.output.note(&format!("Open it within {valid}. It signs one browser in, {may}."));
     }
     Ok(Exit::Ok)
 }

@@ -10,6 +10,7 @@ use axum::response::{Html, IntoResponse, Response};
 use mesh_core::decide::JudgementRecord;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{RunId, ServiceId};
+use mesh_view::page::act::Rights;
 use mesh_view::page::{self, Around, Markup, Tab};
 use mesh_view::{notices as telling, present, text};
 use serde::Deserialize;
@@ -37,7 +38,7 @@ const NOW: HeaderName = HeaderName::from_static("mesh-now");
 
 type Page = Result<Response, Refused>;
 
-pub struct Refused(String, Status);
+pub struct Refused(pub String, pub Status);
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
@@ -72,6 +73,11 @@ impl Asked {
         move |status| Refused(mesh.clone(), status)
     }
 
+    /// Without a quorum nobody can act.
+    fn rights(&self, seen: &Seen) -> Rights {
+        Rights(seen.is_confirmed().then_some(self.viewer.0.role))
+    }
+
     /// Returns the whole page. The script gets only `<main>`, or no content if its copy is current.
     fn answer(&self, seen: &Seen, title: &str, tab: Tab, body: &Markup) -> Response {
         let (node, now) = (self.reader.node(), seen.view.now);
@@ -81,6 +87,7 @@ impl Asked {
             answered_by: format!("coordinator {} in {}", node.id, node.region),
             now,
             known: seen.known.clone(),
+            rights: self.rights(seen),
         };
         let main = page::content(&around, body);
         if !self.headers.contains_key(PART) {
@@ -119,6 +126,7 @@ pub async fn overview(asked: Asked) -> Page {
     let beside = page::overview::Beside {
         going: asked.going(&seen, &services).await.map_err(&refused)?,
         runs: asked.reader.runs(&seen, None, RUNS_SHORT).await.map_err(&refused)?,
+        rights: asked.rights(&seen),
     };
     Ok(asked.answer(&seen, "Now", Tab::Now, &page::overview::overview(&seen.view, &seen.known, &beside)))
 }
@@ -133,7 +141,7 @@ pub async fn service(asked: Asked, Path(service): Path<String>) -> Page {
     let judged: Option<JudgementRecord> = judged.and_then(|judged| present(judged.judgement, "judgement").ok());
     let going = asked.going(&seen, &[service]).await.map_err(&refused)?;
     let runs = asked.reader.runs(&seen, Some(&id), RUNS_SHORT).await.map_err(&refused)?;
-    let body = page::service::service(&seen.view, &id, service, judged.as_ref(), &going, &runs);
+    let body = page::service::service(&seen.view, &id, service, judged.as_ref(), &going, &runs, asked.rights(&seen));
     Ok(asked.answer(&seen, id.as_str(), Tab::Now, &body))
 }
 
@@ -149,7 +157,7 @@ pub async fn run(asked: Asked, Path(run): Path<String>) -> Page {
     let id = run_id(&run).map_err(&refused)?;
     let seen = asked.reader.status().await.map_err(&refused)?;
     let (run, _) = asked.reader.run(&seen, &id).await.map_err(&refused)?;
-    Ok(asked.answer(&seen, id.as_str(), Tab::Runs, &page::run::page(&run, seen.view.now)))
+    Ok(asked.answer(&seen, id.as_str(), Tab::Runs, &page::run::page(&run, seen.view.now, asked.rights(&seen))))
 }
 
 pub async fn notices(asked: Asked) -> Page {
@@ -194,7 +202,9 @@ const USED_UP: &str = "This link was used already, or is older than 5 minutes.";
 pub async fn ask_to_enter(State(reader): State<Arc<Reader>>, Path(token): Path<String>) -> Response {
     let node = reader.node();
     match node.sign_ins.invited(&token) {
-        Some(person) => Html(page::sign_in::enter(&node.mesh, &person.name, &token)).into_response(),
+        Some(invited) => {
+            Html(page::sign_in::enter(&node.mesh, &invited.person.name, invited.role, &token)).into_response()
+        }
         None => refuse(node, "/", StatusCode::UNAUTHORIZED, USED_UP),
     }
 }

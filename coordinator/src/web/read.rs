@@ -109,12 +109,12 @@ macro_rules! ask {
 }
 
 /// Whether the error means that no leader could answer.
-fn is_lost(status: &Status) -> bool {
+pub fn is_lost(status: &Status) -> bool {
     may_try_another(status) || matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the argument of map_err")]
-fn unreadable(error: Unreadable) -> Status {
+pub fn unreadable(error: Unreadable) -> Status {
     Status::internal(format!("the leader's answer cannot be read, is it of another version? {error}"))
 }
 

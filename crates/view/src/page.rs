@@ -11,7 +11,10 @@ use maud::{DOCTYPE, PreEscaped, html};
 use mesh_core::time::Timestamp;
 use sha2::{Digest, Sha256};
 
+pub mod act;
+mod flow;
 pub mod lists;
+mod map;
 pub mod mark;
 pub mod overview;
 pub mod run;
@@ -22,6 +25,7 @@ use crate::text;
 
 const STYLE: &str = include_str!("page/style.css");
 const SCRIPT: &str = include_str!("page/script.js");
+const SIGN: &str = include_str!("page/sign.js");
 
 /// The data for the frame around every page.
 #[derive(Clone, Debug)]
@@ -33,6 +37,7 @@ pub struct Around {
     pub answered_by: String,
     pub now: Timestamp,
     pub known: Known,
+    pub rights: act::Rights,
 }
 
 /// How reliable the data shown is.
@@ -73,10 +78,11 @@ impl Tab {
 pub fn policy() -> String {
     let hash = |text: &str| STANDARD.encode(Sha256::digest(text.as_bytes()));
     format!(
-        "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}'; connect-src 'self'; form-action 'self'; base-uri \
-         'none'; frame-ancestors 'none'",
+        "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}' 'sha256-{}'; connect-src 'self'; form-action \
+         'self'; base-uri 'none'; frame-ancestors 'none'",
         hash(STYLE),
-        hash(SCRIPT)
+        hash(SCRIPT),
+        hash(SIGN)
     )
 }
 
@@ -95,6 +101,7 @@ pub fn whole(around: &Around, title: &str, tab: Tab, main: &str) -> String {
         main { (PreEscaped(main)) }
         footer {
             p { "As of " span #now { (clock(around.now, around.now)) } " from " (around.answered_by) "." }
+            @if around.rights.may_approve() { a href="/key" { "This browser's approval key" } }
             form method="post" action="/leave" { "Signed in as " (around.viewer) ". " button { "Sign out" } }
         }
     };

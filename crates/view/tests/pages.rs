@@ -6,17 +6,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mesh_core::access::Role;
 use mesh_core::attention::{Item, Kind, Remedy};
 use mesh_core::decide::{Conclusion, JudgementRecord};
 use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Verdict};
 use mesh_core::fleet::{Command, Fleet, Freeze};
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::run::{Cause, Run, RunState, TimelineEntry, WorkState};
+use mesh_core::run::{Cause, Need, Run, RunState, TimelineEntry, WorkState};
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
+use mesh_view::deed::{Deed, Offer};
 use mesh_view::pace::{Left, Pace};
+use mesh_view::page::act::{self, Rights};
 use mesh_view::page::run::Going;
 use mesh_view::page::{self, Around, Known, Tab, overview, service};
 use mesh_view::status::View;
@@ -155,6 +158,18 @@ fn trouble() -> (View, Going) {
     (view, Going { run, waits: Vec::new(), attention: vec![item], left })
 }
 
+/// The failover of `maip`, when it needs two people.
+fn held() -> Run {
+    let mut run = trouble().1.run;
+    run.state = RunState::Held { reason: HOSTILE.to_owned(), need: Need::Consent { region: region("us-east-1") } };
+    run
+}
+
+fn confirmation(deed: &Deed, offer: &Offer) -> String {
+    let signer = &act::Signer { owner: "ann".to_owned(), keys: Vec::new() };
+    act::confirm(&act::Confirmation { mesh: "demo", deed, offer, signer, shown_at: at(0), token: "00" })
+}
+
 fn seen(observer: &str, reading: Reading) -> Signal {
     Signal {
         observer: observer.parse().expect("an agent"),
@@ -194,6 +209,7 @@ fn around(known: Known) -> Around {
         answered_by: "coordinator 1 in us-east-1".to_owned(),
         now: at(94_000),
         known,
+        rights: Rights::default(),
     }
 }
 
@@ -210,7 +226,7 @@ fn kept(name: &str, known: Known, body: &page::Markup) -> String {
 #[test]
 fn the_first_page_begins_with_what_is_wrong_and_what_helps() {
     let (view, going) = trouble();
-    let beside = overview::Beside { going: vec![going], runs: Vec::new() };
+    let beside = overview::Beside { going: vec![going], ..Default::default() };
     let text = kept("trouble", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
     let place = |what: &str| text.find(what).unwrap_or_else(|| panic!("{what} is missing:\n{text}"));
     let order = [
@@ -256,7 +272,7 @@ fn a_freeze_is_shown_with_the_command_that_ends_it() {
     assert!(text.contains("a release") && text.contains("<code>meshctl unfreeze</code>"), "{text}");
     view.services.get_mut(&id("maip")).expect("applied").freeze = Some(freeze);
     let maip = id("maip");
-    let text = service::service(&view, &maip, &view.services[&maip], None, &[], &[]).into_string();
+    let text = service::service(&view, &maip, &view.services[&maip], None, &[], &[], Rights::default()).into_string();
     assert!(text.contains("<code>meshctl unfreeze maip</code>"), "{text}");
 }
 
@@ -290,14 +306,14 @@ fn each_line_of_a_timeline_names_its_step() {
         step: Some(step.clone()),
         text: "done by usw2-a".to_owned(),
     });
-    let text = kept("timeline", Known::Confirmed, &page::run::page(&going, view.now));
+    let text = kept("timeline", Known::Confirmed, &page::run::page(&going, view.now, Rights::default()));
     assert!(text.contains(&format!("<code>{step}</code>: done by usw2-a")), "{text}");
 }
 
 #[test]
 fn a_service_that_is_being_moved_is_not_said_to_be_left_alone() {
     let (view, going) = trouble();
-    let beside = overview::Beside { going: vec![going], runs: Vec::new() };
+    let beside = overview::Beside { going: vec![going], ..Default::default() };
     let text = kept("moving", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
     assert_eq!(text.matches("The mesh does not act").count(), 1, "for orders, not for maip:\n{text}");
 }
@@ -312,10 +328,11 @@ fn whatever_comes_from_outside_is_text() {
         kept(
             "service",
             Known::Confirmed,
-            &service::service(&view, &maip, service, view.judgements.get(&maip), &goings, &[]),
+            &service::service(&view, &maip, service, view.judgements.get(&maip), &goings, &[], Rights::default()),
         ),
-        kept("run", Known::Confirmed, &page::run::page(&going, view.now)),
-        page::sign_in::enter(HOSTILE, HOSTILE, HOSTILE),
+        kept("run", Known::Confirmed, &page::run::page(&going, view.now, Rights::default())),
+        page::sign_in::enter(HOSTILE, HOSTILE, Role::Admin, HOSTILE),
+        confirmation(&Deed::Approve(going.run.id.clone(), None), &Offer::approve(&held(), None, "ann").expect("held")),
         page::sign_in::signed_out(HOSTILE, HOSTILE),
         page::sign_in::failed(HOSTILE, HOSTILE),
     ];
@@ -367,8 +384,69 @@ fn a_thousand_services_are_shown_in_less_than_150_kb() {
     for name in ["service-0007", "service-0400"] {
         view.judgements.insert(id(name), judged(&id(name), Verdict::Down));
     }
-    let text =
-        kept("large", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &overview::Beside::default()));
+    let beside = overview::Beside { going: vec![trouble().1], rights: Rights(Some(Role::Admin)), ..Default::default() };
+    let text = kept("large", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
     assert!(text.len() < 150_000, "{} bytes", text.len());
     assert!(text.contains("2 services need you") && text.contains("service-0999"));
+    // The name of a service that is not judged has a sign, too.
+    view.judgements.clear();
+    let text = kept("unjudged", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    assert!(text.len() < 150_000, "{} bytes", text.len());
+}
+
+#[test]
+fn each_role_gets_the_buttons_of_the_calls_that_it_may_make() {
+    let buttons = |role: Option<Role>| {
+        let (view, going) = trouble();
+        let beside = overview::Beside { going: vec![going], rights: Rights(role), ..Default::default() };
+        let text = kept("buttons", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+        ["approve", "pause", "freeze"].map(|verb| text.contains(&format!("href=\"/act/{verb}")))
+    };
+    assert_eq!(buttons(None), [false; 3], "without a quorum");
+    assert_eq!(buttons(Some(Role::Viewer)), [false; 3]);
+    assert_eq!(buttons(Some(Role::Operator)), [false, true, true]);
+    assert_eq!(buttons(Some(Role::Approver)), [true, false, false]);
+    assert_eq!(buttons(Some(Role::Admin)), [true; 3]);
+}
+
+#[test]
+fn a_form_for_one_decision_does_not_confirm_another() {
+    let offer = |run: &Run| Offer::approve(run, None, "ann").expect("it waits");
+    let shown = offer(&held()).subject;
+    let (decision, _) = shown.rsplit_once(' ').expect("a loss");
+    assert!(offer(&held()).is_still(&format!("{decision} at-most-5ms")), "the core compares the loss");
+    assert!(!offer(&held()).is_still(&shown.replace("accept-loss", "proceed")));
+    let other_plan = Run { plan_hash: "ab".repeat(32).parse().expect("a hash"), ..held() };
+    let other_run = Run { id: "maip-g99".parse().expect("a run"), ..held() };
+    assert!(!offer(&other_plan).is_still(&shown) && !offer(&other_run).is_still(&shown));
+    assert!(Offer::approve(&Run { state: RunState::Done, ..held() }, None, "ann").is_err());
+}
+
+#[test]
+fn the_map_has_regions_in_their_places_and_lists_those_without_one() {
+    let (mut view, going) = trouble();
+    view.agents.push(v1::AgentStatus { region: "basement".to_owned(), ..Default::default() });
+    let beside = overview::Beside { going: vec![going], ..Default::default() };
+    let text = kept("map", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    let (_, map) = text.split_once("<section class=\"map\">").expect("a map");
+    let (map, _) = map.split_once("</section>").expect("its end");
+    let x = |name: &str| -> u32 {
+        let (before, _) = map.split_once(&format!(" {name}</text>")).expect("a label");
+        before.rsplit("cx=\"").next().and_then(|rest| rest.split('"').next()?.parse().ok()).expect("a dot")
+    };
+    assert!(["us-west-2", "us-east-1", "eu-central-1"].map(x).is_sorted(), "{map}");
+    for said in
+        ["runs 3 services", "down: 2 services", "class=\"way\"", "<b>basement</b>: no service, agents missing: 1"]
+    {
+        assert!(map.contains(said), "{said} is missing:\n{map}");
+    }
+}
+
+#[test]
+fn a_run_is_drawn_with_a_dot_for_each_step_in_its_state() {
+    let (view, going) = trouble();
+    let text = page::run::page(&going, view.now, Rights::default()).into_string();
+    assert_eq!(text.matches("<circle").count(), going.run.plan.steps.len());
+    let count = |mark: &str| text.matches(&format!("<g class=\"{mark}\">")).count();
+    assert_eq!(["good", "busy", "bad"].map(count), [4, 1, 1]);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use mesh_core::attention::{Item, Kind};
+use mesh_core::attention::{Item, Kind, Remedy};
 use mesh_core::decide::{Conclusion, JudgementRecord};
 use mesh_core::detect::{RegionVerdict, Verdict};
 use mesh_core::fleet::Service;
@@ -12,8 +12,10 @@ use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 
+use super::act::Rights;
 use super::mark::{self, Mark};
-use super::{Known, age, clock, command, left_out, lists, person, run, service_link, words};
+use super::{Known, age, clock, command, left_out, lists, map, person, run, service_link, words};
+use crate::deed::Deed;
 use crate::history::RunLine;
 use crate::status::{self, View};
 use crate::text;
@@ -38,6 +40,7 @@ pub struct Beside {
     pub going: Vec<run::Going>,
     /// The newest runs.
     pub runs: Vec<RunLine>,
+    pub rights: Rights,
 }
 
 pub type Marks<'v> = BTreeMap<&'v ServiceId, Mark>;
@@ -59,10 +62,13 @@ pub struct Headline {
 pub fn overview(view: &View, known: &Known, beside: &Beside) -> Markup {
     let marks = marks(view);
     html! {
-        (headline(view, *known == Known::Confirmed, &marks))
-        (needs(view))
-        @for going in &beside.going { (run::going(going, view.now)) }
-        (detailed(view, &marks))
+        (headline(view, *known == Known::Confirmed, &marks, beside.rights))
+        // A wall screen shows the parts of the board side by side.
+        div.board {
+            (needs(view, beside.rights))
+            @if !beside.going.is_empty() { div { @for going in &beside.going { (run::going(going, view.now, beside.rights)) } } }
+            div { (map::map(view, &beside.going)) (detailed(view, &marks)) }
+        }
         (regions(view, &marks))
         @if !beside.runs.is_empty() {
             section { h2 { "Latest runs" } (lists::runs_table(&beside.runs, view.now)) }
@@ -108,7 +114,7 @@ impl Headline {
     }
 }
 
-fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>) -> Markup {
+fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>, rights: Rights) -> Markup {
     let Headline { mark, said, notes, amiss } = Headline::of(view, is_confirmed, marks);
     let is_quiet = !marks.values().any(|mark| *mark == Mark::Bad);
     html! {
@@ -127,15 +133,16 @@ fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>) -> Markup {
                 }
                 (command("End the freeze", "meshctl unfreeze"))
             }
+            (rights.buttons([Deed::freeze_or_unfreeze(view, None)]))
         }
     }
 }
 
-fn needs(view: &View) -> Markup {
+fn needs(view: &View, rights: Rights) -> Markup {
     let down: Vec<Markup> = view.services.iter().filter_map(|(id, service)| move_it(view, id, service)).collect();
     // Outages are listed before a standby that is not ready or a drill that is due.
     let (urgent, later): (Vec<&Item>, Vec<&Item>) = view.attention.iter().partition(|item| item.kind <= Kind::Down);
-    let needed = |items: Vec<&Item>| items.into_iter().map(|item| need(item, view.now)).collect::<Vec<_>>();
+    let needed = |items: Vec<&Item>| items.into_iter().map(|item| need(item, view.now, rights)).collect::<Vec<_>>();
     let all = [needed(urgent), down, needed(later)].concat();
     if all.is_empty() {
         return html! {};
@@ -171,7 +178,7 @@ pub(super) fn move_it(view: &View, id: &ServiceId, service: &Service) -> Option<
 }
 
 /// What is wrong, since when, and the commands that help.
-pub(super) fn need(item: &Item, now: Timestamp) -> Markup {
+pub(super) fn need(item: &Item, now: Timestamp, rights: Rights) -> Markup {
     html! {
         article.need {
             h3 {
@@ -179,8 +186,18 @@ pub(super) fn need(item: &Item, now: Timestamp) -> Markup {
                 small { " since " (clock(item.since, now)) " (" (age(item.since, now)) ")" }
             }
             p { (words(&item.text)) }
+            (rights.buttons(item.remedies.iter().filter_map(approval)))
             @for remedy in &item.remedies { (command(&remedy.does, &remedy.command)) }
         }
+    }
+}
+
+/// The approval that a remedy asks for. Skipping a step is left to `meshctl`.
+fn approval(remedy: &Remedy) -> Option<Deed> {
+    match remedy.command.split(' ').collect::<Vec<_>>().as_slice() {
+        ["meshctl", "approve", run] => Some(Deed::Approve(run.parse().ok()?, None)),
+        ["meshctl", "approve", run, "--step", step] => Some(Deed::Approve(run.parse().ok()?, Some(step.parse().ok()?))),
+        _ => None,
     }
 }
 

@@ -6,6 +6,8 @@ use mesh_core::plan::Step;
 use mesh_core::run::{Direction, Run, Work, WorkState};
 use mesh_core::time::{Timestamp, countdown, duration_millis};
 
+use super::act::Rights;
+use super::flow::flow;
 use super::mark::{self, Mark};
 use super::{clock, command, overview, person, run_link, service_link, words};
 use crate::json::reason;
@@ -33,11 +35,12 @@ pub struct Going {
 }
 
 /// On the first page and on that of its service: what the run does now.
-pub fn going(going: &Going, now: Timestamp) -> Markup {
+pub fn going(going: &Going, now: Timestamp, rights: Rights) -> Markup {
     html! {
         section.going {
             h2 { (mark::of_run(&going.run.state).sign()) (what(&going.run)) small { " " (run_link(going.run.id.as_str())) } }
             (progress(going, now))
+            (rights.run_buttons(&going.run))
             (graph(&going.run, now))
             p.more { a href={ "/runs/" (going.run.id) } { "All " (going.run.plan.steps.len()) " steps" } }
         }
@@ -45,7 +48,7 @@ pub fn going(going: &Going, now: Timestamp) -> Markup {
 }
 
 /// `/runs/RUN`.
-pub fn page(seen: &Going, now: Timestamp) -> Markup {
+pub fn page(seen: &Going, now: Timestamp, rights: Rights) -> Markup {
     let run = &seen.run;
     let mark = mark::of_run(&run.state);
     html! {
@@ -57,8 +60,9 @@ pub fn page(seen: &Going, now: Timestamp) -> Markup {
                 @if let Some(ended) = run.ended_at { " Took " (text::duration(ended.since(run.started_at))) "." }
             }
             @if let Some(reason) = reason(&run.state) { p { (words(reason)) } }
+            (rights.run_buttons(run))
         }
-        @for item in &seen.attention { (overview::need(item, now)) }
+        @for item in &seen.attention { (overview::need(item, now, Rights::default())) }
         section { h2 { "Steps" } (progress(seen, now)) (graph(run, now)) }
         section {
             h2 { "Data" }
@@ -136,22 +140,23 @@ fn sentences(seen: &Going, now: Timestamp) -> Vec<String> {
     sentences
 }
 
-/// A row for each step, and the time that it took as a bar below its name.
+/// The order of the steps as a drawing. Then a row for each step, and the time that it took as a bar below its name.
 fn graph(run: &Run, now: Timestamp) -> Markup {
     let whole = duration_millis(run.ended_at.unwrap_or(now).since(run.started_at)).max(1);
     let direction = direction(run);
     html! {
+        (flow(run, direction))
         ol.steps {
-            @for step in &run.plan.steps {
+            @for (number, step) in (1..).zip(&run.plan.steps) {
                 @if let Some(work) = run.work(&step.id, direction).or_else(|| run.work(&step.id, Direction::Forward)) {
-                    (row(run, step, work, whole, now))
+                    (row(run, number, step, work, whole, now))
                 }
             }
         }
     }
 }
 
-fn row(run: &Run, step: &Step, work: &Work, whole: u64, now: Timestamp) -> Markup {
+fn row(run: &Run, number: usize, step: &Step, work: &Work, whole: u64, now: Timestamp) -> Markup {
     let (mark, word) = mark::of_work(&work.state);
     let until =
         work.ended_at.unwrap_or_else(|| if run.state.is_terminal() { run.ended_at.unwrap_or(now) } else { now });
@@ -167,7 +172,7 @@ fn row(run: &Run, step: &Step, work: &Work, whole: u64, now: Timestamp) -> Marku
     html! {
         li class=(mark.class()) {
             span.state { (mark.word(word)) }
-            span.title { (sentence(&step.title)) small { " " (step.region) @if let Some(agent) = agent { ", " (agent) } } }
+            span.title { (number) ". " (sentence(&step.title)) small { " " (step.region) @if let Some(agent) = agent { ", " (agent) } } }
             span.took { @if let Some(start) = work.started_at { (text::duration(until.since(start))) } }
             @if let Some(start) = work.started_at {
                 @let from = place(start).min(GRAPH_WIDTH - BAR_MIN);

@@ -7,8 +7,10 @@ use mesh_core::ids::ServiceId;
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 
+use super::act::Rights;
 use super::mark::{self, Mark};
 use super::{clock, command, left_out, lists, overview, person, run, run_link, words};
+use crate::deed::Deed;
 use crate::history::RunLine;
 use crate::protection;
 use crate::status::View;
@@ -26,6 +28,7 @@ pub fn service(
     judged: Option<&JudgementRecord>,
     going: &[run::Going],
     runs: &[RunLine],
+    rights: Rights,
 ) -> Markup {
     let (mark, now) = (mark::of_service(view, id, service), view.now);
     let objectives = &service.manifest.objectives;
@@ -46,10 +49,11 @@ pub fn service(
                 }
                 (command("End the freeze", &format!("meshctl unfreeze {id}")))
             }
+            (rights.buttons([Deed::freeze_or_unfreeze(view, Some(id))]))
         }
-        @for item in view.attention_of(id) { (overview::need(&item, now)) }
+        @for item in view.attention_of(id) { (overview::need(&item, now, rights)) }
         @if let Some(move_it) = overview::move_it(view, id, service) { (move_it) }
-        @for going in going { (run::going(going, now)) }
+        @for going in going { (run::going(going, now, rights)) }
         section {
             h2 { "Regions" }
             (overview::region_rows(service, judged.or(view.judgements.get(id)), now))

@@ -1,15 +1,24 @@
 //! The pages of somebody who is not signed in, or asked for something that is not there.
 
 use maud::html;
+use mesh_core::access::Role;
 
-use super::{command, document};
+use super::{command, document, words};
+
+/// Metadata of `MakeWebLink` that asks for a link with the caller's role. A coordinator that does not know it makes a
+/// viewer's link.
+pub const LINK_ACTS: &str = "mesh-link-acts";
 
 /// Asks for a button to be pressed: a program that only looks at the link does not use it up.
-pub fn enter(mesh: &str, person: &str, token: &str) -> String {
+pub fn enter(mesh: &str, person: &str, role: Role, token: &str) -> String {
     let body = html! {
         main.alone-page {
             h1 { "mesh " (mesh) }
-            p { "This link signs you in as " b { (person) } ", once. You can look at everything and change nothing." }
+            p {
+                "This link signs you in as " b { (person) } ", once. "
+                @if role == Role::Viewer { "You can look at everything and change nothing." }
+                @else { "For one hour you can act with the role " b { (role) } ". After that you can only look." }
+            }
             form method="post" action="/enter" {
                 input type="hidden" name="token" value=(token);
                 button.large { "Sign in" }
@@ -34,7 +43,7 @@ pub fn signed_out(mesh: &str, reason: &str) -> String {
 
 pub fn failed(mesh: &str, reason: &str) -> String {
     let body = html! {
-        main.alone-page { h1 { "mesh " (mesh) } p { (reason) } p { a href="/" { "What the mesh does now" } } }
+        main.alone-page { h1 { "mesh " (mesh) } p { (words(reason)) } p { a href="/" { "What the mesh does now" } } }
     };
     document(&format!("mesh {mesh}"), false, &body)
 }

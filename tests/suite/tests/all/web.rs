@@ -15,6 +15,8 @@ use reqwest::header::{CONTENT_SECURITY_POLICY, COOKIE, LOCATION, SET_COOKIE};
 use reqwest::{Certificate, Client, ClientBuilder, Identity, Response, StatusCode, redirect};
 use serde_json::Value;
 
+mod acting;
+
 /// A browser that knows the mesh's authority, and goes nowhere without being told.
 fn browser(rig: &Rig) -> ClientBuilder {
     let profile = meshctl::profile::load(Some(&rig.stand.layout.profile())).expect("the profile was written");

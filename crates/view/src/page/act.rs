@@ -1,0 +1,209 @@
+//! The pages on which a person acts. A button elsewhere only leads here. These pages never update themselves, so what a
+//! person confirms is what they have read.
+
+use maud::{Markup, PreEscaped, html};
+use mesh_core::access::{Role, approval_message};
+use mesh_core::progress::questions;
+use mesh_core::run::Run;
+use mesh_core::time::Timestamp;
+
+use super::{SIGN, clock, command, document, words};
+use crate::deed::{Deed, Offer, valid_for, wants_approval};
+use crate::text;
+
+/// The lengths of a freeze, in minutes. `meshctl freeze` takes any.
+const FREEZES: [(u32, &str); 5] =
+    [(30, "30 minutes"), (60, "1 hour"), (240, "4 hours"), (720, "12 hours"), (1440, "1 day")];
+
+/// The role with which the visitor can act now. The default is that of a visitor who can only look.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rights(pub Option<Role>);
+
+impl Rights {
+    pub fn may_approve(self) -> bool {
+        self.0.is_some_and(|role| mesh_core::access::is_allowed(role, "/mesh.v1.Operator/Approve"))
+    }
+
+    /// A button for each action that the role allows.
+    pub(super) fn buttons(self, deeds: impl IntoIterator<Item = Deed>) -> Markup {
+        let deeds: Vec<Deed> =
+            deeds.into_iter().filter(|deed| self.0.is_some_and(|role| deed.is_allowed(role))).collect();
+        html! {
+            @if !deeds.is_empty() { p.buttons { @for deed in &deeds { a.button href=(path(deed)) { (label(deed)) " …" } } } }
+        }
+    }
+
+    pub(super) fn run_buttons(self, run: &Run) -> Markup {
+        if run.state.is_terminal() {
+            return html! {};
+        }
+        let mut deeds: Vec<Deed> =
+            questions(run).map(|(step, _)| Deed::Approve(run.id.clone(), Some(step.clone()))).collect();
+        if deeds.is_empty() && wants_approval(run) {
+            deeds.push(Deed::Approve(run.id.clone(), None));
+        }
+        deeds.push(Deed::pause_or_resume(run));
+        self.buttons(deeds)
+    }
+}
+
+/// The person who signs, and their enrolled keys.
+#[derive(Clone, Debug)]
+pub struct Signer {
+    pub owner: String,
+    /// The name of each key, and its public key in hex.
+    pub keys: Vec<(String, String)>,
+}
+
+/// A form that asks for a confirmation.
+#[derive(Clone, Debug)]
+pub struct Confirmation<'a> {
+    pub mesh: &'a str,
+    pub deed: &'a Deed,
+    pub offer: &'a Offer,
+    pub signer: &'a Signer,
+    /// The mesh's time.
+    pub shown_at: Timestamp,
+    /// Proves that the coordinator made this form for this visitor.
+    pub token: &'a str,
+}
+
+/// Where the action is confirmed and carried out. Names need no escaping in a URL.
+pub fn path(deed: &Deed) -> String {
+    let verb = deed.verb();
+    match deed {
+        Deed::Approve(run, Some(step)) => format!("/act/{verb}?run={run}&step={step}"),
+        Deed::Approve(run, None) | Deed::Pause(run) | Deed::Resume(run) => format!("/act/{verb}?run={run}"),
+        Deed::Freeze(Some(service)) | Deed::Unfreeze(Some(service)) => format!("/act/{verb}?service={service}"),
+        Deed::Freeze(None) | Deed::Unfreeze(None) => format!("/act/{verb}"),
+    }
+}
+
+/// When the signature on a form that was shown at `shown_at` expires.
+pub fn expiry(subject: &str, shown_at: Timestamp) -> Timestamp {
+    shown_at.plus(valid_for(subject))
+}
+
+pub fn confirm(form: &Confirmation<'_>) -> String {
+    let (deed, offer) = (form.deed, form.offer);
+    let is_signed = matches!(deed, Deed::Approve(..));
+    let body = html! {
+        main.act {
+            p.quiet { "mesh " b { (form.mesh) } ", as " b { (form.signer.owner) } }
+            h1 { (offer.headline) }
+            @if !offer.facts.is_empty() { dl { @for (name, value) in &offer.facts { dt { (name) } dd { (words(value)) } } } }
+            @for note in &offer.notes { p { (note) } }
+            form #confirm method="post" action=(path(deed)) {
+                input type="hidden" name="subject" value=(offer.subject);
+                input type="hidden" name="shown_at" value=(form.shown_at.as_millis());
+                input type="hidden" name="token" value=(form.token);
+                @match deed {
+                    Deed::Approve(..) => { (statement(form)) (second_step()) },
+                    Deed::Resume(_) | Deed::Unfreeze(_) => (second_step()),
+                    Deed::Freeze(_) => (freeze_fields()),
+                    Deed::Pause(_) => {},
+                }
+                p.buttons {
+                    button.large disabled[is_signed] { (label(deed)) }
+                    a.button href=(back(deed)) { "Cancel" }
+                }
+            }
+        }
+        @if is_signed { script { (PreEscaped(SIGN)) } }
+    };
+    document(&format!("{} · mesh {}", label(deed), form.mesh), false, &body)
+}
+
+/// The result of an action.
+pub fn done(mesh: &str, deed: &Deed, said: &str) -> String {
+    let body = html! {
+        main.act {
+            p.quiet { "mesh " b { (mesh) } }
+            h1 { (label(deed)) }
+            p role="status" { (said) }
+            p.buttons { a.button href=(back(deed)) { "See the current state" } }
+        }
+    };
+    document(&format!("{} · mesh {mesh}", label(deed)), false, &body)
+}
+
+/// `/key`: makes this browser's key, and shows how to enroll it. The script fills in the commands.
+pub fn key(mesh: &str, signer: &Signer) -> String {
+    let body = html! {
+        main.act {
+            p.quiet { "mesh " b { (mesh) } ", as " b { (signer.owner) } }
+            h1 { "This browser's approval key" }
+            (key_state(mesh, signer))
+            p { button #make .large hidden { "Make a key" } }
+            div #enroll hidden {
+                (command("1. Two people check with you that this key is yours. Each signs, and names their own files", ""))
+                (command("2. An admin enrolls it with both files", ""))
+            }
+            p.quiet {
+                "The key cannot be exported, and works only at this address. The script that uses it comes from this "
+                "coordinator: anybody who controls the coordinator or its address can have the key sign when you open the page."
+            }
+            p.buttons { a.button href="/" { "Back" } }
+        }
+        script { (PreEscaped(SIGN)) }
+    };
+    document(&format!("Approval key · mesh {mesh}"), false, &body)
+}
+
+/// The script signs the text of `#statement` and nothing else.
+fn statement(form: &Confirmation<'_>) -> Markup {
+    let expires_at = expiry(&form.offer.subject, form.shown_at);
+    let message = approval_message(form.mesh, &form.offer.subject, expires_at);
+    html! {
+        p {
+            "You sign this text. It is valid for " (text::duration(valid_for(&form.offer.subject))) ", until "
+            (clock(expires_at, form.shown_at)) "."
+        }
+        pre #statement { (String::from_utf8_lossy(&message)) }
+        (key_state(form.mesh, form.signer))
+        p #help hidden { a href="/key" { "Set up a key for this browser" } ", or use " code { "meshctl approve" } "." }
+        input type="hidden" name="key";
+        input type="hidden" name="signature";
+    }
+}
+
+fn key_state(mesh: &str, signer: &Signer) -> Markup {
+    html! {
+        p #state role="status" data-mesh=(mesh) data-owner=(signer.owner) { "Signing needs JavaScript." }
+        @for (name, public) in &signer.keys { data.enrolled value=(public) hidden { (name) } }
+    }
+}
+
+/// An action that lets the mesh change something takes two clicks in different places. Another site that opens this
+/// page under a person's pointer gets only one.
+fn second_step() -> Markup {
+    html! { label.check { input type="checkbox" required; "I have read this" } }
+}
+
+fn freeze_fields() -> Markup {
+    html! {
+        label { "For" select name="minutes" { @for (minutes, name) in FREEZES { option value=(minutes) { (name) } } } }
+        label { "Reason, for the audit and for your colleagues" input name="reason" required maxlength="250" autocomplete="off"; }
+    }
+}
+
+fn label(deed: &Deed) -> String {
+    match deed {
+        Deed::Approve(_, Some(step)) => format!("Approve {step}"),
+        Deed::Approve(run, None) => format!("Approve {run}"),
+        Deed::Pause(run) => format!("Pause {run}"),
+        Deed::Resume(run) => format!("Resume {run}"),
+        Deed::Freeze(Some(service)) => format!("Freeze {service}"),
+        Deed::Freeze(None) => "Freeze the mesh".to_owned(),
+        Deed::Unfreeze(Some(service)) => format!("Unfreeze {service}"),
+        Deed::Unfreeze(None) => "Unfreeze the mesh".to_owned(),
+    }
+}
+
+fn back(deed: &Deed) -> String {
+    match deed {
+        Deed::Approve(run, _) | Deed::Pause(run) | Deed::Resume(run) => format!("/runs/{run}"),
+        Deed::Freeze(Some(service)) | Deed::Unfreeze(Some(service)) => format!("/services/{service}"),
+        Deed::Freeze(None) | Deed::Unfreeze(None) => "/".to_owned(),
+    }
+}
