@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use futures::future::{FutureExt, LocalBoxFuture};
 use mesh_core::ids::RunId;
-use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::{mpsc, watch};
 
 use super::Context;
@@ -17,6 +18,10 @@ use crate::mesh::Mesh;
 use crate::pace::Pace;
 use crate::render::status::View;
 use crate::render::top::{self, Going, Place, Shown};
+
+mod act;
+
+use act::{Answer, Question};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Runs that are shown step by step.
@@ -39,38 +44,101 @@ pub async fn top(context: &Context, once: bool) -> Outcome {
     let first = look(&mesh, &mut BTreeMap::new()).await?;
     let mut terminal =
         ratatui::try_init().map_err(|error| Failure::failed(format!("the terminal cannot be used: {error}")))?;
-    let ended = stay(&mut terminal, mesh, first).await;
+    let ended = stay(context, &mut terminal, &mesh, first).await;
     ratatui::restore();
     ended
 }
 
-async fn stay(terminal: &mut DefaultTerminal, mesh: Mesh, first: Shown) -> Outcome {
-    let (sender, mut looks) = watch::channel(first);
-    tokio::spawn(keep_looking(mesh, sender));
-    let mut keys = keys();
-    let mut place = Place::default();
-    loop {
-        let drawn = terminal.draw(|frame| {
-            let area = frame.area();
-            top::draw(&looks.borrow(), place, area, frame.buffer_mut());
-        });
-        drawn.map_err(|error| Failure::failed(format!("the terminal cannot be written: {error}")))?;
-        tokio::select! {
-            changed = looks.changed() => if changed.is_err() { return Ok(Exit::Ok) },
-            key = keys.recv() => match key {
-                Some(Event::Key(key)) if key.kind != KeyEventKind::Release => {
-                    let services = looks.borrow().view.services.len();
-                    match pressed(place, key, services) {
-                        Some(next) => place = next,
-                        None => return Ok(Exit::Ok),
-                    }
-                }
-                // Another size is drawn in the next round.
-                Some(_) => {}
-                None => return Ok(Exit::Ok),
-            },
+/// What the screen shows.
+enum Screen<'a> {
+    Mesh,
+    /// A call is on its way, and the next screen comes of it. The person can still leave.
+    Waiting(LocalBoxFuture<'a, Screen<'a>>),
+    Asking(Question),
+    Result(String),
+}
+
+impl Screen<'_> {
+    fn failed(failure: Failure) -> Self {
+        let hint = failure.hint.as_ref().map(|hint| format!("\n{hint}")).unwrap_or_default();
+        Self::Result(format!("error: {failure}{hint}"))
+    }
+
+    /// Returns false if a part of a question is not on the screen.
+    fn draw(&self, shown: &Shown, place: Place, frame: &mut Frame<'_>) -> bool {
+        let area = frame.area();
+        let (text, keys) = match self {
+            Self::Mesh => {
+                top::draw(shown, place, area, frame.buffer_mut());
+                return true;
+            }
+            Self::Waiting(_) => {
+                ("Waiting for the mesh …".to_owned(), "Ctrl-C end; a request that was sent still counts")
+            }
+            Self::Asking(question) => (question.text(), "Enter confirm  Esc cancel"),
+            Self::Result(said) => (said.clone(), "Enter or Esc back"),
+        };
+        top::draw_dialog(shown, &text, keys, area, frame.buffer_mut())
+    }
+
+    /// The screen that follows a call. Never ready on other screens.
+    async fn next(&mut self) -> Self {
+        match self {
+            Self::Waiting(call) => call.await,
+            Self::Mesh | Self::Asking(_) | Self::Result(_) => std::future::pending().await,
         }
     }
+}
+
+async fn stay(context: &Context, terminal: &mut DefaultTerminal, mesh: &Mesh, first: Shown) -> Outcome {
+    let (sender, mut looks) = watch::channel(first);
+    tokio::spawn(keep_looking(context.mesh()?, sender));
+    let mut keys = keys();
+    let (mut place, mut screen, mut fits) = (Place::default(), Screen::Mesh, true);
+    loop {
+        let drawn = terminal.draw(|frame| fits = screen.draw(&looks.borrow(), place, frame));
+        drawn.map_err(|error| Failure::failed(format!("the terminal cannot be written: {error}")))?;
+        let key = tokio::select! {
+            changed = looks.changed() => if changed.is_err() { return Ok(Exit::Ok) } else { continue },
+            next = screen.next() => { screen = next; continue },
+            key = keys.recv() => match key {
+                Some(Event::Key(key)) if key.kind != KeyEventKind::Release => key,
+                // Another size is drawn in the next round.
+                Some(_) => continue,
+                None => return Ok(Exit::Ok),
+            },
+        };
+        let view = &looks.borrow().view;
+        screen = match screen {
+            Screen::Mesh => match act::wish(key, view, place) {
+                Some(Ok(wish)) => {
+                    let asked = act::ask(context, mesh, wish);
+                    Screen::Waiting(asked.map(|asked| asked.map_or_else(Screen::failed, Screen::Asking)).boxed_local())
+                }
+                Some(Err(failure)) => Screen::failed(failure),
+                None => {
+                    let Some(next) = pressed(place, key, view.services.len()) else { return Ok(Exit::Ok) };
+                    place = next;
+                    Screen::Mesh
+                }
+            },
+            Screen::Asking(mut question) => match question.press(key) {
+                Answer::Confirmed if fits => {
+                    let done = act::carry_out(context, mesh, question);
+                    Screen::Waiting(done.map(|done| done.map_or_else(Screen::failed, Screen::Result)).boxed_local())
+                }
+                Answer::Confirmed | Answer::Typing => Screen::Asking(question),
+                Answer::Cancelled => Screen::Mesh,
+            },
+            Screen::Waiting(_) | Screen::Result(_) if interrupts(key) => return Ok(Exit::Ok),
+            Screen::Result(_) if matches!(key.code, KeyCode::Enter | KeyCode::Esc) => Screen::Mesh,
+            same @ (Screen::Waiting(_) | Screen::Result(_)) => same,
+        };
+    }
+}
+
+fn interrupts(key: KeyEvent) -> bool {
+    key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c')
 }
 
 /// On a thread of its own: reading a key blocks.
@@ -88,12 +156,11 @@ fn keys() -> mpsc::Receiver<Event> {
 
 /// The position after a key press. `None` means quit.
 fn pressed(place: Place, key: KeyEvent, services: usize) -> Option<Place> {
-    let interrupts = key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');
     let last = services.saturating_sub(1);
     let (chosen, scrolled) = (place.chosen, place.scrolled);
     #[expect(clippy::wildcard_enum_match_arm, reason = "other keys do nothing")]
     match key.code {
-        _ if interrupts => None,
+        _ if interrupts(key) => None,
         KeyCode::Char('q') => None,
         KeyCode::Esc | KeyCode::Left | KeyCode::Backspace if place.inside => {
             Some(Place { inside: false, scrolled: 0, ..place })

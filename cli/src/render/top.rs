@@ -25,8 +25,9 @@ use crate::render::{live, status, text};
 /// Maximum number of items shown that need a person; `meshctl status` shows all.
 const ITEMS_MAX: usize = 8;
 const NOTICES_MAX: usize = 5;
-const KEYS: &str = "↑↓ choose a service   Enter look into it   PgUp PgDn scroll   q end";
-const KEYS_INSIDE: &str = "↑↓ scroll   Esc back   q end";
+const KEYS: &str = "↑↓ choose  Enter open  PgUp PgDn  a approve  p pause  f freeze  F all  q end";
+const KEYS_INSIDE: &str = "↑↓ scroll  Esc back  a approve  p pause  f freeze  F all  q end";
+const TOO_SMALL: &str = "Enlarge the terminal to read all of this.  Esc back";
 
 pub struct Shown {
     pub view: View,
@@ -85,6 +86,21 @@ pub fn draw(shown: &Shown, place: Place, area: Rect, buffer: &mut Buffer) {
     rows.resize_with(height.saturating_sub(1), || Row::new("", Tone::Plain));
     rows.push(Row::new(if place.inside { KEYS_INSIDE } else { KEYS }, Tone::Faint));
     Paragraph::new(rows.iter().map(line).collect::<Vec<_>>()).render(area, buffer);
+}
+
+/// A question or a result in place of everything but the head. Returns false if the screen is too small for all of it.
+pub fn draw_dialog(shown: &Shown, text: &str, keys: &str, area: Rect, buffer: &mut Buffer) -> bool {
+    let (width, height) = (usize::from(area.width), usize::from(area.height));
+    let mut rows = head(shown, width);
+    rows.push(Row::new("", Tone::Plain));
+    // Unlike `fold`, this also breaks a hash that is wider than the screen.
+    let options = textwrap::Options::new(width.max(1)).subsequent_indent("    ");
+    rows.extend(text.lines().flat_map(|said| textwrap::wrap(said, &options)).map(|said| Row::new(said, Tone::Plain)));
+    let fits = rows.len() < height;
+    rows.resize_with(height.saturating_sub(1), || Row::new("", Tone::Plain));
+    rows.push(if fits { Row::new(keys, Tone::Faint) } else { Row::new(TOO_SMALL, Tone::Of(Mark::Bad)) });
+    Paragraph::new(rows.iter().map(line).collect::<Vec<_>>()).render(area, buffer);
+    fits
 }
 
 /// All of it as text, for scripts.

@@ -884,6 +884,16 @@ fn what_needs_a_person_stands_first_on_the_screen_with_its_command() {
 }
 
 #[test]
+fn a_question_that_does_not_fit_the_screen_says_so() {
+    let shown = top::Shown { view: sample_status(), going: Vec::new(), lost: None };
+    let fits = |lines: usize| {
+        let area = Rect::new(0, 0, 80, 24);
+        top::draw_dialog(&shown, &"a line\n".repeat(lines), "", area, &mut Buffer::empty(area))
+    };
+    assert!(fits(20) && !fits(21));
+}
+
+#[test]
 fn a_status_shows_verdicts_freezes_and_cool_downs() {
     let view = sample_status();
     fixture("status.txt", &view.render(Paint::PLAIN));

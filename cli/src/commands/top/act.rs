@@ -1,0 +1,186 @@
+//! Approve, pause and freeze from `top`. A key only opens a question; the person answers it by typing a line.
+
+use std::time::Duration;
+
+use mesh_core::ids::RunId;
+use mesh_runtime::clock::unix_now;
+use mesh_view::deed::{self, Deed, Offer};
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+
+use crate::args::lasting;
+use crate::commands::Context;
+use crate::commands::keys::approval_key;
+use crate::failure::Failure;
+use crate::mesh::{Mesh, Order};
+use crate::render::status::View;
+use crate::render::top::{Place, chosen};
+use crate::signing::Signer;
+
+/// Longest answer, in bytes: a freeze's reason may have 1,024.
+const TYPED_MAX: usize = 1000;
+
+/// An action that waits for the person's answer. It does not change while the screen is refreshed.
+pub struct Question {
+    deed: Deed,
+    offer: Offer,
+    typed: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Answer {
+    Typing,
+    Cancelled,
+    Confirmed,
+}
+
+impl Question {
+    pub fn text(&self) -> String {
+        format!("{}\n\n{}", self.offer, self.prompt())
+    }
+
+    fn prompt(&self) -> String {
+        let asked = match self.deed {
+            Deed::Freeze(_) => "Type how long and why, as in `2h database upgrade`".to_owned(),
+            Deed::Approve(..) | Deed::Pause(_) | Deed::Resume(_) | Deed::Unfreeze(_) => {
+                format!("Type yes to {}", self.deed.verb())
+            }
+        };
+        format!("{asked}: {}_", self.typed)
+    }
+
+    /// Enter does nothing until the answer is complete.
+    pub fn press(&mut self, key: KeyEvent) -> Answer {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "other keys do nothing")]
+        match key.code {
+            KeyCode::Esc => return Answer::Cancelled,
+            _ if super::interrupts(key) => return Answer::Cancelled,
+            KeyCode::Enter if self.is_complete() => return Answer::Confirmed,
+            KeyCode::Backspace => drop(self.typed.pop()),
+            KeyCode::Char(letter) if self.typed.len() < TYPED_MAX => self.typed.push(letter),
+            _ => {}
+        }
+        Answer::Typing
+    }
+
+    fn is_complete(&self) -> bool {
+        if matches!(self.deed, Deed::Freeze(_)) { self.freeze().is_some() } else { self.typed == "yes" }
+    }
+
+    fn freeze(&self) -> Option<(Duration, &str)> {
+        let (time, reason) = self.typed.trim().split_once(' ')?;
+        Some((lasting(time).ok()?, reason.trim()))
+    }
+}
+
+/// Reads the current state, and words the question.
+pub async fn ask(context: &Context, mesh: &Mesh, wish: Wish) -> Result<Question, Failure> {
+    let deed = match wish {
+        Wish::Deed(deed) => deed,
+        Wish::PauseOrResume(id) => Deed::pause_or_resume(&mesh.run(&id).await?),
+    };
+    Ok(Question { offer: offer(context, mesh, &deed).await?, deed, typed: String::new() })
+}
+
+/// What a key asks for.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Wish {
+    Deed(Deed),
+    PauseOrResume(RunId),
+}
+
+/// `None` if the key is not that of an action.
+pub fn wish(key: KeyEvent, view: &View, place: Place) -> Option<Result<Wish, Failure>> {
+    let service = || chosen(view, place).ok_or_else(|| Failure::refused("the mesh has no service"));
+    let run = || {
+        let (id, service) = service()?;
+        let run = service.current_run.as_ref().or(service.procedure.as_ref());
+        run.cloned().ok_or_else(|| Failure::refused(format!("{id} has no run in progress")))
+    };
+    match key.code.as_char().filter(|_| !key.modifiers.contains(KeyModifiers::CONTROL))? {
+        'a' => Some(run().map(|run| Wish::Deed(Deed::Approve(run, None)))),
+        'p' => Some(run().map(Wish::PauseOrResume)),
+        'f' => Some(service().map(|(id, _)| Wish::Deed(Deed::freeze_or_unfreeze(view, Some(id))))),
+        'F' => Some(Ok(Wish::Deed(Deed::freeze_or_unfreeze(view, None)))),
+        _ => None,
+    }
+}
+
+/// Carries out a confirmed action, unless the state has changed since the question. Returns the result in words.
+pub async fn carry_out(context: &Context, mesh: &Mesh, question: Question) -> Result<String, Failure> {
+    let subject = &question.offer.subject;
+    if !offer(context, mesh, &question.deed).await?.is_still(subject) {
+        return Err(Failure::refused("nothing was changed: the state is no longer the one that you were shown"));
+    }
+    match &question.deed {
+        Deed::Approve(run, _) => {
+            let approval = signer(context)?.sign(mesh.name(), subject, unix_now(), deed::valid_for(subject))?;
+            Ok(deed::approved(run, mesh.approve(run, &approval).await?.1))
+        }
+        Deed::Pause(run) => {
+            let answer = mesh.control(run, Order::Pause).await?;
+            Ok(deed::paused(run, &answer.unacknowledged, Duration::from_millis(answer.silent_after_ms)))
+        }
+        Deed::Resume(run) => mesh.control(run, Order::Resume).await.map(|_| deed::resumed(run)),
+        Deed::Freeze(service) => {
+            let (lasting, reason) =
+                question.freeze().ok_or_else(|| Failure::usage("a freeze needs a time and a reason"))?;
+            let frozen = mesh.freeze(service.as_ref(), lasting, reason).await?;
+            Ok(deed::frozen(service.as_ref(), frozen.until, &frozen.unacknowledged, frozen.silent_after))
+        }
+        Deed::Unfreeze(service) => mesh.unfreeze(service.as_ref()).await.map(|()| deed::unfrozen(service.as_ref())),
+    }
+}
+
+async fn offer(context: &Context, mesh: &Mesh, deed: &Deed) -> Result<Offer, Failure> {
+    let offer = match deed {
+        Deed::Approve(run, step) => Offer::approve(&mesh.run(run).await?, step.as_ref(), &signer(context)?.owner),
+        Deed::Pause(run) => Offer::pause(&mesh.run(run).await?),
+        Deed::Resume(run) => Offer::resume(&mesh.run(run).await?),
+        Deed::Freeze(service) => Offer::freeze(&View::of(mesh.status(false).await?)?, service.as_ref()),
+        Deed::Unfreeze(service) => Offer::unfreeze(&View::of(mesh.status(false).await?)?, service.as_ref()),
+    };
+    Ok(offer?)
+}
+
+/// The key that `meshctl approve` uses without `--key`.
+fn signer(context: &Context) -> Result<Signer, Failure> {
+    let named = std::env::var_os("MESH_KEY").map(std::path::PathBuf::from);
+    Signer::load(&approval_key(context, named.as_deref())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The question after these keys, and the answer to Enter.
+    fn answered(deed: Deed, typed: &str) -> (Question, Answer) {
+        let offer = Offer { headline: String::new(), facts: Vec::new(), notes: Vec::new(), subject: String::new() };
+        let mut question = Question { deed, offer, typed: String::new() };
+        for letter in typed.chars() {
+            assert_eq!(question.press(KeyCode::Char(letter).into()), Answer::Typing, "no single key confirms");
+        }
+        let answer = question.press(KeyCode::Enter.into());
+        (question, answer)
+    }
+
+    #[test]
+    fn only_yes_and_enter_confirm_an_action() {
+        assert_eq!(answered(Deed::Unfreeze(None), "yes").1, Answer::Confirmed);
+        for typed in ["", "y", "F", "no", "yes!"] {
+            let (mut question, answer) = answered(Deed::Unfreeze(None), typed);
+            assert_eq!((answer, question.press(KeyCode::Esc.into())), (Answer::Typing, Answer::Cancelled), "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_freeze_needs_a_time_and_a_reason() {
+        let (question, answer) = answered(Deed::Freeze(None), "2h quarterly release");
+        assert_eq!(
+            (question.freeze(), answer),
+            (Some((Duration::from_secs(7200), "quarterly release")), Answer::Confirmed)
+        );
+        for typed in ["yes", "2h", "2h  ", "soon a release"] {
+            assert_eq!(answered(Deed::Freeze(None), typed).1, Answer::Typing, "{typed}");
+        }
+    }
+}
