@@ -3,10 +3,10 @@
 #   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [protect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
 # Without them the figures come without the peer or the count, and the line says so. The mesh runs as release builds, which
-# are built here first; the AWS double as the debug build that every test uses.
+# are built here first.
 # region_loss and switchover_gap need PostgreSQL, root and TUN devices; RUNS, RTT, LEADER and SIDE_BY_SIDE choose their runs,
+# BUILT names a directory with all programs, built already, such as the static ones: then nothing is built for them.
 # incident: PROGRAMS names a directory with other builds of the three programs, as those of an earlier commit.
-# copy, cutover_pause: PROGRAMS names a directory with meshctl, mesh-double, mesh-agent, mesh-coordinator and mesh-demo, built already.
 # PROFILE=fastest: region_loss and false_failovers with the times of that profile of the manifest.
 # names has BIND, Knot DNS and PowerDNS beside it: `apt-get install bind9 knot pdns-server pdns-backend-sqlite3 sqlite3`.
 # BUILD=debug takes the debug builds. patroni needs Debian's patroni; its runs are RUNS_PATRONI.
@@ -17,10 +17,20 @@ benches=${*:-commit leader_kill footprint run_overhead protect_overhead false_fa
 build=${BUILD:-release}
 skipped=0
 
-release() {
-  [ "${release_built:-}" ] && return
-  cargo build --locked --release -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench
-  release_built=1
+built=$(realpath -m "${BUILT:-$target/$build}")
+
+build_programs() {
+  [ -z "${BUILT:-}" ] || return 0
+  local options=(--locked -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench -p mesh-wan -p mesh-double)
+  [ "$build" = debug ] || options+=(--release)
+  cargo build "${options[@]}"
+}
+
+# The Python benches use the venv of `make test`.
+python_with_boto3() {
+  [ -x "$target/venv/bin/python" ] || python3 -m venv "$target/venv"
+  "$target/venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/moto/requirements.txt
+  MESH_BINARIES="$built" MESH_DOUBLE="$built/mesh-double" timeout 3600 "$target/venv/bin/python" "$@"
 }
 
 # Noise in the core simulator that must move nothing: EPISODES, a million unless told otherwise.
@@ -33,67 +43,39 @@ false_failovers() {
 
 mesh_bench() {
   local status=0
-  if [ "$build" = debug ]; then
-    cargo build --locked -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench
-  else
-    release
-  fi
+  build_programs
   # A killed bench must not leave its processes: they end with it.
-  timeout 900 "$target/$build/mesh-bench" --programs "${PROGRAMS:-$target/$build}" --double "$target/debug/mesh-double" \
+  timeout "${BENCH_MAX:-7200}" "$built/mesh-bench" --programs "${PROGRAMS:-$built}" --double "$built/mesh-double" \
     --scratch "$target/bench" "$@" || status=$?
   rm -rf "$target/bench"
   return "$status"
 }
 
-# A PostgreSQL pair through a mesh in regions far apart: each run is mostly waiting.
-far_apart() {
-  local packages=(-p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-bench -p mesh-wan)
-  if [ "$build" = debug ]; then
-    cargo build --locked "${packages[@]}"
-  else
-    cargo build --locked --release "${packages[@]}"
-  fi
-  mkdir -p "$target/bench"
-  timeout "${FAR_APART_MAX:-7200}" "$target/$build/mesh-bench" --programs "$target/$build" \
-    --double "$target/debug/mesh-double" --scratch "$target/bench" "$@"
-  rm -rf "$target/bench"
-}
-
 region_loss() {
-  far_apart region-loss --runs "${RUNS:-30}" --rtt "${RTT:-60,100,150}" --leader "${LEADER:-elsewhere,lost}" \
+  mesh_bench region-loss --runs "${RUNS:-30}" --rtt "${RTT:-60,100,150}" --leader "${LEADER:-elsewhere,lost}" \
     --side-by-side "${SIDE_BY_SIDE:-4}" ${PROFILE:+--profile "$PROFILE"} ${EACH:+--each}
 }
 
 switchover_gap() {
-  far_apart switchover-gap --runs "${RUNS:-10}" --rtt "${RTT:-0,60,100,150}" ${EACH:+--each}
+  mesh_bench switchover-gap --runs "${RUNS:-10}" --rtt "${RTT:-0,60,100,150}" ${EACH:+--each}
 }
 
-# The runbook's function and the clients are Python: they use the venv of `make test`.
 aws_events() {
-  release
-  [ -x "$target/venv/bin/python" ] || python3 -m venv "$target/venv"
-  "$target/venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/moto/requirements.txt
-  MESH_BINARIES="$target/release" MESH_DOUBLE="$target/debug/mesh-double" \
-    timeout 900 "$target/venv/bin/python" tests/bench/aws_events.py --seconds "${SECONDS_EACH:-30}"
+  build_programs
+  python_with_boto3 tests/bench/aws_events.py --seconds "${SECONDS_EACH:-30}"
 }
 
-# A table and a bucket: ITEMS, OBJECTS, ROUNDS. The AWS double is a release build here, or it would be what is measured.
+# A table and a bucket: ITEMS, OBJECTS, ROUNDS.
 copy() {
-  local programs=${PROGRAMS:-$target/release}
-  [ "${PROGRAMS:-}" ] || cargo build --locked --release -p meshctl -p mesh-double
-  [ -x "$target/venv/bin/python" ] || python3 -m venv "$target/venv"
-  "$target/venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/moto/requirements.txt
-  MESH_BINARIES="$programs" MESH_DOUBLE="$programs/mesh-double" timeout 3600 "$target/venv/bin/python" \
-    tests/bench/copies.py --items "${ITEMS:-100000}" --objects "${OBJECTS:-10000}" --rounds "${ROUNDS:-3}"
+  build_programs
+  python_with_boto3 tests/bench/copies.py --items "${ITEMS:-100000}" --objects "${OBJECTS:-10000}" --rounds "${ROUNDS:-3}"
 }
 
 # A whole migration of ITEMS items and a tenth as many objects, under an application that writes: one line for each of RUNS.
 cutover_pause() {
-  [ "${PROGRAMS:-}" ] || cargo build --locked --release -p mesh-coordinator -p mesh-agent -p meshctl -p mesh-demo -p mesh-double
-  local programs
-  programs=$(realpath "${PROGRAMS:-$target/release}")
+  build_programs
   for _ in $(seq 1 "${RUNS:-3}"); do
-    MESH_BINARIES=$programs MIGRATION_KILLS=0 COPY_ITEMS=${ITEMS:-100000} \
+    MESH_BINARIES=$built MIGRATION_KILLS=0 COPY_ITEMS=${ITEMS:-100000} \
       timeout 3600 cargo test --locked -p mesh-suite --test all -- --nocapture migrations::no_acknowledged_write | grep '^{.*"cutover_pause"'
   done
 }
@@ -105,23 +87,17 @@ page() {
     skipped=$((skipped + 1))
     return
   fi
-  local programs
-  [ "$build" = debug ] || release
-  programs=$(mktemp -d "$target/bench-XXXXXX")
-  ln "$target/$build"/{mesh-demo,meshctl,mesh-agent,mesh-coordinator} "$target/debug/mesh-double" "$programs/"
-  MESH_BINARIES="$programs" timeout 3600 python3 tests/bench/page.py --services "${SERVICES:-1000}" --loads "${RUNS:-15}"
-  rm -rf "$programs"
+  build_programs
+  MESH_BINARIES="$built" timeout 3600 python3 tests/bench/page.py --services "${SERVICES:-1000}" --loads "${RUNS:-15}"
 }
 
 # The wall time of the demo's failover beside the time that the provider itself needed in the same run.
 run_overhead() {
-  local runs=${RUNS:-5} lines programs
-  release
+  local runs=${RUNS:-5} lines
+  build_programs
   lines=$(mktemp)
-  programs=$(mktemp -d "$target/bench-XXXXXX")
-  ln "$target"/release/{mesh-demo,meshctl,mesh-agent,mesh-coordinator} "$target/debug/mesh-double" "$programs/"
   for _ in $(seq 1 "$runs"); do
-    timeout 300 "$programs/mesh-demo" --scenario failover --json 2>/dev/null >>"$lines"
+    timeout 300 "$built/mesh-demo" --scenario failover --json 2>/dev/null >>"$lines"
   done
   python3 - "$lines" <<'PY'
 import json, statistics, sys
@@ -138,7 +114,7 @@ print(json.dumps({
     "all": [run["overhead_ms"] for run in runs],
 }))
 PY
-  rm -rf "$lines" "$programs"
+  rm -rf "$lines"
 }
 
 if ! command -v etcd >/dev/null; then
@@ -155,8 +131,8 @@ for bench in $benches; do
     leader_kill) mesh_bench leader-kill ;;
     footprint) mesh_bench footprint ;;
     false_failovers) false_failovers ;;
-    # Sizes: AGENTS=3,300. Each agent is a connection and an open file of two processes: ulimit -Hn above the largest.
     incident) mesh_bench incident --runs "${RUNS:-5}" ;;
+    # Sizes: AGENTS=3,300. Each agent is a connection and an open file of two processes: ulimit -Hn above the largest.
     many_agents) mesh_bench many-agents --agents "${AGENTS:-3,100,1000,10000}" ;;
     run_overhead) run_overhead ;;
     protect_overhead) mesh_bench protect-overhead --runs "${RUNS:-5}" ;;

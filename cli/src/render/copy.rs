@@ -133,7 +133,7 @@ pub fn secrets(outcomes: &[Outcome], paint: Paint) -> String {
             Fate::Removed => "deleted, as in the source; aws secretsmanager restore-secret undoes this for 30 days",
             Fate::Surplus => "is still there, but deleted in the source",
             Fate::Changed => "stays: it is deleted in the source, but somebody has changed it here. Delete it yourself",
-            Fate::Orphaned => "stays: the source has no such secrets at all. Delete it yourself if it is not needed",
+            Fate::Orphaned => "stays: the source has lost most of its secrets. Delete it yourself if it is not needed",
         };
         table.row(vec![name.clone(), said.to_owned()]);
     }

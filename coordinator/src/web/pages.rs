@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Form, FromRef, FromRequestParts, Path, Query, State};
+use axum::extract::{Extension, Form, FromRef, FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use tonic::Status;
 
 use super::read::{Reader, Seen};
-use super::{Viewer, api};
+use super::{Viewer, Visitor, api};
 use crate::hex::hex;
 use crate::node::Node;
 use crate::operator::reads::{no_service, run_id, service_id};
@@ -214,8 +214,18 @@ pub struct Token {
     token: String,
 }
 
-pub async fn enter(State(reader): State<Arc<Reader>>, Form(Token { token }): Form<Token>) -> Response {
+pub async fn enter(
+    State(reader): State<Arc<Reader>>,
+    Extension(Visitor(certified)): Extension<Visitor>,
+    Form(Token { token }): Form<Token>,
+) -> Response {
     let node = reader.node();
+    // The certificate decides every later request, so the link's owner would act under another name.
+    if let Some(person) = certified {
+        let reason =
+            format!("This browser is signed in with the certificate of {person}. Open the link in another one.");
+        return refuse(node, "/", StatusCode::CONFLICT, &reason);
+    }
     match node.sign_ins.enter(&token) {
         Some(Ok(secret)) => to_start(&sign_in::cookie(node.id, &secret, sign_in::SESSION_FOR)),
         Some(Err(status)) => Refused(node.mesh.clone(), status).into_response(),

@@ -78,6 +78,9 @@ struct State {
     source: String,
     target: String,
     prefix: String,
+    /// The latest time at which the first pass may have begun.
+    #[serde(default)]
+    first_ms: Option<u64>,
     /// The pass that is under way.
     pass: Option<Under>,
     /// Everything that was written before this time is in the target, but for what S3 does not copy.
@@ -169,6 +172,7 @@ impl State {
             source: options.source.clone(),
             target: options.target.clone(),
             prefix: options.prefix.clone(),
+            first_ms: None,
             pass: None,
             through_ms: None,
             failed: Vec::new(),

@@ -58,7 +58,7 @@ pub enum Fate {
     Surplus,
     /// It was deleted in the source, and its copy stays: somebody has changed it.
     Changed,
-    /// The source has no secrets at all, as after its clean-up. The copy stays: it may be the only one.
+    /// The source has lost most of its secrets, as after its clean-up. The copy stays: it may be the only one.
     Orphaned,
 }
 
@@ -112,6 +112,15 @@ pub async fn verify(options: &Options) -> Result<Vec<Outcome>, CopyError> {
     Ok(outcomes)
 }
 
+/// Keeps the copies if more of them would go than the source has left. A secret that survived the source's clean-up must not
+/// cause the deletion of all others in the region that serves.
+fn spare_after_clean_up(left: &mut [Outcome], in_source: &[Outcome]) {
+    let remaining = in_source.iter().filter(|one| !matches!(one.fate, Fate::Managed | Fate::Empty)).count();
+    if left.iter().filter(|one| one.fate == Fate::Surplus).count() > remaining {
+        left.iter_mut().filter(|one| one.fate == Fate::Surplus).for_each(|one| one.fate = Fate::Orphaned);
+    }
+}
+
 impl<'a> Run<'a> {
     async fn new(options: &'a Options) -> Result<Self, CopyError> {
         if options.from == options.to {
@@ -148,13 +157,10 @@ impl<'a> Run<'a> {
                 continue;
             }
             let Some(there) = self.target.describe(&name).await?.filter(is_copy) else { continue };
-            let fate = match (in_source.is_empty(), there.is_as_copied_from(from)) {
-                (true, _) => Fate::Orphaned,
-                (false, true) => Fate::Surplus,
-                (false, false) => Fate::Changed,
-            };
+            let fate = if there.is_as_copied_from(from) { Fate::Surplus } else { Fate::Changed };
             left.push(Outcome { name, fate });
         }
+        spare_after_clean_up(&mut left, in_source);
         Ok(left)
     }
 
@@ -237,5 +243,24 @@ impl<'a> Run<'a> {
         }
         Err(CopyError::refused(format!("AWS still replicates {name} to {}", self.options.to))
             .hint("give the command again"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spared(surplus: usize, in_source: &[Fate]) -> bool {
+        let outcome = |fate| Outcome { name: "shop".to_owned(), fate };
+        let mut left = vec![outcome(Fate::Surplus); surplus];
+        spare_after_clean_up(&mut left, &in_source.iter().copied().map(outcome).collect::<Vec<_>>());
+        left.iter().all(|one| one.fate == Fate::Orphaned)
+    }
+
+    #[test]
+    fn a_secret_that_survives_the_clean_up_does_not_cause_the_deletion_of_the_others() {
+        assert!(spared(5, &[Fate::Equal]));
+        assert!(spared(1, &[Fate::Managed, Fate::Empty]));
+        assert!(!spared(1, &[Fate::Equal]));
     }
 }

@@ -117,7 +117,10 @@ impl Offer {
             return Err(NotNow::new(format!("no service {missing}")));
         }
         let (what, former) = (frozen_name(service), freeze_in_force(view, service));
-        let effect = "No automatic failover starts, and running ones take no further step.".to_owned();
+        let effect =
+            "No automatic failover starts, and running ones take no further step. An old region that comes back \
+                      is still closed."
+                .to_owned();
         let replaces = former.map(|_| "The new freeze replaces this one.".to_owned());
         Ok(Self {
             headline: format!("You are about to freeze {what}."),
@@ -156,7 +159,9 @@ impl Offer {
 impl fmt::Display for Offer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.headline)?;
-        self.facts.iter().try_for_each(|(name, value)| write!(f, "\n  {name:<15}{value}"))?;
+        // A reason is somebody's own text, and must not add lines that look like facts.
+        let line = |value: &str| value.replace(char::is_control, " ");
+        self.facts.iter().try_for_each(|(name, value)| write!(f, "\n  {name:<15}{}", line(value)))?;
         self.notes.iter().try_for_each(|note| write!(f, "\n  {note}"))
     }
 }

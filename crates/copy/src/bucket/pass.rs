@@ -44,6 +44,7 @@ impl Run<'_> {
     /// From the beginning, or from where a killed run had come to.
     pub(super) async fn pass(&self) -> Result<Under, CopyError> {
         let dir = &self.home.dir;
+        self.state().first_ms.get_or_insert(self.clock.latest_ms());
         let noted = self.state().pass.clone();
         let mut under = match noted.filter(|pass| Writer::is_begun(dir, pass.list_bytes)) {
             Some(under) => under,
@@ -84,7 +85,10 @@ impl Run<'_> {
                 .collect();
             let is_all_noted = ahead.is_empty();
             under.begun = begun.chain(ahead).collect();
-            if !under.begun.is_empty() {
+            // Comparing a pair takes two calls, so a killed run must not start again at the first key.
+            let compares =
+                self.options.only_changes && deeds.iter().any(|(.., deed)| matches!(deed, Deed::Conflict(_)));
+            if !under.begun.is_empty() || compares {
                 let now_ms = self.clock.now_ms().saturating_sub(SECOND_MS) / SECOND_MS * SECOND_MS;
                 under.begun_ms = if is_all_noted { now_ms } else { unnoted_ms.min(now_ms) };
                 under.list_bytes = notes.sync()?;
@@ -199,7 +203,10 @@ impl Run<'_> {
         };
         let is_equal = match contents(&self.source, &self.target, key).await? {
             Verdict::Equal => true,
-            Verdict::Unproven => known.copied.is_none() && self.state().through_ms.is_none(),
+            // The buckets were equal when the copy began. An object that is younger than that has changed since.
+            Verdict::Unproven => {
+                known.copied.is_none() && self.state().first_ms.is_some_and(|first| source.modified_ms <= first)
+            }
             Verdict::Differs(_) => false,
         };
         Ok(is_equal.then(|| Copied::new(source, target.etag.clone())))

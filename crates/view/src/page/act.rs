@@ -99,9 +99,8 @@ pub fn confirm(form: &Confirmation<'_>) -> String {
                 input type="hidden" name="token" value=(form.token);
                 @match deed {
                     Deed::Approve(..) => { (statement(form)) (second_step()) },
-                    Deed::Resume(_) | Deed::Unfreeze(_) => (second_step()),
+                    Deed::Pause(_) | Deed::Resume(_) | Deed::Unfreeze(_) => (second_step()),
                     Deed::Freeze(_) => (freeze_fields()),
-                    Deed::Pause(_) => {},
                 }
                 p.buttons {
                     button.large disabled[is_signed] { (label(deed)) }

@@ -281,7 +281,7 @@ async fn only_a_secret_that_the_copy_has_created_and_nobody_has_changed_is_delet
     call(EAST, "DeleteSecret", named("changed"));
     site.run(&copy).await.expect(1).says("somebody has changed it");
     call(EAST, "DeleteSecret", named("last"));
-    site.run(&copy).await.expect(1).says("no such secrets at all");
+    site.run(&copy).await.expect(1).says("lost most of its secrets");
     assert_eq!(deleted(WEST), ["gone", "rotated"], "the old region was cleaned up, and the new one needs its secrets");
 }
 

@@ -183,6 +183,8 @@ async fn a_certificate_alone_proves_no_intent(rig: &Rig, base: &str) {
     let profile = meshctl::profile::load(Some(&rig.stand.layout.profile_of("operator"))).expect("a profile");
     let client = certified(rig, &profile.tls.certificate, &profile.tls.key);
     let visit = Visit { client, base: base.to_owned(), cookie: String::new() };
+    let link = visit.client.post(format!("{base}/enter")).form(&[("token", "of another person")]).send().await;
+    assert_eq!(link.expect("an answer").status(), 409, "a link must not seem to replace the certificate");
     let form = visit.form("/act/freeze").await;
     assert_eq!(visit.send_from(Some("https://evil.example"), &form).await.0, 403);
     visit.send(&form.with("token", ""), 403, "did not make this form").await;

@@ -103,7 +103,8 @@ impl Api {
     pub(crate) async fn merge(&self, cluster: &str, path: &str, patch: &Value) -> CallResult {
         let what = format!("{cluster}: patch {path}");
         let request = http::Request::patch(format!("{path}?fieldManager=kubectl"));
-        let request = match request.header(CONTENT_TYPE, "application/merge-patch+json").body(patch.to_string().into()) {
+        let request = match request.header(CONTENT_TYPE, "application/merge-patch+json").body(patch.to_string().into())
+        {
             Ok(request) => request,
             Err(error) => return CallResult::Rejected { reason: format!("{what}: {error}") },
         };
