@@ -91,11 +91,15 @@ def test_nothing_is_written_outside_the_directory(program, tmp_path):
     assert not container.disk.exists()
 
 
+def libraries(name):
+    """The libraries that a program needs; none if it is static."""
+    listed = subprocess.run(["ldd", f"{os.environ['MESH_BINARIES']}/{name}"], capture_output=True, text=True, check=True)
+    return {line.split()[0] for line in listed.stdout.splitlines() if ".so" in line and "ld-linux" not in line}
+
+
 def test_the_programs_need_no_library_that_the_image_lacks():
     for name in ("mesh-agent", "mesh-coordinator", "meshctl"):
-        listed = subprocess.run(["ldd", f"{os.environ['MESH_BINARIES']}/{name}"], capture_output=True, text=True, check=True)
-        needed = {line.split()[0] for line in listed.stdout.splitlines()}
-        assert {library for library in needed if "ld-linux" not in library} <= LIBRARIES, name
+        assert libraries(name) <= LIBRARIES, name
 
 
 @pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="needs dpkg-deb")
@@ -123,7 +127,7 @@ def test_the_tarball_installs_what_its_units_start_and_its_checksums_cover_every
     build = [deploy / "tarball" / "build.sh", programs, tmp_path]
     subprocess.run(build, check=True, capture_output=True, env={**os.environ, "GZIP_LEVEL": "1"})
     (tarball,) = tmp_path.glob("mesh-*.tar.gz")
-    assert tarball.name.endswith("-dynamic.tar.gz"), "programs that need glibc are not called static"
+    assert tarball.name.endswith("-dynamic.tar.gz" if libraries("mesh-agent") else "-static.tar.gz")
     subprocess.run(["sha256sum", "--check", "--quiet", f"{tarball.name}.sha256"], cwd=tmp_path, check=True)
     subprocess.run(["tar", "xf", tarball], cwd=tmp_path, check=True)
     unpacked = tmp_path / tarball.name.removesuffix(".tar.gz")
