@@ -130,6 +130,8 @@ class Stand:
                 return False
 
         wait_for("moto answers", up)
+        # moto loads a service on its first call. On a busy machine that takes longer than an agent waits for RDS.
+        self.client("rds").describe_db_instances()
         self.names = Names(self.client("route53"))
         self.stops.append(self.names.stop)
 
