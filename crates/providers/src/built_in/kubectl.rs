@@ -225,7 +225,7 @@ fn name(object: &Value) -> &str {
     state::text(object, "/metadata/name")
 }
 
-/// The objects of answers, each of which is a list or one object.
+/// Returns all objects in these answers. An answer is a list or a single object.
 fn items(answers: Vec<Value>) -> Vec<Value> {
     let each = answers.into_iter().flat_map(|mut answer| match answer.get_mut("items") {
         Some(items) => items.as_array_mut().map(std::mem::take).unwrap_or_default(),
