@@ -98,7 +98,7 @@ pub fn identities(config: &AgentConfig) -> anyhow::Result<Arc<Identities>> {
         && identity.region == config.region;
     anyhow::ensure!(
         is_ours,
-        "the certificate is of {identity}, but the configuration says agent {} of {}: correct one of them",
+        "the certificate belongs to {identity}, but the configuration says agent {} of {}: correct one of them",
         config.agent,
         config.region
     );
@@ -244,7 +244,7 @@ pub async fn run_in(
         () = session::run(&link, &stop) => anyhow::bail!("the session loop ended: no coordinator is configured"),
         failed = journal_failed.wait_for(|failed| *failed) => {
             let _ = failed;
-            anyhow::bail!("the journal cannot be written: nothing can be promised any more");
+            anyhow::bail!("the journal cannot be written: this agent can give no more promises");
         }
         () = drained(shutdown, &gate) => {}
     }

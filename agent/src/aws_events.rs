@@ -315,7 +315,7 @@ impl Events {
             }
             Err(_) => {
                 let knows_channels = !self.jobs(id, facts, false).is_empty();
-                tracing::warn!(event = id, knows_channels, "no quorum takes an AWS event");
+                tracing::warn!(event = id, knows_channels, "no quorum commits an AWS Health event");
                 Heard::Silence { knows_channels }
             }
         }
@@ -379,7 +379,7 @@ impl Events {
 
     async fn done(&self, receipt: &str) {
         if let Err(reason) = self.inbox.delete(receipt).await {
-            tracing::info!(reason, "a message stays in the queue of AWS Health events: it comes again");
+            tracing::info!(reason, "a message stays in the queue of AWS Health events: it will be redelivered");
         }
     }
 

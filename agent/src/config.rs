@@ -174,7 +174,7 @@ impl AgentConfig {
         }
         if self.aws.access_key_id.is_some() != self.aws.secret_access_key.is_some() {
             let key = if self.aws.access_key_id.is_some() { "access_key_id" } else { "secret_access_key" };
-            return Some((key, "access_key_id and secret_access_key are given together or not at all".to_owned()));
+            return Some((key, "access_key_id and secret_access_key must be set together".to_owned()));
         }
         None
     }

@@ -91,7 +91,7 @@ impl Executor {
                 book.entries().filter(|(_, e)| e.outcome.is_none()).map(|(_, e)| e.job.clone()).collect::<Vec<_>>();
         });
         for job in unfinished {
-            tracing::info!(run = %job.run, step = %job.step, intent = %job.token, "going on after a restart");
+            tracing::info!(run = %job.run, step = %job.step, intent = %job.token, "resuming after a restart");
             executor.spawn(job);
         }
         executor

@@ -53,7 +53,7 @@ pub enum JournalError {
     #[error("a record of {bytes} bytes is larger than any that a mesh agent writes")]
     TooLarge { bytes: usize },
     /// After a failed write nobody knows what is on disk.
-    #[error("the journal failed before and takes no more records")]
+    #[error("the journal failed earlier and accepts no more records")]
     Failed,
 }
 
@@ -175,7 +175,7 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(io_error("reading", path))?;
     // The file appears under its name only when its first bytes are synced.
-    let mut rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged(0, "it does not begin as a journal does"))?;
+    let mut rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged(0, "it does not begin with a journal header"))?;
     let (mut id, mut book) = (None, Book::default());
     loop {
         let offset = bytes.len().saturating_sub(rest.len());

@@ -423,7 +423,7 @@ fn kept<'a>(state: &'a mut BTreeMap<ServiceId, Kept>, service: &ServiceId) -> Op
 type Heard = (ServiceId, News, BTreeMap<AgentId, Option<String>>);
 
 fn heard(wire: v1::LeaseNews) -> Result<Heard, String> {
-    let said = |error: mesh_core::ids::NameError| format!("a lease that is none: {error}");
+    let said = |error: mesh_core::ids::NameError| format!("invalid lease: {error}");
     let service = ServiceId::new(wire.service).map_err(said)?;
     let mut addresses = BTreeMap::new();
     let lease = match wire.lease {

@@ -64,7 +64,7 @@ impl Names {
         let stored = std::fs::read(&file).ok().and_then(|bytes| v1::ServedNames::decode(bytes.as_slice()).ok());
         let mut table = Table::new(zones);
         if let Some(Err(reason)) = stored.map(|stored| table.restore(read(stored)?)) {
-            tracing::warn!(file = %file.display(), reason, "the stored answers of names cannot be read");
+            tracing::warn!(file = %file.display(), reason, "the stored DNS answers cannot be read");
         }
         let began = clock.stamp();
         let (heard, table) = (AtomicBool::new(false), watch::Sender::new(Arc::new(table)));
@@ -102,7 +102,7 @@ impl Names {
             let file = self.file.clone();
             let written = tokio::task::spawn_blocking(move || files::replace(&file, &bytes, files::MODE_PRIVATE)).await;
             if let Ok(Err(error)) = written {
-                tracing::warn!(file = %self.file.display(), %error, "answers of names cannot be stored: a restart needs a leader");
+                tracing::warn!(file = %self.file.display(), %error, "DNS answers cannot be stored: after a restart this agent needs a leader");
             }
         }
     }
@@ -156,7 +156,7 @@ pub async fn bind(config: &NameServerConfig) -> anyhow::Result<Option<Sockets>> 
         bound = both(address).await;
     }
     let sockets = bound.with_context(|| format!("binding [name_server] listen {address}"))?;
-    tracing::info!(address = %sockets.address()?, "names are answered");
+    tracing::info!(address = %sockets.address()?, "the name server listens");
     Ok(Some(sockets))
 }
 

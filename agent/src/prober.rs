@@ -55,15 +55,15 @@ pub trait Probes: Send + Sync {
     ) -> Result<Option<Duration>, String>;
     /// How far the copy of the resource in a region is behind, as last published here, and when that was measured.
     async fn declared_lag(&self, resource: &Declared, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
-        Err(format!("nobody measures the lag of {}", resource.key()))
+        Err(format!("this agent cannot measure the lag of {}", resource.key()))
     }
     /// The name's actual answer, if it differs from what the manifest specifies for the active region.
     async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
-        Err(format!("nobody looks at {} for {active}", traffic.record))
+        Err(format!("this agent cannot check {} for {active}", traffic.record))
     }
     /// Items in the active region, and here.
     async fn items(&self, count: &Count) -> Result<(u64, u64), String> {
-        Err(format!("nobody counts {count:?}"))
+        Err(format!("this agent cannot count {count:?}"))
     }
 }
 
@@ -111,7 +111,7 @@ impl Prober {
             services.iter().flat_map(|service| service.questions(&self.region)).collect();
         spread_looks_at_records(&mut wanted);
         if wanted.len() > QUESTIONS_MAX {
-            tracing::warn!(questions = wanted.len(), max = QUESTIONS_MAX, "more checks than one agent asks");
+            tracing::warn!(questions = wanted.len(), max = QUESTIONS_MAX, "too many checks for one agent: the excess is not run");
             wanted = wanted.into_iter().take(QUESTIONS_MAX).collect();
         }
         wanted
@@ -124,7 +124,7 @@ impl Prober {
             service: subject.service.clone(),
             region: subject.region.clone(),
             subject: subject.name.clone(),
-            reading: Reading::Unknown { reason: "not asked yet".to_owned() },
+            reading: Reading::Unknown { reason: "not checked yet".to_owned() },
             at: self.clock.stamp().unix(),
             answered: false,
         };

@@ -90,7 +90,7 @@ impl Serving {
             let served = endpoint::serve(listener, Arc::clone(leases), stop.clone());
             tasks.push(AbortOnDropHandle::new(tokio::spawn(async move {
                 if let Err(error) = served.await {
-                    tracing::error!(error = &error as &dyn std::error::Error, "the lease endpoint serves no more");
+                    tracing::error!(error = &error as &dyn std::error::Error, "the lease endpoint has stopped");
                 }
             })));
         }
@@ -108,7 +108,7 @@ impl Serving {
                     ended = &mut served => ended,
                 };
                 if let Err(error) = ended {
-                    tracing::error!(error = &error as &dyn std::error::Error, "promises are given no more");
+                    tracing::error!(error = &error as &dyn std::error::Error, "the listener for promises has stopped");
                 }
             })));
         }

@@ -141,7 +141,7 @@ pub async fn run(link: &Link, stop: &CancellationToken) {
                 lock(&seeker).redirect(&target, leader)
             }
             Ending::Silent => {
-                tracing::info!(coordinator = target.address, "no session: it does not answer any more");
+                tracing::info!(coordinator = target.address, "no session: the coordinator stopped answering");
                 lock(&seeker).fell_silent(&target)
             }
             Ending::Lost(Loss { reason, reached, cure }) => {
@@ -203,7 +203,7 @@ impl Ways<'_> {
             let leader = Target { address: leader, pass_on_to: None };
             match self.passed_on_until_direct(opened, &leader).await {
                 Ok(direct) => {
-                    tracing::info!(coordinator = leader.address, by = target.address, "the direct way works again");
+                    tracing::info!(coordinator = leader.address, by = target.address, "the leader is directly reachable again");
                     returned = Some(Instant::now());
                     (target, opened) = (leader, direct);
                 }

@@ -38,7 +38,7 @@ impl Steering {
 
     /// All that a leader reports, in answer to a ping that left at `sent`. It replaces what was reported before.
     pub fn hear(&self, told: Vec<v1::Steered>, sent: Stamp) -> Result<(), String> {
-        let wrong = |error: mesh_core::ids::NameError| format!("a steered service that is none: {error}");
+        let wrong = |error: mesh_core::ids::NameError| format!("invalid steered service: {error}");
         let mut news = BTreeMap::new();
         let mut heard = self.lock();
         for one in told.into_iter().take(SERVICES_MAX) {
@@ -50,7 +50,7 @@ impl Steering {
             }
             let (to, primary) = (RegionId::new(one.to).map_err(wrong)?, RegionId::new(one.primary).map_err(wrong)?);
             if heard.get(&service).is_none_or(|(known, _)| known.to != to) {
-                tracing::info!(%service, %to, "health checks are answered for another region from here on");
+                tracing::info!(%service, %to, "health checks now direct traffic to another region");
             }
             news.insert(service, (News { to, primary, leased: one.leased }, sent));
         }
@@ -80,7 +80,7 @@ impl Steering {
 pub async fn bind(config: &TrafficConfig) -> anyhow::Result<Option<TcpListener>> {
     let Some(address) = config.listen else { return Ok(None) };
     let listener = TcpListener::bind(address).await.with_context(|| format!("binding [traffic] listen {address}"))?;
-    tracing::info!(address = %listener.local_addr().context("a bound address")?, "health checks are answered");
+    tracing::info!(address = %listener.local_addr().context("a bound address")?, "the endpoint for health checks listens");
     Ok(Some(listener))
 }
 
@@ -90,7 +90,7 @@ pub fn start(listener: TcpListener, steering: &Arc<Steering>, stop: &Cancellatio
     let served = endpoint::serve_routes(listener, routes, stop.clone());
     AbortOnDropHandle::new(tokio::spawn(async move {
         if let Err(error) = served.await {
-            tracing::error!(error = &error as &dyn std::error::Error, "health checks are answered no more");
+            tracing::error!(error = &error as &dyn std::error::Error, "the endpoint for health checks has stopped");
         }
     }))
 }
@@ -102,7 +102,7 @@ async fn respond(
     let (status, body) = match ServiceId::new(service) {
         // A health check that reaches another region's agents must not pass for this one.
         Ok(_) if region != steering.region.as_str() => {
-            (StatusCode::NOT_FOUND, format!("this agent is of {}\n", steering.region))
+            (StatusCode::NOT_FOUND, format!("this agent is in {}\n", steering.region))
         }
         Ok(service) => match steering.answer(&service) {
             Answer::Yes => (StatusCode::OK, "traffic goes here\n".to_owned()),

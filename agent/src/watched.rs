@@ -51,7 +51,7 @@ pub fn expose(agent: &Arc<Agent>) {
     meter
         .f64_observable_gauge("mesh.agent.lease.remaining")
         .with_unit("s")
-        .with_description("For how long this agent's region may write the service without a renewal; 0 if it may not.")
+        .with_description("How long this agent's region may write the service without a renewal; 0 if it may not.")
         .with_callback(move |gauge| {
             for right in it.leases.rights() {
                 let left = right.standing.map_or(0, |standing| duration_millis(standing.left));
@@ -64,7 +64,7 @@ pub fn expose(agent: &Arc<Agent>) {
     meter
         .u64_observable_gauge("mesh.certificate.expiry.timestamp")
         .with_unit("s")
-        .with_description("When the certificate ends, in seconds since 1970.")
+        .with_description("When the certificate expires, in seconds since 1970.")
         .with_callback(move |gauge| {
             for (which, at) in [("own", it.identities.not_after()), ("authority", it.identities.authority_not_after())]
             {

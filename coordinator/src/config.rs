@@ -140,11 +140,11 @@ impl Config {
         }
         if self.tls.issuing_certificate.is_some() != self.tls.issuing_key.is_some() {
             let key = if self.tls.issuing_key.is_some() { "issuing_key" } else { "issuing_certificate" };
-            return refuse(key, "issuing_certificate and issuing_key are given both or not at all");
+            return refuse(key, "issuing_certificate and issuing_key must be set together");
         }
         if let Some(web) = &self.web {
             if web.certificate.is_some() != web.key.is_some() {
-                return refuse("[web]", "certificate and key of [web] are given both or not at all");
+                return refuse("[web]", "certificate and key of [web] must be set together");
             }
             if web.url.as_ref().is_some_and(|url| !url.starts_with("https://")) {
                 return refuse("url", "must begin with https://");
@@ -159,13 +159,13 @@ impl Config {
         if Duration::from_millis(timing.agent_silence) <= PERMIT_FOR {
             return refuse(
                 "agent_silence",
-                "must be above 5000 ms: for so long a silent agent is still permitted to act",
+                "must be above 5000 ms: a silent agent may still act for up to 5 s",
             );
         }
         if !PROTECTION.contains(&timing.protection) {
             return refuse(
                 "protection",
-                "must be 1000 to 86400000 ms: whether a standby could take over is looked at so often",
+                "must be 1000 to 86400000 ms: it is the interval between checks of whether a standby could take over",
             );
         }
         if !SNAPSHOT_EVERY.contains(&self.storage.snapshot_every) {
@@ -174,7 +174,7 @@ impl Config {
         }
         if !SNAPSHOTS_KEPT.contains(&self.storage.snapshots_kept) {
             let (least, most) = (SNAPSHOTS_KEPT.start(), SNAPSHOTS_KEPT.end());
-            return Some(("snapshots_kept", format!("must be {least} to {most}: one can be damaged")));
+            return Some(("snapshots_kept", format!("must be {least} to {most}: one snapshot may be damaged")));
         }
         None
     }
@@ -189,10 +189,10 @@ impl Config {
         }
         let own = self.bootstrap.iter().find(|founder| founder.id == self.node_id)?;
         if own.address != self.advertise {
-            return Some(format!("[[bootstrap]] gives this node {}, advertise says {}", own.address, self.advertise));
+            return Some(format!("[[bootstrap]] gives this node the address {}, but advertise says {}", own.address, self.advertise));
         }
         (own.region != self.region)
-            .then(|| format!("[[bootstrap]] puts this node into {}, region says {}", own.region, self.region))
+            .then(|| format!("[[bootstrap]] puts this node in {}, but region says {}", own.region, self.region))
     }
 
     pub fn tls_files(&self) -> TlsFiles {
@@ -279,8 +279,8 @@ heartbeat = 300
             ("[timing]\n", "[storage]\nsnapshot_every = 5\n[timing]\n", ":16:", "100 to"),
             ("[timing]\n", "[storage]\nsnapshots_kept = 1\n[timing]\n", ":16:", "2 to"),
             ("[timing]\n", "[web]\nlisten = \"0.0.0.0:7443\"\nurl = \"http://c1\"\n[timing]\n", ":17:", "https://"),
-            ("[timing]\n", "[web]\nlisten = \"0.0.0.0:7443\"\nkey = \"k\"\n[timing]\n", ":1:1", "both or not at all"),
-            ("key = \"coordinator.key\"", "key = \"c\"\nissuing_key = \"i\"", ":14:", "both or not at all"),
+            ("[timing]\n", "[web]\nlisten = \"0.0.0.0:7443\"\nkey = \"k\"\n[timing]\n", ":1:1", "must be set together"),
+            ("key = \"coordinator.key\"", "key = \"c\"\nissuing_key = \"i\"", ":14:", "must be set together"),
         ] {
             let error = load(&GOOD.replace(good, bad)).expect_err(bad);
             assert!(error.contains("coordinator.toml") && error.contains(at) && error.contains(word), "{error}");

@@ -415,7 +415,7 @@ fn check_command(bytes: &[u8], command: &Command, level: u32) -> Result<(), Cons
     }
     match store_machine::decode_command_up_to(level, bytes) {
         Ok((_, read)) if read == *command => Ok(()),
-        Ok(_) => Err(ConsensusError::Refused("the command does not survive its encoding".to_owned())),
+        Ok(_) => Err(ConsensusError::Refused("the command cannot be decoded after it was encoded".to_owned())),
         Err(reason) => Err(ConsensusError::Refused(reason)),
     }
 }
@@ -445,7 +445,7 @@ fn open(config: &ConsensusConfig, fatal: Fatal, disk: Option<Arc<dyn Disk>>, lev
     let state = wal.state();
     if admitted.is_none() && (state.vote.is_some() || state.last.is_some()) {
         return Err(StoreError::Identity(format!(
-            "{} holds a log and no identity file: nobody knows whose votes these are",
+            "{} holds a log but no identity file: the owner of its votes is unknown",
             dir.display()
         )));
     }

@@ -32,7 +32,7 @@ pub fn take(node: &Node, denied: Denied) {
     node.peers.denials().set(denied);
     for session in node.sessions.live() {
         if is_refused(node, &session) {
-            info!(agent = %session.agent, "the certificate of the agent, or of who passes it on, is denied");
+            info!(agent = %session.agent, "the certificate of the agent, or of the coordinator that passes its session on, is denied");
             session.end("its certificate, or that of the coordinator that passes it on, is denied");
         }
     }
@@ -63,7 +63,7 @@ pub async fn run(node: Arc<Node>) {
             continue;
         }
         if let Err(error) = settle(&node, "mesh").await {
-            info!(%error, "the coordinators' certificates are not noted yet");
+            info!(%error, "the coordinators' certificates are not recorded yet");
         }
     }
 }
@@ -78,7 +78,7 @@ pub async fn settle(node: &Node, by: &str) -> Result<(), ConsensusError> {
         }
         for command in due {
             if let Reply::Refused(refusal) = node.replica.propose(command).await? {
-                warn!(reason = refusal.message, "a coordinator's certificate is not noted");
+                warn!(reason = refusal.message, "a coordinator's certificate is not recorded");
                 return Ok(());
             }
         }

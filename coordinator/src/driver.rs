@@ -115,7 +115,7 @@ async fn lead(node: &Arc<Node>, term: &Leadership, calls: &LateCalls) {
             () = sleep(pause) => {}
         }
     }
-    info!(term = term.term, "leading no more");
+    info!(term = term.term, "no longer the leader");
 }
 
 fn rest_after(round: Duration, moves: bool) -> Option<Duration> {

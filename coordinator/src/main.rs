@@ -51,7 +51,7 @@ const OTHER_FILES: u64 = 1024;
     name = "mesh-coordinator",
     version,
     after_help = "Exit codes:\n  0   stopped by SIGTERM or SIGINT, after draining\n  1   failed while running\n  2   \
-                  wrong arguments\n  70  it can take no part any more: consensus ended, or another version leads; start it again\n  78  the configuration or the files it names cannot be used; no port was bound\n  \
+                  wrong arguments\n  70  it can no longer take part: consensus ended, or another version leads; start it again\n  78  the configuration or the files it names cannot be used; no port was bound\n  \
                   74  the disk failed or is full; \
                   what was acknowledged is on it: make room, then start again\n  130 a second signal ended it without draining"
 )]
@@ -174,7 +174,7 @@ fn usable_identity(config: &Config) -> anyhow::Result<Arc<Identities>> {
     if let Some(issuing) = issuing(config) {
         let authority = issuing.load().with_context(|| format!("issuing pair {}", issuing.certificate.display()))?;
         if authority.mesh() != config.mesh {
-            bail!("the issuing certificate is of mesh {:?}, not of {:?}", authority.mesh(), config.mesh);
+            bail!("the issuing certificate belongs to mesh {:?}, not to {:?}", authority.mesh(), config.mesh);
         }
     }
     Ok(identities)
@@ -190,7 +190,7 @@ fn allow_connections() {
     let wanted = (grpc::CONNECTIONS_MAX as u64).saturating_add(OTHER_FILES);
     let files = files::raise_limit(wanted);
     if files < wanted {
-        warn!(files, wanted, "few files may be open (LimitNOFILE, ulimit -Hn): so many agents cannot connect");
+        warn!(files, wanted, "the limit of open files is low (LimitNOFILE, ulimit -Hn): it limits how many agents can connect");
     }
 }
 
@@ -243,7 +243,7 @@ async fn run(config: Config, identities: Arc<Identities>) -> anyhow::Result<()> 
     let ended = tokio::select! {
         () = signals.begun() => Ok(()),
         ended = first_end(&mut tasks) => ended,
-        served = &mut served => served.context("serving").and_then(|()| bail!("the server ended by itself")),
+        served = &mut served => served.context("serving").and_then(|()| bail!("the server ended unexpectedly")),
     };
     if ended.is_ok() {
         // Consensus needs the server until the other node has taken over.
@@ -295,7 +295,7 @@ impl Drop for Beside {
 async fn first_end(tasks: &mut JoinSet<()>) -> anyhow::Result<()> {
     match tasks.join_next().await {
         Some(Err(error)) => Err(anyhow::Error::new(error).context("a task failed")),
-        Some(Ok(())) | None => bail!("a task ended by itself"),
+        Some(Ok(())) | None => bail!("a task ended unexpectedly"),
     }
 }
 

@@ -52,7 +52,7 @@ pub fn restore(config: &Config, from: &Path, lost_ago: Duration, despite_answers
 fn refuse_beside_others(config: &Config, from: &Path) -> anyhow::Result<()> {
     let (_, contents) = backup::read(from, |_| Ok(())).with_context(|| format!("reading {}", from.display()))?;
     let identities = Identities::load(&config.tls_files(), &config.mesh)
-        .context("without a certificate nobody can ask whether old coordinators still run")?;
+        .context("without a certificate this node cannot check whether old coordinators still run")?;
     let founders = config.consensus().bootstrap;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let running = runtime.block_on(running(&identities, &contents.summary.membership, &founders));
@@ -61,8 +61,8 @@ fn refuse_beside_others(config: &Config, from: &Path) -> anyhow::Result<()> {
     }
     bail!(
         "coordinators of the old group still answer at {}. If a majority of them is left, the mesh is not lost: replace the others \
-         with `meshctl coordinator add`. Otherwise stop them all for good first, so that they lead nobody beside the new group. If it \
-         is something else that answers there: --despite-answers",
+         with `meshctl coordinator add`. Otherwise stop them all for good first, so that they cannot direct agents beside the new \
+         group. If something else answers there, use --despite-answers",
         running.into_iter().collect::<Vec<_>>().join(", ")
     )
 }
@@ -108,16 +108,16 @@ fn told(config: &Config, contents: &Contents, order: &Restore<'_>) -> String {
          \n\
          The backup is {minutes} minutes old. What the mesh did after it is NOT KNOWN here:\n\
          - A service may have moved since. No service is armed: the mesh watches and changes nothing.\n\
-         - Runs that were going on have been ended as refused. They may have gone further than they show.\n\
-         - Generations and intents were raised far above what can have been given out, so that newer is newer.\n\
+         - Runs that were in progress have been ended as refused. They may have gone further than they show.\n\
+         - Generations and intents were raised far above what can have been given out, so that they are newer than all earlier ones.\n\
          - For {wait} minutes from now no change is made outside: until then an old call may still arrive.\n\
          - Keys, approvals and manifests are those of the backup: enrol, revoke and apply again what came after.\n\
          \n\
          Next, in this order:\n\
          1. Make sure that no coordinator of the old group runs any more, or ever will with its old disk.\n\
          2. Start this node. Start the others with EMPTY data directories and the same [[bootstrap]] list: {others}.\n\
-         \u{20}  They come in by themselves; `meshctl coordinator status` shows three voters.\n\
-         3. Retire agents that are gone for good: `meshctl agents retire NAME`. The others come back by themselves.\n\
+         \u{20}  They join automatically; `meshctl coordinator status` shows three voters.\n\
+         3. Retire agents that are gone for good: `meshctl agents retire NAME`. The others reconnect automatically.\n\
          4. For each service find out which region's database accepts writes. If several do, close all but the one with the \
          newest writes.\n\
          5. `meshctl arm NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \

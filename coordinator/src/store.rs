@@ -61,10 +61,10 @@ pub enum StoreError {
     #[error("{} has format {found}, and this version knows format {known}: another version of mesh-coordinator wrote it. \
              Install the version that the other coordinators run (`meshctl doctor` names it)", path.display())]
     OtherFormat { path: PathBuf, found: u32, known: u32 },
-    #[error("the history in {} cannot be served by this coordinator ({reason}). It takes the file from another one by \
-             itself; if none has it whole, copy it from a backup of the disk", path.display())]
+    #[error("the history in {} cannot be served by this coordinator ({reason}). It fetches the file from another one \
+             automatically; if none has an intact one, copy it from a backup of the disk", path.display())]
     HistoryDamaged { path: PathBuf, reason: String },
-    #[error("the state in {} is lost: the log holds only what comes after {purged:?}, and the newest unharmed state \
+    #[error("the state in {} is lost: the log holds only what comes after {purged:?}, and the newest intact state \
              is at {applied:?}. Remove this node from the mesh, empty its data directory and add it again under a \
              new id", dir.display())]
     StateLost { dir: PathBuf, applied: Option<LogPosition>, purged: Option<LogPosition> },

@@ -57,7 +57,7 @@ pub fn expose(coordinator: &Arc<Coordinator>) {
     own("mesh.coordinator.applied.index", "Last log entry applied to the state.", |it| {
         one(it.consensus.footing().applied)
     });
-    let until = "When the certificate ends, in seconds since 1970.";
+    let until = "When the certificate expires, in seconds since 1970.";
     gauge(&meter, coordinator, "mesh.certificate.expiry.timestamp", "s", until, |it| {
         let ends = [("own", it.node.peers.certificate_until()), ("authority", it.node.peers.authority_until())];
         ends.map(|(which, at)| (at.as_millis() / 1000, vec![KeyValue::new("certificate", which)])).to_vec()
@@ -65,7 +65,7 @@ pub fn expose(coordinator: &Arc<Coordinator>) {
 
     let led =
         |name, description, read: fn(&Coordinator) -> Series| of_leader(&meter, coordinator, name, description, read);
-    led("mesh.coordinator.reachable", "1 if the coordinator has answered the leader lately.", reachable);
+    led("mesh.coordinator.reachable", "1 if the coordinator has answered the leader recently.", reachable);
     led("mesh.agents.registered", "Agents that the mesh counts on. Retired ones are left out.", |it| {
         it.node.replica.with_fleet(|fleet| by_region(fleet.agents.values().map(|agent| &agent.region)))
     });
@@ -114,7 +114,7 @@ fn of_services(meter: &Meter, coordinator: &Arc<Coordinator>) {
             unclosed.collect()
         })
     });
-    led("mesh.service.attention", "What needs a person now, by kind, as `meshctl status` begins with it.", |it| {
+    led("mesh.service.attention", "What needs a person now, by kind, as shown at the top of `meshctl status`.", |it| {
         let now = it.node.now();
         let items = it.node.replica.with_fleet(|fleet| attention::items(fleet, now));
         let mut counted = BTreeMap::new();

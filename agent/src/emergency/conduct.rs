@@ -66,7 +66,7 @@ impl Conductor {
     pub async fn begin(emergency: &Arc<Emergency>, signed: Signed) -> Result<Self, Status> {
         let Signed { order, approvals, wire } = signed;
         let run = order.run().map_err(|refused| refusal(&refused))?;
-        let unusable = |error: String| Status::internal(format!("the order cannot be kept: {error}"));
+        let unusable = |error: String| Status::internal(format!("the order cannot be stored: {error}"));
         let (directory, name) = (emergency.data_dir.clone(), run.to_string());
         let opened = mesh_runtime::blocking::run(move || Decisions::open(&directory, &name)).await;
         let (decisions, stored) = opened.map_err(|error| unusable(error.to_string()))?.map_err(unusable)?;
@@ -161,7 +161,7 @@ impl Conduct {
                 error
             }
         };
-        tracing::warn!(run = %self.run, ended, "the order has ended here");
+        tracing::warn!(run = %self.run, ended, "the order has ended on this agent");
         self.show(Some(ended));
     }
 

@@ -26,7 +26,7 @@ impl Knowledge {
         let list = match stored {
             Some(Ok(list)) => list,
             Some(Err(error)) => {
-                tracing::warn!(file = %file.display(), %error, "what a leader reported before cannot be read");
+                tracing::warn!(file = %file.display(), %error, "the stored report of the leader cannot be read");
                 v1::Watchlist::default()
             }
             None => v1::Watchlist::default(),
@@ -56,7 +56,7 @@ impl Knowledge {
             let file = self.file.clone();
             let written = blocking::run(move || files::replace(&file, &bytes, files::MODE_PRIVATE)).await;
             if let Ok(Err(error)) = written {
-                tracing::warn!(file = %self.file.display(), %error, "what the leader reports cannot be stored");
+                tracing::warn!(file = %self.file.display(), %error, "the leader's report cannot be stored");
             }
         }
     }

@@ -129,9 +129,9 @@ impl Peers {
                         Some(why) => heard.refused = Some((agent, why)),
                     },
                     Ok(Err(status)) => {
-                        tracing::info!(%agent, reason = status.message(), "it takes no part in the order")
+                        tracing::info!(%agent, reason = status.message(), "an agent takes no part in the order")
                     }
-                    Err(_) => tracing::debug!(%agent, "it does not answer"),
+                    Err(_) => tracing::debug!(%agent, "an agent does not answer"),
                 }
             });
         }

@@ -70,7 +70,7 @@ impl Rpc for Served {
         }
         let known = self.0.known_of(&plan.service)?;
         emergency::check(&known, &signed.order, begun, self.0.now()).map_err(|refused| refusal(&refused))?;
-        tracing::warn!(%run, by = %caller.name, "an order of two people is given to this agent");
+        tracing::warn!(%run, by = %caller.name, "this agent received an order signed by two people");
         let service = plan.service.clone();
         let conductor = Conductor::begin(&self.0, signed).await?;
         let shown = conductor.shown();
@@ -108,7 +108,7 @@ impl Rpc for Served {
     ) -> Result<Response<v1::EmergencyCarryResponse>, Status> {
         let asked = request.into_inner();
         let signed = self.0.verify(asked.order.unwrap_or_default())?;
-        let job = asked.job.ok_or_else(|| Status::invalid_argument("no step is asked for"))?;
+        let job = asked.job.ok_or_else(|| Status::invalid_argument("the request names no step"))?;
         let job = Job::try_from(job).map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.0.check_step(&signed.order, &job)?;
         if !self.0.has_begun(&signed.order) || !self.0.gate.order(&job.run) {

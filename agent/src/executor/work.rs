@@ -148,7 +148,7 @@ impl Worker<'_> {
                 result = calling.instrument(self.span(&tracing::info_span!("call", step = %job.step))) => result,
                 // The program ends with the future that waits for it.
                 () = task.withdrawn.cancelled() => CallResult::Unknown {
-                    reason: "it was ended: the run goes on without it".to_owned(),
+                    reason: "it was stopped: the run continues without it".to_owned(),
                 },
                 reason = self.lost_to_another(program.repeatable) => CallResult::Unknown { reason },
             };
@@ -187,12 +187,12 @@ impl Worker<'_> {
                 None => None,
             };
             if missing.is_some_and(|since| now.since(since) >= OFFERED_WITHIN) {
-                return "it was ended: the leader gave the step up while this agent was cut off, and another agent may run it"
+                return "it was stopped: the leader gave the step up while this agent was cut off, and another agent may run it"
                     .to_owned();
             }
             if !repeatable && now.since(confirmed) >= PROGRAM_ALONE.saturating_sub(PERMIT_FOR) {
                 return format!(
-                    "it was ended: no leader was heard for {PROGRAM_ALONE:?}, and another agent may run it"
+                    "it was stopped: no leader was heard for {PROGRAM_ALONE:?}, and another agent may run it"
                 );
             }
         }

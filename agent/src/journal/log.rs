@@ -119,7 +119,7 @@ impl Log for JournalLog {
     async fn append(&self, record: Record) -> Result<(), JournalError> {
         let result = Arc::clone(&self.inner).append(record).await;
         if let Err(error) = &result {
-            tracing::error!(error = error as &dyn std::error::Error, "the journal took no record");
+            tracing::error!(error = error as &dyn std::error::Error, "a record could not be written to the journal");
             let refused_only = matches!(error, JournalError::TooLarge { .. });
             self.failed.send_if_modified(|failed| !refused_only && !std::mem::replace(failed, true));
         }

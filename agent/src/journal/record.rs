@@ -89,10 +89,10 @@ pub fn decode(body: &[u8]) -> Result<Record, String> {
 
 fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
     use v1::journal_record::Record as On;
-    let event = match record.record.ok_or("a record of a kind that this version does not know")? {
-        On::Batch(_) => return Err("a batch in the place of one record".to_owned()),
+    let event = match record.record.ok_or("a record is of a kind that this version does not know")? {
+        On::Batch(_) => return Err("found a batch where one record was expected".to_owned()),
         On::Name(name) => {
-            let id = name.id.as_slice().try_into().map_err(|_| "a journal's name has 16 bytes")?;
+            let id = name.id.as_slice().try_into().map_err(|_| "a journal's name must have 16 bytes")?;
             Event::Named(JournalId(id))
         }
         On::Accepted(job) => Event::Accepted(Box::new(Job::try_from(job).map_err(|error| error.to_string())?)),
@@ -107,7 +107,7 @@ fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
                 Ok(v1::CallVerdict::Rejected) => CallResult::Rejected { reason: detail },
                 Ok(v1::CallVerdict::Unknown) => CallResult::Unknown { reason: detail },
                 Ok(v1::CallVerdict::Unspecified) | Err(_) => {
-                    return Err(format!("call verdict {} is none", ended.verdict));
+                    return Err(format!("call verdict {} is not valid", ended.verdict));
                 }
             };
             Event::CallEnded { intent: intent_id(ended.service, ended.intent)?, result }

@@ -66,7 +66,7 @@ fn channel(
             Some(channel)
         }
         Err(error) => {
-            tracing::warn!(%giver, address, %error, "it cannot be asked for a promise");
+            tracing::warn!(%giver, address, %error, "an agent cannot be asked for a promise");
             None
         }
     }
@@ -84,7 +84,7 @@ async fn ask(leases: Arc<Leases>, round: Round, giver: AgentId, channel: Channel
         Ok(Ok(reply)) => match reply.into_inner().refused {
             None => {
                 if leases.promised(&round.service, &giver, round.ask.round) {
-                    tracing::info!(service = %round.service, generation = %round.ask.generation, "held by promises");
+                    tracing::info!(service = %round.service, generation = %round.ask.generation, "the right to write is held by promises");
                 }
             }
             Some(reason) => tracing::info!(service = %round.service, %giver, reason, "no promise"),

@@ -77,7 +77,7 @@ pub async fn serve_streams<F>(
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(error = &error as &dyn std::error::Error, "an endpoint accepted no connection");
+                tracing::warn!(error = &error as &dyn std::error::Error, "an endpoint could not accept a connection");
                 sleep(REST).await;
                 continue;
             }
@@ -111,7 +111,7 @@ async fn converse(stream: TcpStream, routes: Router) {
     // On an error or a timeout the client gets no answer, which counts as a no.
     match timeout(REQUEST_WITHIN, served).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(error = &error as &dyn std::error::Error, "a request to an endpoint"),
+        Ok(Err(error)) => tracing::debug!(error = &error as &dyn std::error::Error, "a request to an endpoint failed"),
         Err(_) => tracing::debug!("a request to an endpoint took too long"),
     }
 }

@@ -30,10 +30,10 @@ impl AgentPeer for Peers {
     async fn promise(&self, request: Request<v1::PromiseRequest>) -> Result<Response<v1::PromiseReply>, Status> {
         let caller = identity::caller(&request)?;
         if caller.role != Role::Agent {
-            return Err(Status::permission_denied(format!("promises are for agents, {caller} is none")));
+            return Err(Status::permission_denied(format!("only agents may ask for promises, and {caller} is not an agent")));
         }
         if caller.region == self.region {
-            return Err(Status::permission_denied("an agent of the same region keeps nobody from writing"));
+            return Err(Status::permission_denied("promises are given only to agents of other regions"));
         }
         let wanted = request.into_inner();
         let service = ServiceId::new(wanted.service).map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -43,7 +43,7 @@ impl AgentPeer for Peers {
         }
         let ask = Ask { generation: Generation(wanted.generation), length, round: wanted.round };
         let given = self.leases.promise(&service, &caller.region, &ask).await;
-        let given = given.map_err(|error| Status::unavailable(format!("it cannot be promised: {error}")))?;
+        let given = given.map_err(|error| Status::unavailable(format!("the promise cannot be given: {error}")))?;
         let refused = given.err().map(|refused| refused.to_string());
         tracing::debug!(%service, asker = %caller.name, generation = wanted.generation, ?refused, "asked for a promise");
         Ok(Response::new(v1::PromiseReply { refused }))

@@ -56,7 +56,7 @@ impl Asker {
         loop {
             let (turn, lost) = schedule.next(self.now(), &mut self.rng);
             if lost > 0 {
-                tracing::debug!(subject = self.signal.subject, region = %self.signal.region, lost, "turns were lost");
+                tracing::debug!(subject = self.signal.subject, region = %self.signal.region, lost, "probes were skipped");
             }
             self.clock.sleep(turn.at.saturating_sub(self.now())).await;
             let Some(slot) = self.slot(turn).await else { continue };
@@ -205,7 +205,7 @@ impl Asker {
                 self.trouble.clear();
                 return Some((Reading::ReplicaLag { lag }, at, Seen::measured(self.clock.stamp(), at)));
             }
-            Some(Ok(None)) => "none was measured lately".to_owned(),
+            Some(Ok(None)) => "no lag was measured recently".to_owned(),
             Some(Err(reason)) => reason,
             None => format!("no answer within {:?}", self.question.timeout),
         };

@@ -117,7 +117,7 @@ pub async fn begin(
         Some(Heard::Welcome(welcome)) => {
             let highest = terms.fetch_max(welcome.term, Ordering::Relaxed);
             if welcome.term < highest {
-                return lost(format!("it leads term {}, and term {highest} has welcomed us", welcome.term), true);
+                return lost(format!("it leads term {}, and term {highest} has already welcomed this agent", welcome.term), true);
             }
             let passed_on = welcome.passed_on;
             if !passed_on {
@@ -136,7 +136,7 @@ pub async fn begin(
             learn(seeker, target, not.region.clone());
             Err(not_leader(not))
         }
-        _ => lost("its first message was no Welcome".to_owned(), true),
+        _ => lost("its first message was not a Welcome".to_owned(), true),
     }
 }
 
@@ -260,13 +260,13 @@ impl Conversation<'_> {
     /// An error ends the session.
     fn hear(&mut self, message: v1::ToAgent) -> Result<(), String> {
         if self.tasks.len() >= TASKS_MAX {
-            return Err(format!("more than {TASKS_MAX} of its demands are open"));
+            return Err(format!("more than {TASKS_MAX} of its requests are open"));
         }
         match message.message {
             Some(Heard::Pong(pong)) => self.hear_pong(pong)?,
             Some(Heard::PingNow(_)) => self.ping(),
             Some(Heard::Offer(job)) => {
-                self.hear_offer(Job::try_from(job).map_err(|error| format!("an offer that is none: {error}"))?);
+                self.hear_offer(Job::try_from(job).map_err(|error| format!("invalid offer: {error}"))?);
             }
             Some(Heard::OutcomeAck(ack)) => self.hear_ack(intent_id(ack.service, ack.intent)?),
             Some(Heard::Halt(halt)) => self.hear_halt(RunId::new(halt.run).map_err(|error| error.to_string())?),
@@ -277,7 +277,7 @@ impl Conversation<'_> {
             Some(Heard::Revoked(revoked)) => self.hear_revoked(revoked)?,
             Some(Heard::AwsEventNoted(noted)) => self.link.aws_events.hear(&noted),
             Some(Heard::Welcome(_)) => return Err("a second Welcome".to_owned()),
-            Some(Heard::NotLeader(_)) => return Err("it leads no more".to_owned()),
+            Some(Heard::NotLeader(_)) => return Err("it is no longer the leader".to_owned()),
             None => tracing::debug!("a message of an unknown kind"),
         }
         Ok(())
@@ -303,7 +303,7 @@ impl Conversation<'_> {
             self.link.steering.hear(pong.steered, sent)?;
         }
         let paused: Result<BTreeSet<RunId>, _> = pong.paused_runs.into_iter().map(RunId::new).collect();
-        if self.link.gate.pong(pong.nonce, paused.map_err(|error| format!("a Pong that is none: {error}"))?) {
+        if self.link.gate.pong(pong.nonce, paused.map_err(|error| format!("invalid Pong: {error}"))?) {
             self.last_pong = Instant::now();
             self.link.aws_events.note_leader();
         }
@@ -329,7 +329,7 @@ impl Conversation<'_> {
         self.tasks.spawn(async move {
             match leases.end(&service, Generation(revoked.wanted)).await {
                 Ok(()) => {
-                    tracing::info!(%service, wanted = revoked.wanted, "what is older may not write any more");
+                    tracing::info!(%service, wanted = revoked.wanted, "write rights of older generations have ended");
                     let standings = v1::LeaseStandings { standings: leases.standings() };
                     let _ = outbound.send(v1::FromAgent { message: Some(Say::Standings(standings)) }).await;
                 }
@@ -366,7 +366,7 @@ impl Conversation<'_> {
             let job = request.job.map(Job::try_from);
             let (verdict, detail) = match job {
                 Some(Ok(job)) => executor.check(&job).await,
-                Some(Err(error)) => (v1::CheckVerdict::Unknown, format!("the request is none: {error}")),
+                Some(Err(error)) => (v1::CheckVerdict::Unknown, format!("invalid request: {error}")),
                 None => (v1::CheckVerdict::Unknown, "the request names no job".to_owned()),
             };
             let report = Say::Check(v1::CheckReport { id: request.id, verdict: verdict.into(), detail });

@@ -21,13 +21,13 @@ pub async fn report(surveys: &dyn Surveys, demand: v1::SurveyDemand) -> v1::Surv
 }
 
 async fn answer(surveys: &dyn Surveys, question: Option<v1::SurveyQuestion>) -> Result<v1::SurveyAnswer, String> {
-    let question = question.ok_or_else(|| "the demand holds no question".to_owned())?;
-    let question = Question::try_from(question).map_err(|error| format!("the question is none: {error}"))?;
+    let question = question.ok_or_else(|| "the request holds no question".to_owned())?;
+    let question = Question::try_from(question).map_err(|error| format!("invalid question: {error}"))?;
     let answered = timeout(SURVEY_MAX, surveys.survey(&question)).await;
     let answer = answered.map_err(|_| format!("no answer within {} s", SURVEY_MAX.as_secs()))??;
     let answer = v1::SurveyAnswer::from(&answer);
     match answer.encoded_len() {
-        size if size > ANSWER_BYTES_MAX => Err(format!("there is more than an answer holds: {size} bytes")),
+        size if size > ANSWER_BYTES_MAX => Err(format!("the answer is too large: {size} bytes")),
         _ => Ok(answer),
     }
 }

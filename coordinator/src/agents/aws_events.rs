@@ -40,7 +40,7 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
     }
     if !known && !has_room {
         if let Some(kept_back) = FULL.log("full") {
-            warn!(event = %id, kept_back, "AWS events wait in the queues until people have heard of others");
+            warn!(event = %id, kept_back, "AWS events wait in the queues until people were notified of earlier ones");
         }
         return Ok(v1::AwsEventNoted { id, duplicate: false, later: true });
     }

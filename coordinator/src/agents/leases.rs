@@ -138,7 +138,7 @@ fn tell_ended(node: &Node) {
     }
     for session in node.sessions.live() {
         for (service, wanted) in session.first_told(&ended) {
-            info!(agent = %session.agent, %service, %wanted, "told that what is older has ended");
+            info!(agent = %session.agent, %service, %wanted, "notified an agent that write rights of older generations have ended");
             session.send(Message::Revoked(v1::Revoked { service: service.to_string(), wanted: wanted.0 }));
         }
     }
@@ -166,6 +166,6 @@ pub async fn note_address(node: &Arc<Node>, agent: &AgentId, address: Option<Str
     let command = Command::NoteAddress { agent: agent.clone(), address };
     // A failure does not end the session; the agent's next session tries again.
     if let Err(error) = node.replica.propose(command).await {
-        info!(%agent, %error, "its address for promises is not committed");
+        info!(%agent, %error, "the agent's address for promises is not committed");
     }
 }

@@ -58,7 +58,7 @@ pub async fn settle(node: &Node, agent: &AgentId, report: v1::OutcomeReport) -> 
             Ok(Some(acknowledgement))
         }
         Standing::Foreign => {
-            warn!(%agent, run = %report.run, step = %report.step, intent = %report.seq, "outcome of another's intent");
+            warn!(%agent, run = %report.run, step = %report.step, intent = %report.seq, "outcome of another agent's intent");
             Ok(None)
         }
     }

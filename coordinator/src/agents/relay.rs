@@ -86,7 +86,7 @@ pub async fn pass_on(
     };
     drop(place);
     let reason = ended.as_ref().map_or("another leads", Status::message);
-    info!(agent = %agent.name, leader, reason, "session passed on no more");
+    info!(agent = %agent.name, leader, reason, "session is no longer passed on");
     // A full queue means that the agent reads nothing: it sees the stream end instead.
     let _ = match ended {
         None => outbound.try_send(Ok(not_leader(node))),

@@ -65,7 +65,7 @@ impl v1::agent_session_server::AgentSession for AgentSessionService {
     async fn open(&self, request: Request<Streaming<v1::FromAgent>>) -> Result<Response<ToAgentStream>, Status> {
         let caller = identity::caller(&request)?;
         if caller.role != Role::Agent {
-            return Err(Status::permission_denied(format!("a session is for agents, {caller} is none")));
+            return Err(Status::permission_denied(format!("only agents may open a session, and {caller} is not an agent")));
         }
         let peer = identity::peer(&request)?;
         let via = (peer.role == Role::Coordinator).then(|| format!("{} of {}", peer.name, peer.region));
@@ -167,7 +167,7 @@ async fn begin(
     if node.sessions.of(&session.agent).is_some_and(|live| live.is_of_another(&session)) {
         return Err(Status::failed_precondition(format!(
             "another process runs as {}, with a copy of this data directory: stop one of them, and give it a name and an empty \
-             data directory of its own. If it has just ended, this one is let in within seconds",
+             data directory of its own. If it has just ended, this one is admitted within seconds",
             session.agent
         )));
     }
@@ -229,7 +229,7 @@ async fn bind_journal(node: &Node, agent: &AgentId, journal: &[u8]) -> Result<()
     let journal = match journal {
         [] => None,
         bytes => Some(JournalId(
-            bytes.try_into().map_err(|_| Status::invalid_argument("Hello: a journal's name has 16 bytes"))?,
+            bytes.try_into().map_err(|_| Status::invalid_argument("Hello: a journal's name must have 16 bytes"))?,
         )),
     };
     let is_bound = node.replica.with_fleet(|fleet| fleet.check_journal(agent, journal));
@@ -270,7 +270,7 @@ async fn converse(
     loop {
         if !leadership.borrow_and_update().is_self {
             session.send(not_leader(node).message.unwrap_or(Said::NotLeader(v1::NotLeader::default())));
-            return Ok("this node leads no more");
+            return Ok("this node is no longer the leader");
         }
         tokio::select! {
             reason = &mut ended => return Err(Status::aborted(reason)),
@@ -335,9 +335,9 @@ fn hear(node: &Node, session: &Arc<Session>, message: Heard) -> Result<(), Statu
         }
         Heard::Check(report) => session.note_checked(report),
         Heard::Survey(report) => session.note_surveyed(report),
-        Heard::Hello(_) => return Err(Status::invalid_argument("a session has one Hello")),
-        Heard::AwsEvent(_) => warn!(agent = %session.agent, "an AWS event out of its place"),
-        Heard::Outcome(_) => warn!(agent = %session.agent, "an outcome out of its place"),
+        Heard::Hello(_) => return Err(Status::invalid_argument("a session must have only one Hello")),
+        Heard::AwsEvent(_) => warn!(agent = %session.agent, "unexpected AWS event"),
+        Heard::Outcome(_) => warn!(agent = %session.agent, "unexpected outcome"),
     }
     Ok(())
 }

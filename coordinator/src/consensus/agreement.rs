@@ -130,20 +130,19 @@ pub async fn watch(consensus: Arc<Consensus>, fatal: Fatal) {
                 }
                 say_so(&consensus).await;
                 return fatal.consensus(&format!(
-                    "the state of this node at index {} differs from that of the majority: it takes theirs when it starts",
+                    "the state of this node at index {} differs from that of the majority: it copies their state at its next start",
                     own.index
                 ));
             }
             Verdict::Others(nodes) if said.as_ref() != Some(&verdict) => tracing::error!(
                 index = own.index,
                 ?nodes,
-                "these coordinators hold another state than the majority: they stop, and take it over when they start again"
+                "the state of these coordinators differs from the majority's: they stop, and copy the majority's state at their next start"
             ),
             Verdict::Unclear(nodes) if said.as_ref() != Some(&verdict) => tracing::error!(
                 index = own.index,
                 ?nodes,
-                "these coordinators hold another state than this one, and no majority holds the same: bring up the others. \
-                 Until then do not trust what one of them says alone"
+                "the state of these coordinators differs from this one's, and no majority agrees: start the other coordinators. Until then do not trust the answer of any single one"
             ),
             Verdict::Others(_) | Verdict::Unclear(_) => {}
         }
@@ -160,7 +159,7 @@ async fn say_so(consensus: &Consensus) {
         ask_member(ASK_WITHIN, &consensus.peers, voter, request)
     });
     for unheard in join_all(told).await.into_iter().filter_map(Result::err) {
-        tracing::info!(reason = unheard, "a coordinator was not told that the state of this one differs");
+        tracing::info!(reason = unheard, "could not report to a coordinator that the state of this one differs");
     }
 }
 
@@ -211,19 +210,19 @@ pub async fn take_over(config: &ConsensusConfig, store: &Arc<Store>, peers: &Pee
     };
     let voters = voters(&store.summary().membership);
     let others: Vec<&Founder> = voters.iter().filter(|voter| voter.id != config.node_id).collect();
-    tracing::warn!("the state of this node differed from that of the majority: it is taken from another coordinator");
+    tracing::warn!("the state of this node differed from that of the majority: it is copied from another coordinator");
     let seldom = Seldom::new();
     loop {
         for node in &others {
             match take(store, peers, node, right.as_ref()).await {
                 Ok(index) => {
                     std::fs::remove_file(&path).and_then(|()| sync_dir(&config.data_dir)).map_err(storage)?;
-                    tracing::warn!(from = node.id, index, "the state was taken from another coordinator");
+                    tracing::warn!(from = node.id, index, "the state was copied from another coordinator");
                     return Ok(());
                 }
                 Err(error) => {
                     if let Some(kept_back) = seldom.log(&format!("{}: {error}", node.id)) {
-                        tracing::warn!(from = node.id, %error, kept_back, "the state was not to be had");
+                        tracing::warn!(from = node.id, %error, kept_back, "the state could not be fetched");
                     }
                 }
             }

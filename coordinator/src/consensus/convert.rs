@@ -91,7 +91,7 @@ pub fn entry_to(entry: Entry) -> v1::RaftEntry {
 
 pub fn entry_from(entry: v1::RaftEntry) -> Result<Entry, WireError> {
     use v1::raft_entry::Payload;
-    let log_id = log_id_from(entry.log_id.ok_or_else(|| wrong("an entry has no place"))?)?;
+    let log_id = log_id_from(entry.log_id.ok_or_else(|| wrong("an entry has no position"))?)?;
     let payload = match entry.payload.ok_or_else(|| wrong(format!("entry {} has no payload", log_id.index)))? {
         Payload::Blank(_) => EntryPayload::Blank,
         Payload::Command(bytes) => EntryPayload::Normal(LogBytes(bytes.into())),
@@ -132,7 +132,7 @@ pub fn appended_to(response: AppendEntriesResponse<Types>) -> v1::RaftAppendResp
 }
 
 pub fn appended_from(response: v1::RaftAppendResponse) -> Result<AppendEntriesResponse<Types>, WireError> {
-    Ok(match response.result.ok_or_else(|| wrong("an append response says nothing"))? {
+    Ok(match response.result.ok_or_else(|| wrong("an append response is empty"))? {
         AppendResult::Success(_) => AppendEntriesResponse::Success,
         AppendResult::PartialSuccess(upto) => AppendEntriesResponse::PartialSuccess(Some(log_id_from(upto)?)),
         AppendResult::PartialNone(_) => AppendEntriesResponse::PartialSuccess(None),
@@ -212,7 +212,7 @@ pub fn message(message: Message) -> v1::RaftMessage {
 
 /// Extracts the message with `pick`. Fails if it is of another kind.
 pub fn picked<T>(message: v1::RaftMessage, pick: impl FnOnce(Message) -> Option<T>) -> Result<T, WireError> {
-    message.message.and_then(pick).ok_or_else(|| wrong("a message of another kind than the call's"))
+    message.message.and_then(pick).ok_or_else(|| wrong("the message is of the wrong kind for this call"))
 }
 
 #[cfg(test)]

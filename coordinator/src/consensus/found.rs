@@ -102,6 +102,6 @@ impl Consensus {
         }
         let standing = ask(&self.peers, founder, Some(group)).await.map_err(ConsensusError::Unavailable)?;
         let admitted = standing.group.as_deref().map(GroupId::try_from).transpose().map_err(super::storage)?;
-        admitted.ok_or_else(|| refused(format!("node {} did not let itself be admitted", founder.id)))
+        admitted.ok_or_else(|| refused(format!("node {} could not be admitted", founder.id)))
     }
 }

@@ -22,7 +22,7 @@ pub async fn bring_in(consensus: Arc<Consensus>) {
     }
     tracing::warn!(
         founders = consensus.config.bootstrap.len(),
-        "this group was restored from a backup: nothing is armed until people say so; the other founders are brought in"
+        "this group was restored from a backup: nothing is armed until a person arms it; adding the other founders"
     );
     let mut leadership = consensus.leadership();
     for round in 0_u64.. {
@@ -43,8 +43,8 @@ pub async fn bring_in(consensus: Arc<Consensus>) {
     }
     let removed = std::fs::remove_file(&marker).and_then(|()| sync_dir(&consensus.config.data_dir));
     match removed {
-        Ok(()) => tracing::info!("all founders of the restored group are in it"),
-        Err(error) => tracing::warn!(%error, path = %marker.display(), "the marker of a restored group stays"),
+        Ok(()) => tracing::info!("all founders of the restored group have joined"),
+        Err(error) => tracing::warn!(%error, path = %marker.display(), "the marker of a restored group could not be removed"),
     }
 }
 

@@ -58,7 +58,7 @@ async fn take(store: &Arc<Store>, peers: &Peers, others: &mut Vec<(u64, String)>
     for node in others.clone() {
         let error = match fetch(store, peers, &node, number).await {
             Ok(()) => {
-                tracing::info!(number, from = node.0, reason, "a segment of the history was taken from a peer");
+                tracing::info!(number, from = node.0, reason, "a segment of the history was fetched from a peer");
                 return true;
             }
             Err(Missed::Peer(error)) => {
@@ -74,7 +74,7 @@ async fn take(store: &Arc<Store>, peers: &Peers, others: &mut Vec<(u64, String)>
                 reason,
                 error,
                 kept_back,
-                "a segment of the history was not to be had"
+                "a segment of the history could not be fetched"
             );
         }
     }

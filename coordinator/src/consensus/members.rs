@@ -182,7 +182,7 @@ impl Consensus {
     /// Whether `node` is already a member. Fails if another node has its id.
     fn is_known(&self, node: &Founder) -> Result<bool, ConsensusError> {
         if node.id == 0 {
-            return Err(refused("node ids begin with 1".to_owned()));
+            return Err(refused("node ids begin at 1".to_owned()));
         }
         match self.metrics().membership_config.get_node(&node.id) {
             Some(known) if known.address == node.address && known.region == node.region => Ok(true),
@@ -209,7 +209,7 @@ impl Consensus {
         match standing.level >= self.with_fleet(|fleet| fleet.level) {
             true => Ok(()),
             false => Err(refused(format!(
-                "node {id} runs an older version of mesh-coordinator than the mesh needs by now: install the one that the \
+                "node {id} runs an older version of mesh-coordinator than the mesh now needs: install the one that the \
                  others run"
             ))),
         }

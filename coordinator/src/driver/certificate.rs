@@ -31,7 +31,7 @@ pub async fn run(node: Arc<Node>) {
         let (overdue, silent) = (overdue(&node, now), silent(&node));
         if let Some(command) = node.replica.with_fleet(|fleet| watch.next(fleet, authority, &overdue, &silent, now)) {
             let (noted, overdue) = (node.replica.propose(command).await, overdue.len());
-            info!(%authority, overdue, ?noted, "people are notified of a certificate that ends soon, or of its renewal");
+            info!(%authority, overdue, ?noted, "people are notified of a certificate that expires soon, or of its renewal");
         }
         sleep(LOOK_EVERY).await;
     }

@@ -62,7 +62,7 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
         let Some(session) = node.sessions.of(&agent) else { continue };
         let intent = (service, seq);
         if session.first_withdrawal(&intent, &known) {
-            info!(%agent, service = %intent.0, intent = %seq, "intent withdrawn: the run goes on without it");
+            info!(%agent, service = %intent.0, intent = %seq, "intent withdrawn: the run continues without it");
             session.send(Message::Withdrawn(v1::Withdrawn { service: intent.0.to_string(), intent: seq.0 }));
         }
     }

@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The pause after a refusal. An obstacle, such as another run, seldom goes away at once.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 /// The reason given when nothing refused the drill, but there was no leader or it could not commit.
-const NO_LEADER: &str = "no coordinator could go on with it in time";
+const NO_LEADER: &str = "no coordinator could continue it in time";
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
 pub async fn run(node: Arc<Node>) {
@@ -59,7 +59,7 @@ pub async fn run(node: Arc<Node>) {
             };
             let reason = status.message().to_owned();
             if reasons.get(&service) != Some(&reason) {
-                info!(%service, reason, "its drill does not go on yet");
+                info!(%service, reason, "the drill cannot continue yet");
                 reasons.insert(service, reason);
             }
         }
@@ -86,8 +86,8 @@ async fn carry_out(node: &Node, id: &ServiceId, drill: &Drill, due: Due, reason:
             end(node, id, result, reason).await
         }
         Due::GiveUp => {
-            warn!(service = %id, reason, "a drill could not go on in time");
-            end(node, id, Outcome::Failed, format!("it could not go on in time: {reason}")).await
+            warn!(service = %id, reason, "a drill could not continue in time");
+            end(node, id, Outcome::Failed, format!("it could not continue in time: {reason}")).await
         }
     }
 }

@@ -81,7 +81,7 @@ impl Proposals {
                 self.rules.record_success(&subject);
             }
             Err(error) => {
-                info!(%subject, kind = kind(&command), %error, "not committed, or not known to be");
+                info!(%subject, kind = kind(&command), %error, "the command was not committed, or its outcome is unknown");
                 self.rules.record_failure(subject, self.origin.elapsed());
             }
         }

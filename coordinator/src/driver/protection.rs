@@ -185,16 +185,16 @@ async fn conclude(node: &Node, id: &ServiceId, found: Protection) {
     let watch = Watch::after(node.judgements.protection(id).as_ref(), found, node.now());
     node.judgements.keep_protection(id, watch.clone());
     let Some(command) = node.replica.with_fleet(|fleet| standby::due(fleet, id, &watch)) else { return };
-    info!(service = %id, protection = ?watch.protection, "commits whether a standby could take over");
+    info!(service = %id, protection = ?watch.protection, "committing whether a standby could take over");
     commit(node, command).await;
 }
 
 async fn commit(node: &Node, command: Command) {
     match node.replica.propose(command).await {
-        Ok(Reply::Refused(refusal)) => warn!(reason = %refusal, "the state refused what the looks found"),
+        Ok(Reply::Refused(refusal)) => warn!(reason = %refusal, "the state refused the result of the standby checks"),
         Ok(_) => {}
         // The next round proposes it again.
-        Err(error) => info!(%error, "not committed, or not known to be"),
+        Err(error) => info!(%error, "the command was not committed, or its outcome is unknown"),
     }
 }
 
@@ -202,7 +202,7 @@ async fn commit(node: &Node, command: Command) {
 /// is not protected.
 async fn protect(node: &Node, id: &ServiceId, region: &RegionId) {
     match plans::start_due(node, id, PlanKind::Protect, region, BY_ITSELF).await {
-        Ok(()) => info!(service = %id, %region, "makes the region that the service has left a standby again"),
+        Ok(()) => info!(service = %id, %region, "making the service's former region a standby again"),
         Err(status) => warn!(service = %id, %region, reason = status.message(), "no standby can be made yet"),
     }
 }

@@ -54,7 +54,7 @@ pub async fn run(node: Arc<Node>) {
             warn!(%service, to = %scheduled.to, reason, "a scheduled switchover did not start in time");
             let missed = Command::MissSchedule { service, at: scheduled.at, reason };
             if let Err(error) = node.replica.propose(missed).await {
-                info!(%error, "not committed, or not known to be: the next round says it again");
+                info!(%error, "the command was not committed, or its outcome is unknown: the next round proposes it again");
                 pause = RETRY_EVERY;
             }
         }
@@ -67,7 +67,7 @@ async fn names(node: &Node, now: Timestamp, rest: &mut BTreeMap<ServiceId, Times
     rest.retain(|_, until| *until > now);
     for (service, short) in node.replica.with_fleet(|fleet| schedule::ttls_due(fleet, now)) {
         if let Err(error) = node.replica.propose(Command::SetTtls { service, short }).await {
-            info!(%error, "not committed, or not known to be: the next round says it again");
+            info!(%error, "the command was not committed, or its outcome is unknown: the next round proposes it again");
         }
     }
     for (service, active) in node.replica.with_fleet(|fleet| schedule::unwritten(fleet, now)) {
@@ -75,9 +75,9 @@ async fn names(node: &Node, now: Timestamp, rest: &mut BTreeMap<ServiceId, Times
             continue;
         }
         match plans::start_due(node, &service, PlanKind::TrafficRepair, &active, BY_ITSELF).await {
-            Ok(()) => info!(%service, "writes its names with other TTLs"),
+            Ok(()) => info!(%service, "changing the TTLs of the service's names"),
             Err(status) => {
-                warn!(%service, reason = status.message(), "its names do not get other TTLs yet");
+                warn!(%service, reason = status.message(), "the TTLs of the service's names cannot be changed yet");
                 rest.insert(service, now.plus(NAMES_RETRY_EVERY));
             }
         }

@@ -112,7 +112,7 @@ pub async fn enroll_key(
 ) -> Result<v1::EnrollKeyResponse, Status> {
     let key = key_id(&request.key)?;
     if request.public_key.len() != PUBLIC_KEY_LEN {
-        return Err(Status::invalid_argument(format!("public_key: an Ed25519 key has {PUBLIC_KEY_LEN} bytes")));
+        return Err(Status::invalid_argument(format!("public_key: an Ed25519 key must have {PUBLIC_KEY_LEN} bytes")));
     }
     // An owner must be nameable by a certificate, or no one could ever approve with the key.
     let owner = mesh_core::ids::RegionId::new(request.owner.as_str());

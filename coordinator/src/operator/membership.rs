@@ -59,7 +59,7 @@ pub async fn change_membership(
     if node.leads()
         && let Err(error) = denials::settle(node, &caller.to_string()).await
     {
-        tracing::warn!(%error, "the coordinators' certificates are not noted yet");
+        tracing::warn!(%error, "the coordinators' certificates are not recorded yet");
     }
     Ok(v1::ChangeMembershipResponse { membership: Some(node.replica.membership()) })
 }

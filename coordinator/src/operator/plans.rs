@@ -26,7 +26,7 @@ use crate::refusal;
 
 const ALTERED: &str = "the plan does not fit the present state of the service: make the plan again";
 
-const FENCE_BEGINS: &str = "the mesh itself begins to fence a region that may still accept writes";
+const FENCE_BEGINS: &str = "the mesh automatically fences a region that may still accept writes";
 
 /// A request, decoded.
 struct Wanted {
@@ -121,7 +121,7 @@ fn plan_one(
         }
         if !service.gives_up(run, wanted.kind) {
             let (id, kind, to) = (&run.id, run.plan.kind, &run.plan.to);
-            return Err((Code::Aborted, format!("run {id} ({kind} to {to}) is still going: `meshctl watch {id}`")));
+            return Err((Code::Aborted, format!("run {id} ({kind} to {to}) is still in progress: `meshctl watch {id}`")));
         }
     }
     let made = match (wanted.kind, &wanted.to) {
@@ -204,7 +204,7 @@ pub async fn start_run(
     let plan_hash = mesh_proto::plan_hash(&plan);
     if request.plan_hash != plan_hash.0 {
         return Err(Status::invalid_argument(format!(
-            "plan_hash is not the hash of this plan ({}): it was altered or damaged on its way, make the plan again",
+            "plan_hash is not the hash of this plan ({}): it was altered or damaged in transit, make the plan again",
             plan_hash.short()
         )));
     }
@@ -358,7 +358,7 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
             return Err(Status::invalid_argument(format!("{kind} has no target region")));
         }
         PlanKind::Shift if request.services.len() != 1 => {
-            return Err(Status::invalid_argument("a shift is of one service"));
+            return Err(Status::invalid_argument("a shift applies to exactly one service"));
         }
         PlanKind::Procedure if request.services.len() != 1 || request.procedure.is_empty() => {
             return Err(Status::invalid_argument("name one service and one of its procedures"));

@@ -19,10 +19,10 @@ pub async fn control(
 ) -> Result<v1::ControlRolloutResponse, Status> {
     let order = Order::try_from(request.order()).map_err(|error| Status::invalid_argument(error.to_string()))?;
     if order.is_of_leader() {
-        return Err(Status::invalid_argument("the mesh itself decides when a stage ends, by its gates"));
+        return Err(Status::invalid_argument("the mesh ends a stage automatically, based on its gates"));
     }
     if request.text.len() > TEXT_LEN_MAX {
-        return Err(Status::invalid_argument(format!("a name or reason has up to {TEXT_LEN_MAX} bytes")));
+        return Err(Status::invalid_argument(format!("a name or reason may have at most {TEXT_LEN_MAX} bytes")));
     }
     let service = reads::service_id(&request.service)?;
     let command = Command::Rollout { service, order, by: caller.to_string(), text: request.text };

@@ -202,12 +202,12 @@ fn checked(result: Option<Reported>, agent: &str) -> Said {
     match result {
         Some(Reported::Answer(answer)) => match Answer::try_from(answer) {
             Ok(answer) => Said::Answered(answer.into()),
-            Err(error) => Said::Failed(format!("{agent} answered what cannot be read: {error}")),
+            Err(error) => Said::Failed(format!("the answer of {agent} cannot be read: {error}")),
         },
         Some(Reported::Failed(reason)) => {
             Said::Failed(format!("{agent}: {}", reason.chars().take(1024).collect::<String>()))
         }
-        None => Said::Failed(format!("{agent} answered nothing that this version knows")),
+        None => Said::Failed(format!("this version does not understand the answer of {agent}")),
     }
 }
 

@@ -112,7 +112,7 @@ async fn confirm(node: &Node) -> Result<(), Status> {
         let leadership = leadership.borrow();
         (leadership.is_self, leadership.leader.is_some())
     };
-    let cut_off = || Status::unavailable("this coordinator has lost the others: watch again");
+    let cut_off = || Status::unavailable("this coordinator has lost contact with the others: watch again");
     if leads {
         let confirmed = tokio::time::timeout(CONFIRM_EVERY, node.replica.read_index()).await;
         return confirmed.map_err(|_| cut_off())?.map_err(|_| cut_off());

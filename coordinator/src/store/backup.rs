@@ -79,7 +79,7 @@ impl Store {
     pub fn lacks_room(&self, view: &View) -> Result<Option<String>, StoreError> {
         let needed = self.backup_bytes(view)?.saturating_add(ROOM_LEFT_BYTES);
         let dir = self.history().dir();
-        let disk = rustix::fs::statvfs(dir).map_err(|error| StoreError::io("look for room in", dir, error.into()))?;
+        let disk = rustix::fs::statvfs(dir).map_err(|error| StoreError::io("check the free space in", dir, error.into()))?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         let megabytes = |bytes: u64| bytes.div_ceil(1024 * 1024);
         Ok((free < needed).then(|| {
@@ -214,7 +214,7 @@ fn save_vote(dir: &Path, machine: &Machine) -> Result<(), StoreError> {
 fn check(restore: &Restore<'_>, contents: &Contents) -> Result<(), StoreError> {
     if contents.mesh != restore.mesh {
         return Err(StoreError::Identity(format!(
-            "the backup is of mesh {:?}, the configuration of {:?}",
+            "the backup belongs to mesh {:?}, but the configuration names {:?}",
             contents.mesh, restore.mesh
         )));
     }
@@ -222,7 +222,7 @@ fn check(restore: &Restore<'_>, contents: &Contents) -> Result<(), StoreError> {
     match restore.founders.iter().chain([&restore.own.id]).find(known) {
         None => Ok(()),
         Some(id) => Err(StoreError::Identity(format!(
-            "node id {id} was in the group that the backup is of: give every coordinator of the new group an id that \
+            "node id {id} was used in the group that made the backup: give every coordinator of the new group an id that \
              was never used (`node_id` and [[bootstrap]])"
         ))),
     }

@@ -49,7 +49,7 @@ pub fn scrub(
     if erased.records.is_empty() || fs::read_to_string(history.scrubbed()).is_ok_and(|found| found == mark) {
         return Ok(recovered);
     }
-    tracing::info!(records = erased.records.len(), "what was erased is taken off this disk");
+    tracing::info!(records = erased.records.len(), "erased content was removed from this disk");
     let summary = &recovered.machine.summary;
     let base = history.base_of(&summary.audit);
     let unsealed =
@@ -59,7 +59,7 @@ pub fn scrub(
     let snapshot = match written {
         Ok(snapshot) => snapshot,
         Err(error) => {
-            tracing::warn!(%error, "what was erased is still on this disk; the next start tries again");
+            tracing::warn!(%error, "erased content is still on this disk; the next start tries again");
             return Ok(recovered);
         }
     };
@@ -77,7 +77,7 @@ pub fn scrub(
         identity::write_file(&history.scrubbed(), mark.as_bytes())?;
     } else {
         // The last entries are not known to be committed, so the file that holds them must stay.
-        tracing::warn!("what was erased may still be in the log, beside its last entries; the next start tries again");
+        tracing::warn!("erased content may still be in the log, beside its last entries; the next start tries again");
     }
     Ok(Recovered { machine, applied, snapshot: Some(snapshot) })
 }

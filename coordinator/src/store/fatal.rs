@@ -39,7 +39,7 @@ impl Fatal {
             Lost::Storage => {
                 let next = match reason.contains("os error 28") {
                     true => "the disk is full: make room, then start this coordinator again",
-                    false => "look at the disk, then start this coordinator again: it reads what is there",
+                    false => "check the disk, then start this coordinator again: it recovers from what is on the disk",
                 };
                 tracing::error!(reason, next, exit_code = EXIT_CODE, "storage failed; the process ends");
                 std::process::exit(EXIT_CODE);

@@ -88,13 +88,13 @@ impl History {
         }
         if let Some(slot) = slots.get_mut(last) {
             if slot.after.is_some_and(|after| after != point) {
-                slot.trouble = Some("it ends elsewhere than the state says".to_owned());
+                slot.trouble = Some("it does not end where the state says".to_owned());
             }
             slot.after = Some(point);
         }
         if let Some(next) = slots.get_mut(count) {
             if next.before.is_some_and(|before| before != point) {
-                next.trouble = Some("it begins elsewhere than the state says".to_owned());
+                next.trouble = Some("it does not begin where the state says".to_owned());
             }
             next.before = Some(point);
         }
@@ -118,7 +118,7 @@ impl History {
         while slots.last().is_some_and(|slot| slot.after.is_none()) {
             slots.pop();
             let path = path(&self.dir, slots.len() as u64);
-            tracing::warn!(path = %path.display(), "a segment of the history is damaged and set aside; it is made again");
+            tracing::warn!(path = %path.display(), "a segment of the history is damaged and set aside; it will be rebuilt");
             set_aside(&path)?;
         }
         Ok(())
@@ -205,10 +205,10 @@ impl History {
             let joins = match (slot.after.or(next), previous.or(slot.before)) {
                 (Some(ends), _) => ends == segment.after,
                 (None, Some(begins)) => begins == segment.before,
-                (None, None) => return Err(wrong("nothing here says that it belongs here")),
+                (None, None) => return Err(wrong("this node has no record that could verify it")),
             };
             if !joins || (number == 0 && segment.before != Point::default()) {
-                return Err(wrong("it does not join what is before and after it here"));
+                return Err(wrong("it does not fit the segments before and after it"));
             }
         }
         // The sender may still have erased content, so the next start must scrub again.
@@ -218,7 +218,7 @@ impl History {
         if let Some(previous) = number.checked_sub(1).and_then(|previous| slots.get_mut(at(previous)))
             && previous.after != Some(segment.before)
         {
-            let trouble = previous.trouble.take().or(Some("it ends elsewhere than the next one begins".to_owned()));
+            let trouble = previous.trouble.take().or(Some("it does not end where the next one begins".to_owned()));
             *previous = Slot { before: None, after: Some(segment.before), trouble };
         }
         if let Some(slot) = slots.get_mut(at(number)) {
@@ -247,13 +247,13 @@ impl History {
             Ok(found) if Some(found.before) == known.before && Some(found.after) == known.after => {
                 return Ok(Arc::new(found));
             }
-            Ok(_) => "it is another segment than at start".to_owned(),
+            Ok(_) => "it is not the segment that was found at startup".to_owned(),
             Err(StoreError::SnapshotCorrupt { reason, .. }) => reason,
             Err(error) => error.to_string(),
         };
         tracing::error!(
             path = %path.display(), reason,
-            "a segment of the history is damaged; it is not served, and taken from another coordinator"
+            "a segment of the history is damaged; it is not served, and will be fetched from another coordinator"
         );
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(slot) = slots.get_mut(at(number)) {

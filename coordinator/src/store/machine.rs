@@ -269,7 +269,7 @@ pub fn summary(header: &v1::SnapshotHeader) -> Result<Summary, String> {
     }
     let meta = v1::RaftSnapshotMeta::decode(header.meta.as_slice()).map_err(|error| error.to_string())?;
     let place = |id: Option<v1::RaftLogId>| id.map(LogPosition::try_from).transpose().map_err(|e| e.to_string());
-    let hash = |bytes: &[u8]| bytes.try_into().map(Hash32).map_err(|_| "a hash has not 32 bytes".to_owned());
+    let hash = |bytes: &[u8]| bytes.try_into().map(Hash32).map_err(|_| "a hash does not have 32 bytes".to_owned());
     Ok(Summary {
         applied: place(meta.last_log_id)?,
         membership_at: place(meta.membership_log_id)?,

@@ -168,7 +168,7 @@ fn cover_purged(
     if snapshot.as_ref().and_then(|snapshot| snapshot.summary.applied) >= purged {
         return Ok(snapshot);
     }
-    tracing::warn!(?purged, "no unharmed snapshot holds what was purged from the log; one is written");
+    tracing::warn!(?purged, "no intact snapshot holds what was purged from the log; one is written");
     let base = history.base_of(&machine.summary.audit);
     let unsealed = applied.history(after(base)).map(|entry| entry.map(|entry| entry.without(&machine.fleet.erased)));
     snapshots.write(&machine.fleet, &machine.summary, base, unsealed).map(Some)

@@ -120,7 +120,7 @@ fn check_room(data_dir: &Path, work: &Path) -> Result<(), StoreError> {
         }
     }
     let needed = bytes.saturating_mul(3);
-    let disk = rustix::fs::statvfs(work).map_err(|error| StoreError::io("look for room in", work, error.into()))?;
+    let disk = rustix::fs::statvfs(work).map_err(|error| StoreError::io("check the free space in", work, error.into()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let megabytes = |bytes: u64| bytes.div_ceil(1024 * 1024);
     if free >= needed {
@@ -178,7 +178,7 @@ impl Work {
 impl Drop for Work {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a copy of the disk is left: remove it");
+            tracing::warn!(path = %self.0.display(), %error, "a copy of the disk was left behind: remove it");
         }
     }
 }

@@ -249,7 +249,7 @@ pub fn load(
                     entry.retired.push(retired.run.ok_or_else(|| corrupt("a retired run is empty".to_owned()))?);
                     counted -= 1;
                 }
-                None => return Err(corrupt(format!("a run retired at {} stands elsewhere", retired.index))),
+                None => return Err(corrupt(format!("a run retired at {} is at the wrong position", retired.index))),
             },
             entity => {
                 entities::insert_record(&mut fleet, entity).map_err(|error| corrupt(error.to_string()))?;
@@ -261,7 +261,7 @@ pub fn load(
     }
     let ends_there = last.as_ref().is_none_or(|entry| entry.audit.state_hash == summary.state_hash.0);
     if head.hash != summary.audit.hash || !ends_there || counted != header.records {
-        return Err(corrupt(format!("its audit ends at record {}, elsewhere than its header says", head.index)));
+        return Err(corrupt(format!("its audit ends at record {}, not where its header says", head.index)));
     }
     last.map_or(Ok(()), history)?;
     summary.audit = head;

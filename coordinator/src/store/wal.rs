@@ -472,7 +472,7 @@ fn check(log: &RaftLog<MeshLog>) -> Result<(), String> {
         let written = position::of_entry(&entry).map_err(|error| format!("entry {}: {error}", place.index))?;
         let next = last.map_or(0, |last| last.index + 1);
         if written != place || place.index != next || Some(place) < last {
-            return Err(format!("where entry {next} belongs stands {written:?} as {place:?}"));
+            return Err(format!("expected entry {next}, found {written:?} as {place:?}"));
         }
         last = Some(place);
     }

@@ -266,7 +266,7 @@ fn outcome_unknown(status: Status) -> Status {
         return status;
     }
     Status::unavailable(format!(
-        "It is not known whether this was carried out ({}). Look at the current state before you try again.",
+        "It is not known whether this was carried out ({}). Check the current state before you try again.",
         status.message()
     ))
 }

@@ -115,7 +115,7 @@ pub fn is_lost(status: &Status) -> bool {
 
 #[expect(clippy::needless_pass_by_value, reason = "used as the argument of map_err")]
 pub fn unreadable(error: Unreadable) -> Status {
-    Status::internal(format!("the leader's answer cannot be read, is it of another version? {error}"))
+    Status::internal(format!("the leader's answer cannot be read; it may run another version: {error}"))
 }
 
 impl Reader {

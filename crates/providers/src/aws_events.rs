@@ -190,10 +190,10 @@ fn age(body: &str, since_1970: Duration) -> Option<Duration> {
 
 /// As EventBridge delivers it (AWS Health, "Events Amazon EventBridge schema").
 fn read(body: &str) -> Result<(String, AwsFacts), String> {
-    let event: Value = serde_json::from_str(body).map_err(|error| format!("it is no JSON: {error}"))?;
+    let event: Value = serde_json::from_str(body).map_err(|error| format!("it is not JSON: {error}"))?;
     let of = |value: &Value, key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     if of(&event, "source") != "aws.health" {
-        return Err("it is not of AWS Health".to_owned());
+        return Err("it is not from AWS Health".to_owned());
     }
     let detail = event.get("detail").ok_or("it has no detail")?;
     let word = |key: &str| clip(&of(detail, key), WORD_LEN_MAX, |c| c.is_ascii_graphic() || c == ' ');

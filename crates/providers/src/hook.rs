@@ -60,7 +60,7 @@ pub fn fault(hooks: &BTreeMap<String, HookConfig>) -> Option<String> {
         };
         let (what, _) = commands.into_iter().find(|(_, words)| wrong(words))?;
         Some(format!(
-            "{name}: {what} must be a program, by its whole path, and its arguments: at most {WORDS_MAX} words"
+            "{name}: {what} must be a program, by its absolute path, and its arguments: at most {WORDS_MAX} words"
         ))
     })
 }

@@ -89,7 +89,7 @@ impl Zones {
         }
         let other = marks.iter().find(|(_, shown)| **shown != wanted);
         Ok(other
-            .map(|(server, _)| format!("{server} answers {} otherwise than committed for {active}", traffic.record)))
+            .map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record)))
     }
 
     async fn ask(&self, zone: &str, record: &str) -> Result<Shown, String> {

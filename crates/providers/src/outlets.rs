@@ -56,7 +56,7 @@ impl Outlets {
 
     pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
         let Action::Notify { outlet, .. } = &job.action else {
-            return Observation::Blocked { reason: format!("{} is no notice", job.action.name()) };
+            return Observation::Blocked { reason: format!("{} is not a notice", job.action.name()) };
         };
         if let Some(answer) = accepted {
             return Observation::Satisfied { read_back: json!({ "answer": answer }).to_string() };
@@ -76,7 +76,7 @@ impl Outlets {
 
     pub(crate) async fn call(&self, job: &Job) -> CallResult {
         let Action::Notify { outlet, alert } = &job.action else {
-            return CallResult::Rejected { reason: format!("{} is no notice", job.action.name()) };
+            return CallResult::Rejected { reason: format!("{} is not a notice", job.action.name()) };
         };
         let target = match self.target(outlet).await {
             Ok(target) => target,

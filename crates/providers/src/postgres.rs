@@ -155,7 +155,7 @@ impl Servers {
             PostgresStep::Unfence { instance } => unfence::call(&self.sessions, instance, job).await,
             PostgresStep::Promote { instance } => {
                 let Some(looked) = evidence(job, PostgresStep::CHECK_REPLICA) else {
-                    return CallResult::Rejected { reason: "the look at the replica left no record".to_owned() };
+                    return CallResult::Rejected { reason: "the check of the replica left no record".to_owned() };
                 };
                 promote::call(&self.sessions, instance, job, &looked).await
             }
@@ -189,7 +189,7 @@ fn near(behind: Result<Option<Duration>, String>, lag_max: Duration) -> Observat
         Ok(Some(lag)) => Observation::Pending {
             note: format!("{} ms behind, {} ms are allowed", lag.as_millis(), lag_max.as_millis()),
         },
-        Ok(None) => Observation::Pending { note: "how far the replica is behind cannot be told now".to_owned() },
+        Ok(None) => Observation::Pending { note: "the replica's lag cannot be measured now".to_owned() },
         Err(reason) => Observation::Unreadable { reason },
     }
 }

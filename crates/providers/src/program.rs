@@ -66,7 +66,7 @@ pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
     }
     programs.iter().find_map(|(name, program)| {
         if program.path.as_ref().map_or(!BUILT_IN.contains(&name.as_str()), |path| !path.is_absolute()) {
-            return Some(format!("{name}: path must be the whole path of a program"));
+            return Some(format!("{name}: path must be the absolute path of a program"));
         }
         if program.allow.len() > PATTERNS_MAX || program.environment.len() > PATTERNS_MAX {
             return Some(format!("{name}: at most {PATTERNS_MAX} patterns and variables"));
@@ -195,7 +195,7 @@ impl Programs {
             }
             (Some(path), _) => path,
             (None, Some(agent)) => agent,
-            (None, None) => return Err(Failed::NotStarted(format!("{name}: only a whole agent has its own"))),
+            (None, None) => return Err(Failed::NotStarted(format!("{name}: the built-in program is available only in mesh-agent"))),
         };
         let mut command = match &self.supervisor {
             Some(supervisor) => {
@@ -381,7 +381,7 @@ fn earlier_has_ended(job: &Job) -> bool {
 fn in_doubt(job: &Job, why: &str) -> Observation {
     if earlier_has_ended(job) {
         let reason = format!(
-            "an earlier attempt may have run this command, {why}: look what it did, then `meshctl retry {}` runs it again",
+            "an earlier attempt may have run this command, {why}: check what it did, then `meshctl retry {}` runs it again",
             job.run
         );
         return Observation::Ambiguous { reason };

@@ -215,7 +215,7 @@ impl Databases {
         match serde_json::from_str(before) {
             Ok(former::Missing::Group { name }) => self.rds.set_parameter_group(instance, &name).await,
             Ok(former::Missing::Reboot) => self.rds.reboot(instance).await,
-            Err(_) => CallResult::Rejected { reason: "the look left no record of what is missing".to_owned() },
+            Err(_) => CallResult::Rejected { reason: "the check left no record of what is missing".to_owned() },
         }
     }
 
@@ -312,7 +312,7 @@ fn readiness(instance: &Instance) -> Readiness {
 
 fn stuck(instance: &Instance) -> Observation {
     Observation::Blocked {
-        reason: format!("the instance is {}, which it does not leave by itself; make it available", instance.status),
+        reason: format!("the instance is {}, and will not recover automatically; make it available", instance.status),
     }
 }
 
@@ -323,7 +323,7 @@ fn passing(instance: &Instance) -> Observation {
 /// Ready, unless a call of this intent was accepted: then its effect is pending, and the call must not be repeated.
 fn ready(before: &serde_json::Value, accepted: bool) -> Observation {
     match accepted {
-        true => Observation::Pending { note: "accepted, and not to be seen yet".to_owned() },
+        true => Observation::Pending { note: "accepted, but not visible yet".to_owned() },
         false => Observation::Ready { before: before.to_string() },
     }
 }

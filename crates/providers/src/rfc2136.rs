@@ -146,7 +146,7 @@ impl Zones {
                 CallResult::Accepted { reference: format!("NOERROR from {}", link.server) }
             }
             Sent::Answered(code, reason) if is_prerequisite(code) => {
-                CallResult::NotApplied { reason: format!("{reason}: {record} has changed since it was looked at") }
+                CallResult::NotApplied { reason: format!("{reason}: {record} has changed since it was read") }
             }
             Sent::Answered(ResponseCode::ServFail, reason) | Sent::Lost(reason) => CallResult::Unknown { reason },
             Sent::Answered(_, reason) => CallResult::Rejected { reason },

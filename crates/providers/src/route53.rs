@@ -96,7 +96,7 @@ impl Records {
 
     pub(crate) async fn check(&self, job: &Job) -> Observation {
         let Action::Route53Check { zone_id, record, sets } = &job.action else {
-            return Observation::Blocked { reason: format!("{} is no look at a name", job.action.name()) };
+            return Observation::Blocked { reason: format!("{} is not a check of a name", job.action.name()) };
         };
         let read = async {
             let (zone, listing) = tokio::join!(self.route53.zone(zone_id), self.route53.list(zone_id, record));
@@ -235,7 +235,7 @@ pub(crate) fn adopts(job: &Job, look: &str) -> bool {
 fn place(job: &Job) -> Result<(&str, &str), String> {
     let (Action::Route53Replace { zone_id, record, .. } | Action::Route53CreateToken { zone_id, record }) = &job.action
     else {
-        return Err(format!("{} is no Route 53 action", job.action.name()));
+        return Err(format!("{} is not a Route 53 action", job.action.name()));
     };
     Ok((zone_id, record))
 }

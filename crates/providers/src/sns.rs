@@ -58,7 +58,7 @@ impl Notices {
 
     pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>, now: Timestamp) -> Observation {
         let Action::SnsNotify { topic_arn, message, .. } = &job.action else {
-            return Observation::Blocked { reason: format!("{} is no notice", job.action.name()) };
+            return Observation::Blocked { reason: format!("{} is not a notice", job.action.name()) };
         };
         if let Some(message_id) = accepted {
             return Observation::Satisfied { read_back: json!({ "message_id": message_id }).to_string() };
@@ -79,10 +79,10 @@ impl Notices {
 
     pub(crate) async fn call(&self, job: &Job) -> CallResult {
         let Action::SnsNotify { topic_arn, subject, message } = &job.action else {
-            return CallResult::Rejected { reason: format!("{} is no notice", job.action.name()) };
+            return CallResult::Rejected { reason: format!("{} is not a notice", job.action.name()) };
         };
         let Some(first) = lock(&self.sent).remember(&job.key) else {
-            return CallResult::NotApplied { reason: format!("{SENT_MAX} notices are without an answer already") };
+            return CallResult::NotApplied { reason: format!("{SENT_MAX} notices are already waiting for an answer") };
         };
         let fifo = is_fifo(topic_arn).then(|| (fit_id(job.service.as_str()), fit_id(&job.key)));
         let result = self
@@ -114,7 +114,7 @@ impl Notices {
         match topic_arn.split(':').nth(3) {
             Some(region) if region == self.region.as_str() => None,
             Some(region) => Some(format!("the topic is in {region:?}, and this agent publishes in {}", self.region)),
-            None => Some(format!("{topic_arn} is no topic ARN")),
+            None => Some(format!("{topic_arn} is not a topic ARN")),
         }
     }
 }

@@ -74,7 +74,7 @@ impl Surveys for Surveyor {
         let _turn = timeout(TURN_MAX, self.turn.acquire())
             .await
             .map_err(|_| "another survey is under way: ask again".to_owned())?
-            .map_err(|_| "this agent stops".to_owned())?;
+            .map_err(|_| "this agent is stopping".to_owned())?;
         let scene = Scene {
             agent: &self.agent,
             region: &self.config.region,
@@ -114,7 +114,7 @@ fn fitted(region: &RegionId, mut findings: Vec<Finding>) -> Vec<Finding> {
 async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Finding> {
     timeout(PART_MAX, part).await.map_err(|_| {
         let text = format!("no answer within {} s", PART_MAX.as_secs());
-        Finding::unknown(what, text, "look whether AWS is well in this region, then ask again")
+        Finding::unknown(what, text, "check whether AWS is healthy in this region, then ask again")
     })
 }
 
@@ -132,7 +132,7 @@ fn failed(subject: &str, error: ReadError) -> Finding {
             Finding::problem(subject, reason, mend)
         }
         ReadError::Unreadable(reason) => {
-            Finding::unknown(subject, reason, "look whether AWS is well in this region, then ask again")
+            Finding::unknown(subject, reason, "check whether AWS is healthy in this region, then ask again")
         }
     }
 }

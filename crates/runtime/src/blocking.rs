@@ -11,7 +11,7 @@ thread_local! {
 
 /// The work panicked, or the program ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the work was not brought to its end")]
+#[error("the work did not finish")]
 pub struct Unfinished;
 
 /// Makes this thread run blocking work inline from now on.

@@ -130,7 +130,7 @@ fn check(current: &Subject, chain: &str, key_pem: &str) -> Result<(), RenewError
         return refuse("it is for another key");
     }
     if renewed.not_after <= current.not_after {
-        return refuse("it ends no later than the present one; does the issuing authority end?");
+        return refuse("it expires no later than the current one; check whether the issuing authority expires");
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ fn report(subject: &Subject, err: &RenewError, retry_in: Duration) {
     let left = subject.not_after.since(now);
     let (identity, left_s, retry_ms) = (&subject.identity, left.as_secs(), retry_in.as_millis());
     if is_overdue(subject, now) {
-        tracing::warn!(%identity, left_s, retry_ms, error = %err, "certificate ends soon and cannot be renewed");
+        tracing::warn!(%identity, left_s, retry_ms, error = %err, "certificate expires soon and cannot be renewed");
     } else {
         tracing::info!(%identity, left_s, retry_ms, error = %err, "certificate not renewed yet");
     }

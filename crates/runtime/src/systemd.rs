@@ -64,7 +64,7 @@ impl Systemd {
         let socket = match std::env::var_os(SOCKET) {
             None => None,
             Some(name) => {
-                let name = name.into_string().map_err(|_| io::Error::other(format!("{SOCKET} is no text")))?;
+                let name = name.into_string().map_err(|_| io::Error::other(format!("{SOCKET} is not text")))?;
                 let address = match name.strip_prefix('@') {
                     Some(hidden) => SocketAddr::from_abstract_name(hidden)?,
                     None => SocketAddr::from_pathname(PathBuf::from(&name))?,
@@ -99,7 +99,7 @@ impl Systemd {
                 (Some(name), _) => {
                     tracing::error!(
                         name,
-                        "this loop stands still: the watchdog is not fed, and systemd restarts the program"
+                        "this loop is stuck: the watchdog is not fed, and systemd restarts the program"
                     );
                 }
                 (None, _) => tracing::error!("the state cannot be read: the watchdog is not fed"),
@@ -111,7 +111,7 @@ impl Systemd {
     /// Sends a state to systemd. A failure is only logged; systemd then acts as if no message was sent.
     pub fn say(&self, state: &str) {
         if let Err(error) = self.tell(state) {
-            tracing::warn!(%error, state, "systemd cannot be told");
+            tracing::warn!(%error, state, "systemd cannot be notified");
         }
     }
 }

@@ -154,7 +154,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             AppendEntriesResponse::Success | AppendEntriesResponse::HigherVote(_) => false,
         };
         match said_of_others {
-            true => Err(garbled(convert::wrong("an answer about entries that were not sent"))),
+            true => Err(garbled(convert::wrong("received an answer for entries that were not sent"))),
             false => Ok(response.into_stream_result(prev, last)),
         }
     }

@@ -26,15 +26,15 @@ static METERS: LazyLock<Meters> = LazyLock::new(|| {
     let meter = global::meter("mesh-coordinator");
     let changes = |name, description| meter.u64_counter(name).with_description(description).build();
     Meters {
-        verdicts: changes("mesh.service.verdict.changes", "Verdicts of regions that became others."),
+        verdicts: changes("mesh.service.verdict.changes", "Changes of a region's verdict."),
         conclusions: changes(
             "mesh.service.conclusion.changes",
-            "What automatic failover concluded, each time it changed.",
+            "Changes of the conclusion of automatic failover.",
         ),
         pass: meter
             .f64_histogram("mesh.judging.duration")
             .with_unit("s")
-            .with_description("What it took the leader to judge the services whose turn it was.")
+            .with_description("Time that the leader took to judge the services that were due.")
             .with_boundaries(PASS_BOUNDS.to_vec())
             .build(),
     }

@@ -78,9 +78,9 @@ fn tell_conclusion(judged: &Judgement) {
     match &judged.conclusion {
         Conclusion::Nothing { text } => info!(%service, reason = text, "nothing to do"),
         Conclusion::Blocked { text } => {
-            warn!(%service, reason = text, blocking = ?gist(judged).blocking, "would act, and must not");
+            warn!(%service, reason = text, blocking = ?gist(judged).blocking, "automatic failover is due, but blocked");
         }
         Conclusion::Notify { to, text } => warn!(%service, %to, reason = text, "a person should act"),
-        Conclusion::Act { to, mode } => warn!(%service, %to, ?mode, "acts by itself"),
+        Conclusion::Act { to, mode } => warn!(%service, %to, ?mode, "starting an automatic failover"),
     }
 }

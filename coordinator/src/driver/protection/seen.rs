@@ -30,7 +30,7 @@ fn trouble(look: &Action, read_back: &str) -> Option<String> {
         return is_alone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"));
     }
     if let Action::Postgres(PostgresStep::CheckReplica { source, .. }) = look {
-        return is_alone.then(|| format!("it is no replica, and gets no more writes of {}", source.address()));
+        return is_alone.then(|| format!("it is not a replica, and gets no more writes of {}", source.address()));
     }
     broken.map(|broken| format!("it gets no more writes of the present writer ({broken})"))
 }

@@ -84,7 +84,7 @@ impl Later {
         let full = |state: &mut State| state.bytes > PENDING_BYTES_MAX && !state.ended;
         let mut state = self.shared.wait_while(self.shared.lock(), full);
         if state.ended {
-            return Err(StoreError::Failed("the applied state is not written any more".to_owned()));
+            return Err(StoreError::Failed("the applied state is no longer written".to_owned()));
         }
         state.bytes += bytes;
         state.added += 1;

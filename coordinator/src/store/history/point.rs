@@ -44,7 +44,7 @@ impl TryFrom<v1::ChainPoint> for Point {
     type Error = String;
 
     fn try_from(point: v1::ChainPoint) -> Result<Self, String> {
-        let hash = point.hash.as_slice().try_into().map_err(|_| "a hash has not 32 bytes".to_owned())?;
+        let hash = point.hash.as_slice().try_into().map_err(|_| "a hash does not have 32 bytes".to_owned())?;
         Ok(Self { segments: point.segments, records: point.records, index: point.index, hash: Hash32(hash) })
     }
 }

@@ -87,7 +87,7 @@ impl Segment {
                 }
                 Some(Record::Retired(retired)) => match entries.last_mut() {
                     Some(Entry { audit, retired: runs }) if audit.index == retired.index => runs.extend(retired.run),
-                    _ => return Err(corrupt(format!("a run retired at {} stands elsewhere", retired.index))),
+                    _ => return Err(corrupt(format!("a run retired at {} is at the wrong position", retired.index))),
                 },
                 _ => return Err(corrupt("it holds a record of another kind".to_owned())),
             }

@@ -50,7 +50,7 @@ fn read_frame(mut r: impl Read, mark: u8) -> io::Result<Vec<u8>> {
     let (mut found, mut length, mut inverse) = ([0; 1], [0; 4], [0; 4]);
     r.read_exact(&mut found)?;
     if found != [mark] {
-        return Err(invalid(format!("frame mark {found:x?} where {mark:x} belongs")));
+        return Err(invalid(format!("frame mark is {found:x?}, expected {mark:x}")));
     }
     r.read_exact(&mut length)?;
     r.read_exact(&mut inverse)?;

@@ -37,7 +37,7 @@ pub fn cut(dir: &Path) -> io::Result<bool> {
     if !ends_in_zeros && !sectors.any(is_zero) {
         return Ok(false);
     }
-    tracing::warn!(path = %chunk.display(), start, bytes = tail.len(), "a write that a power cut has torn is dropped");
+    tracing::warn!(path = %chunk.display(), start, bytes = tail.len(), "dropped a write that was torn by a power cut");
     let file = File::options().write(true).open(&chunk)?;
     file.set_len(start)?;
     file.sync_all()?;

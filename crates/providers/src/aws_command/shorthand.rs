@@ -10,7 +10,7 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
     loop {
         let (key, value) = parser.pair(Parser::values)?;
         if found.insert(key.to_owned(), value).is_some() {
-            return Err(format!("{key} stands there twice: separate structures with a space"));
+            return Err(format!("{key} appears twice: separate structures with a space"));
         }
         if parser.rest.is_empty() {
             return Ok(Value::Object(found));
@@ -157,7 +157,7 @@ impl<'a> Parser<'a> {
                 word.push(letter);
             }
         }
-        Err(format!("a {quote} has no end"))
+        Err(format!("a {quote} is not closed"))
     }
 }
 

@@ -71,7 +71,7 @@ fn one(service: &Service, kind: Kind, word: &str) -> Result<Value, String> {
 }
 
 fn json(text: &str) -> Result<Value, String> {
-    serde_json::from_str(text).map_err(|error| format!("this is no JSON: {error}"))
+    serde_json::from_str(text).map_err(|error| format!("this is not JSON: {error}"))
 }
 
 /// Converts the strings of the shorthand syntax to the types that the model declares.
@@ -97,21 +97,21 @@ fn typed(service: &Service, kind: Kind, value: Value) -> Result<Value, String> {
         // `Values=a` is a list of one.
         (Kind::List { of, .. }, value) => Ok(Value::Array(vec![typed(service, Kind::read(of), value)?])),
         (Kind::Integer, Value::String(text)) => {
-            text.parse::<i64>().map(Value::from).map_err(|_| format!("{text} is no whole number"))
+            text.parse::<i64>().map(Value::from).map_err(|_| format!("{text} is not a whole number"))
         }
         (Kind::Number, Value::String(text)) => {
-            text.parse::<f64>().map(Value::from).map_err(|_| format!("{text} is no number"))
+            text.parse::<f64>().map(Value::from).map_err(|_| format!("{text} is not a number"))
         }
         (Kind::Boolean, Value::String(text)) => Ok(Value::from(text.eq_ignore_ascii_case("true"))),
         (_, value @ Value::String(_)) => Ok(value),
-        (_, value) => Err(format!("{value} stands where a single value belongs")),
+        (_, value) => Err(format!("expected a single value, found {value}")),
     }
 }
 
 /// The value of an argument: the file's text for `file://`, otherwise the argument itself.
 fn text(word: &str) -> Result<String, String> {
     match word.strip_prefix("file://") {
-        Some(path) => String::from_utf8(bytes(path)?).map_err(|_| format!("{path} is no text")),
+        Some(path) => String::from_utf8(bytes(path)?).map_err(|_| format!("{path} is not text")),
         None => Ok(word.to_owned()),
     }
 }

@@ -68,7 +68,7 @@ impl Waiter {
             };
             match (self.judge(&seen), seen.error) {
                 (Some(State::Success), _) => return Ok(()),
-                (Some(State::Failure), _) => return Err(failed("it will not become so".to_owned())),
+                (Some(State::Failure), _) => return Err(failed("a terminal failure state was reached".to_owned())),
                 (None, Some(code)) => return Err(failed(format!("An error occurred ({code})"))),
                 (Some(State::Retry), _) | (None, None) => {}
             }

@@ -82,7 +82,7 @@ impl Provided for Aurora {
 
     async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
         let Ok(Move { to, writer_region }) = serde_json::from_str(before) else {
-            return CallResult::Rejected { reason: "the look left no record of the clusters".to_owned() };
+            return CallResult::Rejected { reason: "the check left no record of the clusters".to_owned() };
         };
         let global = &deed.resource.global_cluster;
         match deed.does {
@@ -180,7 +180,7 @@ fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
     let is_expected = clusters.is_writer(clusters.source) || clusters.is_writer(clusters.target);
     if !is_expected {
         return blocked(format!(
-            "{} is the writer of {}, and not the region that serves; switch the global cluster over, or correct the manifest",
+            "{} is the writer of {}, but is not in the active region; switch the global cluster over, or correct the manifest",
             clusters.writer_name(),
             clusters.global.name
         ));
@@ -207,7 +207,7 @@ fn near(lag: Option<(Duration, Timestamp)>) -> Observation {
             satisfied(&json!({ "lag_ms": duration_millis(lag), "measured_at_ms": at }))
         }
         Some((lag, _)) => pending(format!("{} ms behind", lag.as_millis())),
-        None => pending("CloudWatch has no lag of the last ten minutes"),
+        None => pending("CloudWatch has no lag for the last ten minutes"),
     }
 }
 
@@ -217,7 +217,7 @@ fn near(lag: Option<(Duration, Timestamp)>) -> Observation {
 fn handed_over(clusters: &Clusters<'_>, accepted: bool) -> Observation {
     let Some(source) = clusters.source else {
         return blocked(
-            "the old region's cluster is no member of the global cluster any more: it may accept writes by itself; stop it, or \
+            "the old region's cluster is no longer a member of the global cluster: it may accept its own writes; stop it, or \
              add it again",
         );
     };
@@ -238,7 +238,7 @@ fn arrived(clusters: &Clusters<'_>) -> Observation {
     match clusters.writer() {
         Some(writer) if clusters.target == Some(writer) => satisfied(&json!({ "writer": clusters.writer_name() })),
         Some(writer) if clusters.global.moving.is_none() && !known.contains(&Some(writer)) => elsewhere(clusters),
-        Some(_) | None => pending(format!("{} is the writer still", clusters.writer_name())),
+        Some(_) | None => pending(format!("{} is still the writer", clusters.writer_name())),
     }
 }
 
@@ -286,7 +286,7 @@ fn follows(clusters: &Clusters<'_>) -> Observation {
 
 fn no_member(global: &GlobalCluster) -> Observation {
     blocked(format!(
-        "the manifest's cluster is no member of the global cluster {}; correct the name, or add the region: aws rds \
+        "the manifest's cluster is not a member of the global cluster {}; correct the name, or add the region: aws rds \
          create-db-cluster --global-cluster-identifier {}",
         global.name, global.name
     ))

@@ -167,7 +167,7 @@ impl Provided for AutoScaling {
 
     async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
         let (Some(name), Ok(to)) = (deed.resource.groups.get(&deed.to), serde_json::from_str::<Size>(before)) else {
-            return CallResult::Rejected { reason: "the look left no size for the group".to_owned() };
+            return CallResult::Rejected { reason: "the check left no size for the group".to_owned() };
         };
         let input = json!({ "AutoScalingGroupName": name, "DesiredCapacity": to.desired, "MaxSize": to.max });
         match Plain::new(&aws.config(&deed.to), "autoscaling")
@@ -229,7 +229,7 @@ fn check(resource: &AutoScaling, group: &Group, had: Option<u32>, from: &RegionI
     let mut seen = json!({ "desired": group.desired_capacity, "max": group.max_size, "needed": needed });
     if let (true, Some(fields)) = (share > resource.at_least, seen.as_object_mut()) {
         let text = format!(
-            "`at-least` is {}, and {from} needed {share} within 24 hours: if it is lost, nobody can ask it; raise `at-least` in \
+            "`at-least` is {}, and {from} needed {share} within 24 hours: if that region is lost, its size cannot be read; raise `at-least` in \
              the manifest",
             resource.at_least
         );
@@ -271,7 +271,7 @@ fn serving(group: &Group, needed: u32, unhealthy: &BTreeSet<String>) -> Observat
     match serves >= needed {
         true => satisfied(&json!({ "desired": group.desired_capacity, "max": group.max_size, "serving": serves })),
         false => {
-            pending(format!("of {needed} wanted {runs} are in service, and {serves} healthy for the load balancers"))
+            pending(format!("{runs} of {needed} wanted are in service, and {serves} are healthy for the load balancers"))
         }
     }
 }
@@ -279,7 +279,7 @@ fn serving(group: &Group, needed: u32, unhealthy: &BTreeSet<String>) -> Observat
 /// A group carries no token, so its size is compared with what this run left.
 fn restore(group: &Group, before: Option<Size>, left: Option<Size>, by_person: bool, accepted: bool) -> Observation {
     let Some(before) = before else {
-        return blocked("there is no read-back of the look, so the size before is not known");
+        return blocked("there is no read-back of the check, so the size before is not known");
     };
     let now = Size { desired: group.desired_capacity, max: group.max_size };
     if now.desired == before.desired {

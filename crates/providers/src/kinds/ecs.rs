@@ -57,7 +57,7 @@ impl Provided for Ecs {
     async fn call(aws: &Aws, _: &Job, deed: &Deed<Self, Does>, before: &str) -> CallResult {
         let (Some(own), Ok(Before { to })) = (deed.resource.services.get(&deed.to), serde_json::from_str(before))
         else {
-            return CallResult::Rejected { reason: "the look left no count for the service".to_owned() };
+            return CallResult::Rejected { reason: "the check left no count for the service".to_owned() };
         };
         Client::new(&aws.config).set_desired(&own.cluster, &own.service, to).await
     }
@@ -80,7 +80,7 @@ impl Provided for Ecs {
 fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accepted: bool) -> Observation {
     if found.status != "ACTIVE" {
         return Observation::Blocked {
-            reason: format!("the service is {}, which it does not leave by itself: create it anew", found.status),
+            reason: format!("the service is {}, and will not recover automatically: create it again", found.status),
         };
     }
     if found.daemon {
@@ -197,7 +197,7 @@ fn checked(job: &Job, found: &Service, images: Result<Vec<String>, ReadError>) -
                 ReadError::Denied(_) => {
                     "allow ecs:DescribeTaskDefinition to the agents' role (deploy/iam has the policy)"
                 }
-                ReadError::NotFound(_) | ReadError::Unreadable(_) => "look at its task definition",
+                ReadError::NotFound(_) | ReadError::Unreadable(_) => "check its task definition",
             };
             vec![format!("it is not known from which region its images come ({}); {mend}", error.reason())]
         }

@@ -56,7 +56,7 @@ impl Provided for Eks {
         match deed.does {
             Does::ScaleNodes | Does::RestoreNodes => {
                 let (Some((group, _)), Ok(Before { to, .. })) = (own.group(), serde_json::from_str(before)) else {
-                    return rejected("the look left no sizes for the node group");
+                    return rejected("the check left no sizes for the node group");
                 };
                 Client::new(&aws.config).scale(&own.cluster, group, to, &request_token(job, to)).await
             }
@@ -104,8 +104,8 @@ async fn nodes(
     Ok(match eks.update(&own.cluster, group, update).await {
         Ok(Update::Failed(reason)) => blocked(format!("EKS gave update {update} up: {reason}")),
         Ok(Update::Passing(status)) => pending(format!("update {update} is {status}")),
-        Ok(Update::Successful) => pending(format!("update {update} succeeded, and is not to be seen yet")),
-        Err(error) => pending(format!("accepted as update {update}, and not to be seen yet ({})", error.reason())),
+        Ok(Update::Successful) => pending(format!("update {update} succeeded, but is not visible yet")),
+        Err(error) => pending(format!("accepted as update {update}, but not visible yet ({})", error.reason())),
     })
 }
 
@@ -172,13 +172,13 @@ fn stuck(found: &NodeGroup) -> Observation {
         true => String::new(),
         false => format!(" ({})", issues(found)),
     };
-    Observation::Blocked { reason: format!("the node group is {}{issues}, which does not mend itself", found.status) }
+    Observation::Blocked { reason: format!("the node group is {}{issues}, and will not recover automatically", found.status) }
 }
 
 fn ready(found: &NodeGroup, to: Sizes) -> Observation {
     match serde_json::to_string(&Before { sizes: found.sizes, to }) {
         Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::Blocked { reason: format!("the sizes cannot be written down: {error}") },
+        Err(error) => Observation::Blocked { reason: format!("the sizes cannot be encoded: {error}") },
     }
 }
 

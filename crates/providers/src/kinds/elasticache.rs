@@ -122,7 +122,7 @@ fn seen(deed: &Deed<Elasticache, Does>, found: &Datastore, accepted: bool) -> Ob
     });
     let Some(member) = member else {
         return blocked(format!(
-            "the manifest's replication group in {wanted} is no member of {}; correct the name, or add it: aws elasticache \
+            "the manifest's replication group in {wanted} is not a member of {}; correct the name, or add it: aws elasticache \
              create-replication-group --global-replication-group-id {}",
             found.global_replication_group_id, found.global_replication_group_id
         ));

@@ -122,7 +122,7 @@ fn check(found: &[Mapping], serves: bool) -> Observation {
         let (is, meant, word) =
             if serves { ("disabled", "serves", "--enabled") } else { ("enabled", "does not serve", "--no-enabled") };
         format!(
-            "the mapping {} is {is} in a region that {meant}; if that is not meant: aws lambda update-event-source-mapping \
+            "the mapping {} is {is} in a region that {meant}; if that is not intended: aws lambda update-event-source-mapping \
              --uuid {} {word}",
             mapping.uuid, mapping.uuid
         )

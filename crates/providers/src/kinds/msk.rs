@@ -35,7 +35,7 @@ fn decide(name: &str, found: &Cluster) -> Observation {
     match of_msk_cluster(&found.state) {
         Some(State::Serving) => satisfied(&json!({ "arn": found.arn, "state": found.state })),
         Some(State::Passing) | None => pending(format!("the cluster is {}", found.state)),
-        Some(State::Stuck) => blocked(format!("cluster {name} is {}, which it does not leave by itself", found.state)),
+        Some(State::Stuck) => blocked(format!("cluster {name} is {}, and will not recover automatically", found.state)),
     }
 }
 

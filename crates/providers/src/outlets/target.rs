@@ -39,7 +39,7 @@ impl Target {
             return Err("the first line is the key, and the URL of the API follows on a second line".to_owned());
         }
         if !key.chars().all(|c| c.is_ascii_graphic()) {
-            return Err("the key holds characters that no key has".to_owned());
+            return Err("the key holds characters that are not valid in a key".to_owned());
         }
         let url = Url::parse(&address).map_err(|error| format!("it holds no URL: {error}"))?;
         let schemes: &[&str] =
@@ -51,7 +51,7 @@ impl Target {
         let target = Self { url, key, ca_file: ca_file.filter(|_| matches!(outlet, Outlet::Email { .. })) };
         let is_open = target.url.scheme() == "http" || target.is_plain_mail();
         if is_open && !target.is_here() {
-            return Err("it would be sent without TLS, for everybody on the way to read".to_owned());
+            return Err("it would be sent without TLS, so anybody on the network path could read it".to_owned());
         }
         Ok(target)
     }

@@ -78,7 +78,7 @@ impl Call {
             return Err(self.ended(permit::PermissionEnded.to_string()));
         }
         if self.began.elapsed() > CALL_BUDGET {
-            return Err(self.ended("its time ended before it was sent".to_owned()));
+            return Err(self.ended("its deadline passed before it was sent".to_owned()));
         }
         match self.session.run(statement).await {
             Ok(rows) => {

@@ -79,7 +79,7 @@ pub(super) fn lacks(found: &State, left: Option<u64>, fenced: &Fenced) -> String
 pub(super) fn another_cluster(found: &State, expected: &str) -> Option<String> {
     (found.system_identifier != expected).then(|| {
         format!(
-            "the target's system identifier is {}, and {expected} was expected: it is no replica of this primary",
+            "the target's system identifier is {}, and {expected} was expected: it is not a replica of this primary",
             found.system_identifier
         )
     })

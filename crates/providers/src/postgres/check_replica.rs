@@ -36,7 +36,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
     }
     if !found.in_recovery && !promoted_ok {
         return Observation::Blocked {
-            reason: "the target is no replica but a server that was the writer before, with the data of that time: \
+            reason: "the target is not a replica but a former writer, with outdated data: \
                      make it a replica of the present writer first (rejoin)"
                 .to_owned(),
         };
@@ -45,15 +45,15 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
     if !found.in_recovery && !is_source && origin.is_none() && found.timeline <= 1 {
         return Observation::Blocked {
             reason:
-                "the target is a server of its own, which never replicated: make it a replica of the present writer \
+                "the target is a standalone server that never replicated: make it a replica of the present writer \
                      first (rejoin)"
                     .to_owned(),
         };
     }
     if !is_known {
-        let reason = "nobody knows whose replica the target is: its primary does not answer, this agent never heard of it, and \
+        let reason = "cannot tell which primary the target replicates from: its primary does not answer, this agent never heard of it, and \
                       the target's primary_conninfo names another address; compare pg_control_system() of both; a held run \
-                      goes on with `meshctl retry`";
+                      continues with `meshctl retry`";
         return match found.in_recovery {
             true => Observation::Blocked { reason: reason.to_owned() },
             false => Observation::WritesAlone { reason: format!("the target accepts writes of its own: {reason}") },
@@ -96,7 +96,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
         "lag_bytes": found.lag_bytes(),
         WARNINGS: prospect.warnings(found.in_recovery, origin.as_ref()),
         "note": slow.then(|| format!(
-            "wal_retrieve_retry_interval is {} ms: a promotion may take so long to begin; 100ms is better",
+            "wal_retrieve_retry_interval is {} ms: a promotion may take that long to begin; 100ms is better",
             found.retry_interval_ms
         )),
     });

@@ -73,7 +73,7 @@ pub(super) fn observe(seen: &Seen, source: &str, target: &str, percent: u32) -> 
     let Seen { ended, left, here } = seen;
     let (known, still) = (ended.as_deref().unwrap_or_default(), left.as_deref().unwrap_or_default());
     if ended.is_none() && left.is_none() {
-        let unknown = format!("{source} does not answer, and nobody knows who used it; look when it is back");
+        let unknown = format!("{source} does not answer, and its clients are unknown; check when it is back");
         let read_back = json!({ "left": null, WARNINGS: [unknown] });
         return Observation::Satisfied { read_back: read_back.to_string() };
     }
@@ -94,8 +94,8 @@ pub(super) fn observe(seen: &Seen, source: &str, target: &str, percent: u32) -> 
         )
     } else {
         format!(
-            "of {before} sessions that the fence of {source} ended, {remaining} are of applications that have not come to {target}: {}. \
-             They come when they connect again; restart those that do not",
+            "of {before} sessions that the fence of {source} ended, {remaining} belong to applications that have not connected to \
+             {target}: {}. They move when they reconnect; restart those that do not",
             in_words(gone)
         )
     };
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_lost_server_that_nobody_fenced_is_not_waited_for_and_not_called_empty() {
         let Observation::Satisfied { read_back } = look(None, None, Vec::new()) else { panic!("nothing to wait for") };
-        assert!(read_back.contains("nobody knows who used it"), "{read_back}");
+        assert!(read_back.contains("its clients are unknown"), "{read_back}");
     }
 
     #[test]

@@ -272,7 +272,7 @@ fn named(at: &str, trouble: Trouble) -> Trouble {
 /// Refuses anything but a plain file name. The manifest's check does too, but this is where a path would do harm.
 fn plain(name: &str) -> Result<&str, String> {
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\\', '\0']) {
-        return Err(format!("{name:?} is no file name"));
+        return Err(format!("{name:?} is not a file name"));
     }
     Ok(name)
 }
@@ -281,7 +281,7 @@ async fn read_bounded(path: &Path) -> Result<Vec<u8>, String> {
     let at = path.display();
     let about = tokio::fs::metadata(path).await.map_err(|error| format!("{at}: {error}"))?;
     if !about.is_file() || about.len() > FILE_BYTES_MAX {
-        return Err(format!("{at} is no file of at most {FILE_BYTES_MAX} bytes"));
+        return Err(format!("{at} is not a file of at most {FILE_BYTES_MAX} bytes"));
     }
     tokio::fs::read(path).await.map_err(|error| format!("{at}: {error}"))
 }

@@ -29,7 +29,7 @@ impl Servers {
             format!("SET statement_timeout = {COUNT_MS_MAX}; SELECT count(*) FROM {}.{}", quoted(schema), quoted(name));
         let rows = session.run(&statements).await.map_err(|error| format!("{at}: {}", error.text()))?;
         let count = rows.into_iter().flatten().next().and_then(|text| text.parse().ok());
-        count.ok_or_else(|| format!("{at}: an answer that is no number"))
+        count.ok_or_else(|| format!("{at}: the answer is not a number"))
     }
 }
 

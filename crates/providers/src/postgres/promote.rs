@@ -42,7 +42,7 @@ pub(super) struct Seen {
 pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation {
     let Seen { state, commits_hang, notes, left, looked, fenced, positions } = seen;
     let Some(looked) = looked else {
-        return Observation::Pending { note: "waits for the look at the replica".to_owned() };
+        return Observation::Pending { note: "waits for the check of the replica".to_owned() };
     };
     if let Some(reason) = another_cluster(state, &looked.system_identifier) {
         return Observation::Blocked { reason };
@@ -94,13 +94,13 @@ fn in_recovery(state: &State, looked: &Looked, accepted: bool) -> Observation {
     if !looked.in_recovery || state.timeline != looked.timeline {
         return Observation::Blocked {
             reason: format!(
-                "the server follows timeline {} now, and was on {} when it was looked at: another server was promoted",
+                "the server follows timeline {} now, and was on {} when it was checked: another server was promoted",
                 state.timeline, looked.timeline
             ),
         };
     }
     if accepted {
-        return Observation::Pending { note: "promotion is on its way".to_owned() };
+        return Observation::Pending { note: "promotion is in progress".to_owned() };
     }
     Observation::Ready { before: json!({ "timeline": state.timeline, "in_recovery": true }).to_string() }
 }
@@ -138,7 +138,7 @@ async fn promote(
         let began = call.change(&statement(&call, &state, looked)).await?;
         if began != "t" {
             return Err(CallResult::NotApplied {
-                reason: "the server's timeline, identity or token is no longer what the look saw".to_owned(),
+                reason: "the server's timeline, identity or token is no longer what the check saw".to_owned(),
             });
         }
         if !out_of_recovery(&call).await? {

@@ -163,7 +163,7 @@ impl Prospect {
             origin.zip(self.admitted.as_deref()).map(|(origin, rules)| logins::refused(&origin.logins, rules));
         let refused = refused.filter(|refused| !refused.is_empty()).map(|refused| {
             format!(
-                "pg_hba.conf of this server has no rule that admits who uses the primary now: {}; add the rules, then SELECT \
+                "pg_hba.conf of this server has no rule that admits the primary's current clients: {}; add the rules, then SELECT \
                  pg_reload_conf()",
                 some(refused.iter())
             )
@@ -200,7 +200,7 @@ impl Prospect {
         let slots = (!slots.is_empty()).then(|| {
             format!(
                 "a failover loses logical replication slots, which this replica does not have: {}; their consumers miss changes \
-                 without an error: have them read everything anew after it",
+                 without an error: have them read everything again after the failover",
                 slots.join(", ")
             )
         });

@@ -146,9 +146,9 @@ fn a_replica_of_another_server_is_no_target() {
     let look =
         |state, origin| check_replica::observe(&check_replica::Seen { origin: Some(origin), ..looked_at(state) }, true);
     let stranger = Origin { system_identifier: "8".to_owned(), ..origin() };
-    assert!(reason(&look(replica(), stranger.clone())).contains("no replica of this primary"));
+    assert!(reason(&look(replica(), stranger.clone())).contains("not a replica of this primary"));
     assert!(
-        reason(&look(primary(), stranger)).contains("no replica of this primary"),
+        reason(&look(primary(), stranger)).contains("not a replica of this primary"),
         "nor is it one that was promoted"
     );
     let alone = check_replica::Seen { origin: None, ..looked_at(State { timeline: 1, ..primary() }) };
@@ -163,7 +163,7 @@ fn a_replica_of_another_server_is_no_target() {
 #[test]
 fn a_replica_whose_primary_nobody_knows_stops_the_run_and_says_so() {
     let unknown = check_replica::Seen { origin: None, is_known: false, ..looked_at(replica()) };
-    assert!(reason(&check_replica::observe(&unknown, false)).contains("nobody knows whose replica the target is"));
+    assert!(reason(&check_replica::observe(&unknown, false)).contains("cannot tell which primary the target replicates from"));
     let known = check_replica::Seen { is_known: true, ..unknown };
     assert_eq!(kind(&check_replica::observe(&known, false)), "satisfied");
 }

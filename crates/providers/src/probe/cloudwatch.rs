@@ -93,7 +93,7 @@ impl MetricQuestion {
         let Some(last) = newest.first() else {
             return match self.missing {
                 Missing::Passing => Ok(()),
-                Missing::Unknown => Err(Trouble::Own(format!("{name}: nothing was published lately"))),
+                Missing::Unknown => Err(Trouble::Own(format!("{name}: nothing was published recently"))),
             };
         };
         let broken: Vec<String> = newest.iter().map_while(|value| self.threshold.broken_by(*value)).collect();

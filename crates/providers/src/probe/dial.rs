@@ -107,7 +107,7 @@ impl Dialer {
                 let host = server_name.unwrap_or(host);
                 let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
                 let name = ServerName::try_from(bare)
-                    .map_err(|_| Trouble::Own(format!("{host} is no name that a certificate could have")))?;
+                    .map_err(|_| Trouble::Own(format!("{host} is not a valid name for a certificate")))?;
                 let greeting = async {
                     let greeted = TlsConnector::from(settings).connect(name, tcp).await;
                     greeted.map_err(|error| refused(address, &error))
@@ -130,7 +130,7 @@ impl Dialer {
         let settings = self.trust.settings(ca_file, Alpn::Unnamed);
         let settings = deadline.of_another("the authorities could not be read", settings).await?;
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| Trouble::Own(format!("{host} is no name that a certificate could have")))?;
+            .map_err(|_| Trouble::Own(format!("{host} is not a valid name for a certificate")))?;
         let greeted = TlsConnector::from(settings).connect(name, stream).await;
         greeted.map_err(|error| refused(address, &error))
     }

@@ -27,7 +27,7 @@ impl Files {
         // The manifest's validation also refuses this, but it must not be the only protection against paths outside the
         // directory.
         if !is_file_name(name) {
-            return Err(Trouble::Own(format!("{name:?} is no file name")));
+            return Err(Trouble::Own(format!("{name:?} is not a file name")));
         }
         let path = dir.join(name);
         let failed = |error: std::io::Error| Trouble::Own(format!("{}: {error}", path.display()));

@@ -96,7 +96,7 @@ fn refused(address: SocketAddr, service: &str, status: &Status) -> Trouble {
         Code::Unimplemented => Trouble::Target(format!("{address} speaks gRPC, but has no health service")),
         Code::ResourceExhausted => Trouble::Own(format!("{address} was asked too often: {message}")),
         Code::Unauthenticated | Code::PermissionDenied => {
-            Trouble::Own(format!("{address} does not tell this agent: {}: {message}", status.code()))
+            Trouble::Own(format!("{address} denies access to this agent: {}: {message}", status.code()))
         }
         Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled if is_cut(status) => {
             Trouble::Target(format!("{address} closed the connection before it answered"))

@@ -195,7 +195,7 @@ impl Response {
 
 impl Place {
     pub(crate) fn of(url: &str) -> Result<Self, Trouble> {
-        let wrong = |why: &str| Trouble::Own(format!("{url:?} is no URL that can be asked: {why}"));
+        let wrong = |why: &str| Trouble::Own(format!("{url:?} is not a URL that can be probed: {why}"));
         let uri: Uri = url.parse().map_err(|error: http::uri::InvalidUri| wrong(&error.to_string()))?;
         let is_https = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTPS => true,

@@ -18,7 +18,7 @@ pub(super) fn of(address: SocketAddr, error: &Error) -> Trouble {
             own("the server wants a client certificate, and a check has none; ask a port or path without that")
         }
         Error::AlertReceived(AlertDescription::UnrecognisedName) => {
-            own("the server does not know the name that it is asked for; set `server-name` of the check")
+            own("the server does not know the name that was requested; set `server-name` of the check")
         }
         Error::PeerIncompatible(_)
         | Error::AlertReceived(AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure) => {

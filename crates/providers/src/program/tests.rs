@@ -257,12 +257,12 @@ fn a_table_that_could_not_be_used_is_refused() {
         fault(&BTreeMap::from([("aws".to_owned(), config)]))
     };
     assert_eq!(table("/usr/bin/aws", "s3 *", "HOME"), None);
-    assert!(table("aws", "s3 *", "HOME").is_some_and(|why| why.contains("whole path")));
+    assert!(table("aws", "s3 *", "HOME").is_some_and(|why| why.contains("absolute path")));
     assert!(table("/usr/bin/aws", " ", "HOME").is_some_and(|why| why.contains("pattern")));
     assert!(table("/usr/bin/aws", "s3 *", "MESH_KEY").is_some_and(|why| why.contains("MESH_KEY")));
     let without_path = |name: &str| fault(&BTreeMap::from([(name.to_owned(), own())]));
     assert!(BUILT_IN.iter().all(|name| without_path(name).is_none()));
-    assert!(without_path("terraform").is_some_and(|why| why.contains("whole path")));
+    assert!(without_path("terraform").is_some_and(|why| why.contains("absolute path")));
 }
 
 fn own() -> ProgramConfig {

@@ -65,7 +65,7 @@ fn standalone(source: &ResourceId, standalone_ok: bool, former: Option<&Resource
     let mend = format!("create a replica of {source} there first");
     if !standalone_ok {
         let reason =
-            format!("the target is no replica: it was the writer before and has the data of that time; {mend}");
+            format!("the target is not a replica: it is a former writer, with outdated data; {mend}");
         return Observation::Blocked { reason };
     }
     let why = match former.filter(|former| *former != source) {

@@ -82,7 +82,7 @@ pub(super) fn exchanged(place: &Place<'_>, looked: Option<Looked>) -> Option<Obs
     let seen = looked?.resource_id.filter(|seen| *seen != found.resource_id)?;
     Some(Observation::Blocked {
         reason: format!(
-            "{} is another instance now ({}, not {seen}): somebody replaced it. Protect again, so that it is looked at first",
+            "{} is another instance now ({}, not {seen}): somebody replaced it. Protect again, so that it is checked first",
             found.id, found.resource_id
         ),
     })
@@ -177,7 +177,7 @@ fn untouchable(former: &FormerInstance, found: &Instance) -> Option<Observation>
     if let Some(source) = found.source.as_ref().filter(|_| !follows_the_service(former, found)) {
         return Some(Observation::Blocked {
             reason: format!(
-                "{} replicates from {source}, which is no database of this service: it is not what the mesh left there. Correct the \
+                "{} replicates from {source}, which is not a database of this service: it is not what the mesh left there. Correct the \
                  manifest, or free the name yourself",
                 found.id
             ),
@@ -211,7 +211,7 @@ fn taken(former: &FormerInstance) -> Observation {
     let FormerInstance { instance, aside, source_instance, .. } = former;
     Observation::Blocked {
         reason: format!(
-            "{instance} is no replica of {source_instance}, and the old instance is kept as {aside}: rename or delete {instance}, \
+            "{instance} is not a replica of {source_instance}, and the old instance is kept as {aside}: rename or delete {instance}, \
              then protect again"
         ),
     }

@@ -29,7 +29,7 @@ pub(super) fn observe(
         Readiness::Ready => {}
     }
     if instance.source.is_none() {
-        return Observation::Blocked { reason: "the instance is no replica: it follows nobody".to_owned() };
+        return Observation::Blocked { reason: "the instance is not a replica: it has no source".to_owned() };
     }
     if let Some(broken) = instance.replication.iter().find(|one| !one.normal || one.status == "terminated") {
         let reason = format!("replication is in the state `{}` {}", broken.status, broken.message);

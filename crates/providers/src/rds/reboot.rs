@@ -59,7 +59,7 @@ fn left_alone(instance: &Instance, source: &str) -> Observation {
     match &instance.source {
         Some(_) => Observation::Satisfied { read_back: json!({ "replica_of": source }).to_string() },
         None => Observation::Blocked {
-            reason: format!("it was a replica of {source} and is none any more: someone promoted it; find out who"),
+            reason: format!("it was a replica of {source} and no longer is one: someone promoted it; find out who"),
         },
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn observe(
     let unsettled: Vec<_> =
         instance.security_groups.iter().filter(|(_, state)| *state != "active").map(|(id, _)| id.as_str()).collect();
     if !unsettled.is_empty() {
-        return Observation::Pending { note: format!("security groups in change: {}", unsettled.join(", ")) };
+        return Observation::Pending { note: format!("security groups are changing: {}", unsettled.join(", ")) };
     }
     ready(&json!({ "security_groups": instance.security_groups.keys().collect::<Vec<_>>() }), accepted)
 }

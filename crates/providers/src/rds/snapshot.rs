@@ -14,7 +14,7 @@ pub(super) fn observe(instance: &Instance, status: Option<&str>, accepted: bool)
             Observation::Satisfied { read_back: read_back.to_string() }
         }
         Some("failed") => {
-            Observation::Blocked { reason: "the snapshot has failed: look at the instance's events".to_owned() }
+            Observation::Blocked { reason: "the snapshot has failed: check the instance's events".to_owned() }
         }
         Some(status) => Observation::Pending { note: format!("the snapshot is {status}") },
         None => match readiness(instance) {

@@ -22,7 +22,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<TSigner, String> {
         "hmac-sha512" => TsigAlgorithm::HmacSha512,
         other => return Err(format!("{other} is not supported; use hmac-sha256, hmac-sha384 or hmac-sha512")),
     };
-    let name = Name::from_ascii(name).map_err(|error| format!("{name} is no name of a key: {error}"))?;
+    let name = Name::from_ascii(name).map_err(|error| format!("{name} is not a valid key name: {error}"))?;
     let secret = STANDARD.decode(secret).map_err(|_| "the secret is not base64".to_owned())?;
     TSigner::new(secret, algorithm, name, FUDGE_S).map_err(|error| error.to_string())
 }

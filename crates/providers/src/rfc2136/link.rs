@@ -92,7 +92,7 @@ impl Link {
         });
         let bytes = exchanged.await.map_err(|_| Sent::Lost(format!("{server} did not answer in time")))??;
         let response = answer::read(&message, &bytes)
-            .ok_or_else(|| Sent::Lost(format!("{server} answered something else than it was asked")))?;
+            .ok_or_else(|| Sent::Lost(format!("{server} sent an answer that does not match the question")))?;
         if is_believed(&response, &bytes, verifier) {
             return Ok(response);
         }
@@ -120,8 +120,8 @@ impl Link {
 fn hint(code: ResponseCode, key: &str) -> String {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
     match code {
-        ResponseCode::Refused => format!("; let the key {key} update the zone, and see that both clocks are right"),
-        ResponseCode::NotAuth => format!("; name the zone's primary server, and see that it has the key {key}"),
+        ResponseCode::Refused => format!("; let the key {key} update the zone, and check that both clocks are right"),
+        ResponseCode::NotAuth => format!("; name the zone's primary server, and check that it has the key {key}"),
         ResponseCode::NotImp => "; allow dynamic updates at the server".to_owned(),
         _ => String::new(),
     }

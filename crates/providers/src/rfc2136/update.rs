@@ -109,7 +109,7 @@ impl Records {
 }
 
 fn data(set: &RecordSet, value: &str) -> Result<RData, String> {
-    let wrong = || format!("{value:?} is no value of type {}", set.kind.as_str());
+    let wrong = || format!("{value:?} is not a value of type {}", set.kind.as_str());
     let value = value.trim();
     Ok(match set.kind {
         RecordKind::A => RData::A(A(FromStr::from_str(value).map_err(|_| wrong())?)),

@@ -85,7 +85,7 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
         Ok(Some(_)) => {}
         Ok(None) if told_again => without_token = true,
         Ok(None) => reasons.push(format!(
-            "{record} has no fencing token, so nobody guards it: before a run `meshctl traffic setup` creates it, in a held run \
+            "{record} has no fencing token, so late changes cannot be refused: before a run `meshctl traffic setup` creates it, in a held run \
              `meshctl retry` does"
         )),
         Err(reason) => reasons.push(reason),
@@ -105,7 +105,7 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
     let looked = Looked { zone: zone.name.clone(), without_token, others, not_looked_up, warnings };
     match serde_json::to_string(&looked) {
         Ok(read_back) => Observation::Satisfied { read_back },
-        Err(error) => Observation::Blocked { reason: format!("the look cannot be written down: {error}") },
+        Err(error) => Observation::Blocked { reason: format!("the result of the check cannot be encoded: {error}") },
     }
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn replace(
         Ok(None) if told_again => return adopt(wanted, listing),
         Ok(None) => {
             return blocked(format!(
-                "{record} has no fencing token, so nobody guards it: before a run `meshctl traffic setup` creates it, \
+                "{record} has no fencing token, so late changes cannot be refused: before a run `meshctl traffic setup` creates it, \
                  in a held run `meshctl retry` does"
             ));
         }

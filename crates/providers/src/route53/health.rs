@@ -66,14 +66,14 @@ const TURNS_WITHIN: Duration = Duration::from_secs(40);
 /// while a health check is missing. A person requested the setup, so a missing fencing token is created.
 pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, Observation> {
     let Action::Route53SetUp { zone_id, record, sets, checked_by } = &job.action else {
-        return Err(Observation::Blocked { reason: format!("{} sets no name up", job.action.name()) });
+        return Err(Observation::Blocked { reason: format!("{} does not set up a name", job.action.name()) });
     };
     let mut sets = sets.clone();
     for set in sets.iter_mut().filter(|set| set.health_check_id.is_none()) {
         let step = set.set_identifier.as_ref().and_then(|identifier| checked_by.get(identifier));
         let created = step.and_then(|step| serde_json::from_str::<Created>(job.evidence.get(step)?).ok());
         let Some(Created { id, refused_at }) = created else {
-            let note = format!("{record} follows once its health checks are there");
+            let note = format!("{record} follows once its health checks exist");
             return Err(Observation::Pending { note });
         };
         // A PRIMARY that still counts as healthy would lead clients to a region that does not serve.
@@ -180,7 +180,7 @@ fn settled(id: &str, url: &str, passes: bool, reports: &[String], now: Timestamp
         (Checkers::Pass, false) => pending(format!("health check {id} still counts {url} as healthy")),
         (Checkers::Refused, true) => pending(format!("the agents answer 503 at {url}, and traffic goes there")),
         (Checkers::Fail(why), _) => pending(format!(
-            "Route 53 gets no answer of an agent from {url}: {why}. Open the port for its health checkers, and set `[traffic] \
+            "Route 53 gets no answer from an agent from {url}: {why}. Open the port for its health checkers, and set `[traffic] \
              listen` of the agents"
         )),
     }

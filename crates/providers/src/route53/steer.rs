@@ -146,7 +146,7 @@ fn set_up(
             Some(reason) => {
                 Err(Observation::Blocked { reason: format!("{reason}: `meshctl traffic setup` creates them") })
             }
-            None => Ok("its failover sets are there"),
+            None => Ok("its failover sets exist"),
         },
         // The control plane answered with an error, so it is unknown whether the name was ever set up.
         Some(Err(error @ (ReadError::Denied(_) | ReadError::NotFound(_)))) => Err(error.into()),

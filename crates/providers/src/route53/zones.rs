@@ -77,7 +77,7 @@ impl Remark {
                 format!(
                     "is in zone {own}, and resolvers do not show what is in that zone: it is new, or they ask another zone"
                 ),
-                format!("ask again in 15 minutes, and if it is still so, {COMPARE}"),
+                format!("ask again in 15 minutes, and if nothing has changed, {COMPARE}"),
             ),
             Self::AlsoIn { zone, .. } => (
                 match zone.private {

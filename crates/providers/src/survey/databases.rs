@@ -117,7 +117,7 @@ fn status(subject: &str, found: &Instance) -> Finding {
             Finding::warning(subject, text, "wait until it is available: aws rds wait db-instance-available")
         }
         DbStatus::Stuck => {
-            Finding::problem(subject, text, "bring it back to `available` first: a failover needs it so")
+            Finding::problem(subject, text, "bring it back to `available` first: a failover needs that state")
         }
     }
 }
@@ -133,7 +133,7 @@ fn in_cluster(subject: &str, found: &Instance) -> Option<Finding> {
 fn writer(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(source) = &found.source {
-        let text = format!("serves by the mesh's word, and is a replica of {source}");
+        let text = format!("is active according to the mesh, but is a replica of {source}");
         findings.push(Finding::problem(subject, text, "name the region that serves as `primary` in the manifest"));
     }
     findings.push(if found.backup_retention_days == 0 {
@@ -170,7 +170,7 @@ fn replica(
     };
     let make = if was_left { protect() } else { create() };
     let Some(from) = &found.source else {
-        let text = format!("is no replica (it was promoted already, or never was one of {wanted})");
+        let text = format!("is not a replica (it was promoted already, or never was one of {wanted})");
         return Finding::problem(subject, text, make);
     };
     if found.source_id().as_ref() != Some(&wanted) {
@@ -181,7 +181,7 @@ fn replica(
             let why = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
             let text = format!("replication is in the state `{}`{why}", broken.status);
             let mend =
-                format!("while {region} is down this is expected; else mend the replication, or make a new replica");
+                format!("while {region} is down this is expected; otherwise fix the replication, or make a new replica");
             Finding::problem(subject, text, mend)
         }
         None => Finding::ok(subject, format!("replicates from {} of {region}", source.instance)),
@@ -197,7 +197,7 @@ fn groups(subject: &str, found: &Instance, expected: &Expected<'_>) -> Finding {
         let text = format!("has the closed security group {closed}: nobody can reach it");
         if let (Some((serves, _)), None) = (expected.source, &found.source) {
             let mend = format!(
-                "leave it closed: {serves} serves, and opened it would accept writes, too. `meshctl protect` makes a new replica in its place"
+                "leave it closed: {serves} serves, and if opened it would accept writes, too. `meshctl protect` makes a new replica in its place"
             );
             return Finding::warning(subject, text, mend);
         }
@@ -216,7 +216,7 @@ fn groups(subject: &str, found: &Instance, expected: &Expected<'_>) -> Finding {
     let present = listed(&mut present.into_iter());
     let text = format!("has the security groups {present}, and the manifest says {}", listed(&mut open.iter()));
     let mend = format!(
-        "write `security-groups: [{present}]` for {} if those are right: un-fence restores exactly what stands there",
+        "write `security-groups: [{present}]` for {} if those are right: un-fence restores exactly these groups",
         expected.region
     );
     Finding::problem(subject, text, mend)
@@ -228,8 +228,8 @@ fn lag(subject: &str, read: Result<Vec<LagPoint>, ReadError>, rpo: Duration) -> 
         Ok(points) => match points.last() {
             None => Finding::warning(
                 subject,
-                "CloudWatch has no ReplicaLag of the last ten minutes",
-                "a new replica has none for some minutes; else see whether it replicates",
+                "CloudWatch has no ReplicaLag for the last ten minutes",
+                "a new replica has none for some minutes; otherwise check whether it replicates",
             ),
             Some(point) if point.lag > rpo => Finding::warning(
                 subject,

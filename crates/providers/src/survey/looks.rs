@@ -26,7 +26,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
         ResourceKind::Postgresql { instances } => match instances.get(region) {
             // A manifest may name any host and any file of credentials.
             Some(instance) if !examination.probe => {
-                let text = "was not asked: agents connect to what was applied, or to what an admin drafts";
+                let text = "was not checked: agents connect only to servers in an applied manifest, or in an admin's draft";
                 let subject = format!("{region} postgresql {}", instance.address());
                 vec![Finding::warning(subject, text, "apply the manifest, or ask as an admin")]
             }
@@ -66,14 +66,14 @@ pub(super) async fn stage(scene: &Scene<'_>, examination: &Examination, subject:
         false => Action::ApiGatewayOpen { api, stage, open: of.open },
     };
     let Some(job) = job(scene, examination, action) else {
-        return Finding::unknown(subject, "the look could not be made", "report this with the manifest");
+        return Finding::unknown(subject, "the check could not be made", "report this with the manifest");
     };
     match (scene.provider.observe(&job, None).await, serves) {
         (Observation::Ready { .. }, true) => Finding::ok(subject, "lets requests through, and can be closed"),
         (Observation::Satisfied { .. }, true) => Finding::warning(
             subject,
             "lets nothing through, in the region that serves",
-            "if that is not meant, set its limits: aws apigatewayv2 update-stage --default-route-settings",
+            "if that is not intended, set its limits: aws apigatewayv2 update-stage --default-route-settings",
         ),
         (Observation::Ready { .. }, false) => Finding::ok(subject, "is closed, and can be opened"),
         (Observation::Satisfied { .. }, false) => Finding::ok(subject, "lets requests through already"),
@@ -107,11 +107,11 @@ async fn one(
     action: Action,
 ) -> (Vec<Finding>, Option<String>) {
     let Some(job) = job(scene, examination, action) else {
-        return (vec![Finding::unknown(subject, "the look could not be made", "report this with the manifest")], None);
+        return (vec![Finding::unknown(subject, "the check could not be made", "report this with the manifest")], None);
     };
     let (finding, evidence) = judge(subject.clone(), scene.provider.observe(&job, None).await);
     let is_unread = finding.level == Level::Unknown && job.action.is_postgres();
-    let mend = "see that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
+    let mend = "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
     let finding = if is_unread { Finding { mend, ..finding } } else { finding };
     let beside = evidence.iter().flat_map(|evidence| warnings(&subject, evidence));
     (std::iter::once(finding).chain(beside).collect(), evidence)
@@ -129,10 +129,10 @@ pub(super) fn judge(subject: String, observation: Observation) -> (Finding, Opti
             Finding::problem(subject, text, mend)
         }
         Observation::Superseded { found } => {
-            Finding::problem(subject, format!("a newer change is there: {found}"), "find out who made it")
+            Finding::problem(subject, format!("a newer change was found: {found}"), "find out who made it")
         }
         Observation::Ambiguous { reason } | Observation::Unreadable { reason } => {
-            Finding::unknown(subject, reason, "look whether AWS is well in this region, then ask again")
+            Finding::unknown(subject, reason, "check whether AWS is healthy in this region, then ask again")
         }
     };
     (finding, None)

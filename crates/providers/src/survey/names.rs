@@ -190,7 +190,7 @@ fn normal(sets: &[RecordSet]) -> BTreeSet<RecordSet> {
 
 fn present(subject: &str, traffic: &TrafficRecord, active: &RegionId, service: &str, listing: &Listing) -> Finding {
     if let Some(foreign) = listing.foreign.first() {
-        let text = format!("has a record set that a manifest cannot say: {foreign}");
+        let text = format!("has a record set that a manifest cannot express: {foreign}");
         return Finding::problem(subject, text, "use simple, weighted or failover routing for this name");
     }
     let found = normal(&listing.sets);
@@ -266,7 +266,7 @@ fn declared(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Finding
     match &set.data {
         RecordData::Values { ttl_seconds, .. } if *ttl_seconds > TTL_MAX_S => {
             let text =
-                format!("for {region} may be kept for {ttl_seconds} s: clients go to the old region for so long");
+                format!("for {region} may be kept for {ttl_seconds} s: clients go to the old region for up to that time");
             Some(Finding::warning(subject, text, format!("write `ttl: {TTL_MAX_S}s` for {region}")))
         }
         RecordData::Values { .. } => None,

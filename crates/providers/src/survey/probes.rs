@@ -12,7 +12,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
     let checks = &examination.manifest.checks;
     if !examination.probe {
         let unasked = || {
-            let text = "its endpoints were not asked: agents ask what was applied, or what one who may apply it drafts";
+            let text = "its endpoints were not checked: agents probe only an applied manifest, or the draft of a person who may apply it";
             Finding::warning(format!("{} checks", scene.region), text, "apply the manifest, or ask as an admin")
         };
         return if checks.is_empty() { Vec::new() } else { vec![unasked()] };
@@ -48,7 +48,7 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
             // The reason ends with a remedy, if one is known.
             let (reason, mend) = reason.rsplit_once("; ").unwrap_or((
                 reason.as_str(),
-                "see that the agent can ask: its resolvers, its role, the files that the manifest names",
+                "check that the agent can run the probe: its resolvers, its role, the files that the manifest names",
             ));
             Finding::unknown(subject, format!("{place}: {reason}"), mend)
         }

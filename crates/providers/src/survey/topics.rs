@@ -26,7 +26,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
 
 fn of_kind(subject: &str, arn: &str) -> Finding {
     if arn.ends_with(".fifo") {
-        return Finding::ok(subject, "is there, and takes each notice once");
+        return Finding::ok(subject, "exists, and accepts each notice once");
     }
     Finding::warning(
         subject,

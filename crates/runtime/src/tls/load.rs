@@ -99,14 +99,14 @@ fn certified_key(
 ) -> Result<Arc<CertifiedKey>, TlsError> {
     let bad_key = |reason: String| file_error("key", &files.key, &reason);
     let load = |pem: &[u8]| -> Result<CertifiedKey, String> {
-        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|err| format!("is no PEM private key: {err}"))?;
+        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|err| format!("is not a PEM private key: {err}"))?;
         CertifiedKey::from_der(chain.to_vec(), key, provider).map_err(|err| err.to_string())
     };
     if let Some(pending) = contents.next_key.as_deref().and_then(|pem| load(pem).ok()) {
         return Ok(Arc::new(pending));
     }
     let key = PrivateKeyDer::from_pem_slice(&contents.key);
-    let key = key.map_err(|err| bad_key(format!("is no PEM private key: {err}")))?;
+    let key = key.map_err(|err| bad_key(format!("is not a PEM private key: {err}")))?;
     match CertifiedKey::from_der(chain.to_vec(), key, provider) {
         Ok(certified) => Ok(Arc::new(certified)),
         Err(rustls::Error::InconsistentKeys(_)) => {

@@ -128,9 +128,9 @@ async fn a_manifest_with_the_runbook_s_wrong_alias_zone_is_found_before_it_is_ap
     let report = rig.ctl(&["--json", "doctor", "-f", &file]).await.expect(1).json();
     holds(&of_level(&report, "problem"), &["write `zone-id: Z1H1FL5HABSF5` for the alias of us-west-2"]);
     holds(&of_level(&report, "warning"), &["differs from version 1"]);
-    // An operator's draft is examined, and its endpoints are not asked.
+    // An operator's draft is examined, and its endpoints are not checked.
     let report = rig.ctl_as("operator", &["--json", "doctor", "-f", &file]).await.expect(1).json();
-    holds(&of_level(&report, "warning"), &["checks", "its endpoints were not asked"]);
+    holds(&of_level(&report, "warning"), &["checks", "its endpoints were not checked"]);
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn agents_connect_to_the_databases_of_a_draft_only_for_who_may_apply_it() 
     let connected = || listener.accept().is_ok();
 
     let report = rig.ctl_as("operator", &["--json", "doctor", "-f", &file]).await.json();
-    holds(&of_level(&report, "warning"), &["us-east-1 postgresql 127.0.0.1", "was not asked"]);
+    holds(&of_level(&report, "warning"), &["us-east-1 postgresql 127.0.0.1", "was not checked"]);
     assert!(!connected(), "an agent connected to a host that an operator's draft names");
     rig.ctl(&["--json", "doctor", "-f", &file]).await;
     assert!(connected(), "an admin's draft is looked at in full");

@@ -33,14 +33,14 @@ impl Reply {
     }
 
     fn text(&self) -> Result<&str, String> {
-        std::str::from_utf8(&self.body).map_err(|error| format!("the answer is no text: {error}"))
+        std::str::from_utf8(&self.body).map_err(|error| format!("the answer is not text: {error}"))
     }
 
     fn json(&self) -> Result<Value, String> {
         if self.body.is_empty() {
             return Ok(Value::Object(Map::new()));
         }
-        serde_json::from_slice(&self.body).map_err(|error| format!("the answer is no JSON: {error}"))
+        serde_json::from_slice(&self.body).map_err(|error| format!("the answer is not JSON: {error}"))
     }
 }
 
@@ -82,7 +82,7 @@ fn rest(service: &Service, operation: &Operation, reply: &Reply) -> Result<Value
         (None, output) => match from_json(service, output.map_or(Kind::Any, Kind::Structure), reply.json()?) {
             Value::Object(found) => found,
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-                return Err("the answer is no object".to_owned());
+                return Err("the answer is not an object".to_owned());
             }
         },
     };

@@ -88,7 +88,7 @@ fn complete(
         Value::Null => Map::new(),
         Value::Object(given) => given.clone(),
         Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-            return Err("the input is no object".to_owned());
+            return Err("the input is not an object".to_owned());
         }
     };
     given.retain(|_, value| !value.is_null());
@@ -145,9 +145,9 @@ fn json(service: &Service, kind: Kind, value: &Value) -> Result<Value, String> {
             let each = entries.iter().map(|(key, value)| Ok((key.clone(), json(service, Kind::read(of), value)?)));
             each.collect::<Result<_, String>>().map(Value::Object)
         }
-        (Kind::Structure(_) | Kind::Map { .. }, _) => Err(format!("{value} is no object")),
-        (Kind::List { .. }, _) => Err(format!("{value} is no list")),
-        (Kind::Seconds, _) => time::read(value).map(time::seconds).ok_or_else(|| format!("{value} is no time")),
+        (Kind::Structure(_) | Kind::Map { .. }, _) => Err(format!("{value} is not an object")),
+        (Kind::List { .. }, _) => Err(format!("{value} is not a list")),
+        (Kind::Seconds, _) => time::read(value).map(time::seconds).ok_or_else(|| format!("{value} is not a time")),
         (Kind::Iso8601 | Kind::Rfc822, _) => text(kind, value).map(Value::String),
         (Kind::Text | Kind::Integer | Kind::Number | Kind::Boolean | Kind::Blob | Kind::Any | Kind::Token, _) => {
             Ok(value.clone())
@@ -174,11 +174,11 @@ fn text(kind: Kind, value: &Value) -> Result<String, String> {
             return match value {
                 Value::String(text) => Ok(text.clone()),
                 Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
-                Value::Null | Value::Array(_) | Value::Object(_) => Err(format!("{value} stands where a text belongs")),
+                Value::Null | Value::Array(_) | Value::Object(_) => Err(format!("expected text, found {value}")),
             };
         }
     };
-    let time = time::read(value).ok_or_else(|| format!("{value} is no time"))?;
+    let time = time::read(value).ok_or_else(|| format!("{value} is not a time"))?;
     time.fmt(format).map_err(|error| format!("{value}: {error}"))
 }
 
@@ -210,7 +210,7 @@ fn rest(service: &Service, operation: &Operation, input: &Map<String, Value>) ->
     let kind = match (payload, service.protocol) {
         (Some((Member { kind: Kind::Blob, .. }, value)), _) => {
             let bytes = STANDARD.decode(value.as_str().unwrap_or_default());
-            request.body = bytes.map_err(|error| format!("the body is no base64: {error}"))?;
+            request.body = bytes.map_err(|error| format!("the body is not base64: {error}"))?;
             "application/octet-stream"
         }
         (Some((Member { kind: Kind::Text, .. }, value)), _) => {

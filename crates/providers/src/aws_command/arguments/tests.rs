@@ -86,9 +86,9 @@ fn an_answer_that_is_a_file_wants_a_name_for_it() {
 #[test]
 fn wrong_values_are_refused_with_their_option() {
     for (line, says) in [
-        ("ecs update-service --service s --desired-count two", "--desired-count: two is no whole number"),
+        ("ecs update-service --service s --desired-count two", "--desired-count: two is not a whole number"),
         ("eks update-nodegroup-config --cluster-name c --nodegroup-name n --scaling-config min=1", "unknown key min"),
-        ("dynamodb get-item --table-name t --key '{x}'", "--key: this is no JSON"),
+        ("dynamodb get-item --table-name t --key '{x}'", "--key: this is not JSON"),
         (r#"ecs update-service --service s --deployment-configuration '{"x":1}'"#, "there is no member x"),
         ("ecs update-service --service", "--service: expected a value"),
         ("ecs list-clusters extra", "unknown argument extra"),

@@ -32,7 +32,7 @@ pub(super) fn observe(found: &Table, table: &str, here: &RegionId, from: &Region
                 found.replicas.keys().map(String::as_str).filter(|region| *region != here.as_str()).collect();
             let others = if others.is_empty() { "no other region".to_owned() } else { others.join(", ") };
             return blocked(format!(
-                "table {table} here is no replica of the one in {from}, it replicates with {others}: what was written there \
+                "table {table} here is not a replica of the one in {from}, it replicates with {others}: what was written there \
                  is not here"
             ));
         }

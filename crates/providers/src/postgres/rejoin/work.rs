@@ -42,7 +42,7 @@ impl Rebuild {
         let how = match rewind {
             Ok(()) => "pg_rewind",
             Err(refused) => {
-                tracing::warn!(reason = refused, "pg_rewind refused, so the data directory is made anew");
+                tracing::warn!(reason = refused, "pg_rewind refused, so the data directory is rebuilt from a base backup");
                 self.base_backup(&directory).await.map_err(|error| format!("{refused}; then {error}"))?;
                 "base backup"
             }
@@ -68,7 +68,7 @@ impl Rebuild {
     async fn base_backup(&self, directory: &str) -> Result<(), String> {
         let aside = PathBuf::from(format!("{directory}.before-rejoin"));
         if tokio::fs::try_exists(&aside).await.unwrap_or(true) {
-            return Err(format!("{} is there from an earlier time: look at it and remove it", aside.display()));
+            return Err(format!("{} is left from an earlier attempt: inspect it and remove it", aside.display()));
         }
         let moved = |error| format!("{directory} could not be moved aside: {error}");
         tokio::fs::rename(&self.directory, &aside).await.map_err(moved)?;

@@ -80,29 +80,29 @@ pub(super) async fn look(
 }
 
 fn judge(subject: &str, check: &str, is_active: bool, reports: &[String]) -> Finding {
-    let open = "open the agents' port for Route 53's health checkers (docs/operations.md), and see that the agents run";
+    let open = "open the agents' port for Route 53's health checkers (docs/operations.md), and check that the agents run";
     match (checkers(reports), is_active) {
         (Checkers::Pass, true) => Finding::ok(subject, format!("{check} passes: traffic goes there")),
         (Checkers::Refused, false) => Finding::ok(subject, format!("{check} gets 503: traffic goes elsewhere")),
         (Checkers::Silent, _) => {
-            Finding::unknown(subject, format!("{check} has asked nobody yet"), "ask again in a minute")
+            Finding::unknown(subject, format!("{check} has sent no request yet"), "ask again in a minute")
         }
         (Checkers::Pass, false) => Finding::problem(
             subject,
             format!("{check} passes, and the service is active elsewhere"),
-            "ask again in a minute; if it is still so, an agent there does not hear the leader: meshctl doctor",
+            "ask again in a minute; if nothing has changed, an agent there does not hear the leader: meshctl doctor",
         ),
         (Checkers::Refused, true) => Finding::problem(
             subject,
             format!("{check} gets 503, and the service is active there"),
-            "ask again in a minute; if it is still so, see why the region has no lease: meshctl status",
+            "ask again in a minute; if nothing has changed, see why the region has no lease: meshctl status",
         ),
         (Checkers::Fail(why), true) => {
-            Finding::problem(subject, format!("{check} gets no answer of an agent: {why}"), open)
+            Finding::problem(subject, format!("{check} gets no answer from an agent: {why}"), open)
         }
         (Checkers::Fail(why), false) => Finding::problem(
             subject,
-            format!("{check} gets no answer of an agent, so the name could not move there: {why}"),
+            format!("{check} gets no answer from an agent, so the name could not move there: {why}"),
             open,
         ),
     }

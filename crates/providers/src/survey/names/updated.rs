@@ -21,7 +21,7 @@ pub(super) async fn look(scene: &Scene<'_>, traffic: &TrafficRecord, examination
             return vec![Finding::problem(subject, text, mend)];
         }
         Ok(Err(Fault::Silent(reason))) => {
-            let mend = "see that the server runs, and open its TCP port 53 for the agents";
+            let mend = "check that the server runs, and open its TCP port 53 for the agents";
             return vec![Finding::unknown(subject, reason, mend)];
         }
         Err(finding) => return vec![finding],

@@ -176,7 +176,7 @@ async fn a_metric_is_compared_where_it_is_published() {
     failed(ask(metric("Latency", None, None), WEST).await, "0.8 is above 0.5, as in 2 periods in a row");
     passed(ask(MetricQuestion { datapoints: 3, ..metric("Latency", None, None) }, WEST).await);
     failed(ask(metric("Latency", None, Some(WEST)), EAST).await, "above 0.5");
-    unknown(ask(metric("Latency", None, None), EAST).await, "nothing was published lately");
+    unknown(ask(metric("Latency", None, None), EAST).await, "nothing was published recently");
     passed(ask(metric("Errors", Some("Requests"), None), WEST).await);
     failed(ask(metric("Errors", None, None), WEST).await, "90 is above");
     let missing = MetricQuestion { missing: Missing::Passing, ..metric("Gone", None, None) };

@@ -117,5 +117,5 @@ async fn a_former_writer_with_old_data_is_no_target() {
     }));
     let outcome = carry_out(&rig.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false });
-    assert!(outcome.detail.contains("was the writer before"), "{}", outcome.detail);
+    assert!(outcome.detail.contains("a former writer"), "{}", outcome.detail);
 }

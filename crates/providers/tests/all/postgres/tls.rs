@@ -41,5 +41,5 @@ async fn a_certificate_of_the_named_authority_is_accepted_and_no_other() {
     let refused = rig.providers.postgres_look(&with("other.pem"), Duration::from_secs(5)).await;
     assert!(refused.is_err(), "{refused:?}");
     let missing = rig.providers.postgres_look(&with("../mine.pem"), Duration::from_secs(5)).await;
-    assert!(missing.expect_err("no path").to_string().contains("no file name"));
+    assert!(missing.expect_err("no path").to_string().contains("not a file name"));
 }

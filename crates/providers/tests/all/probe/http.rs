@@ -84,7 +84,7 @@ async fn who_asks_too_often_learns_nothing_about_the_target() {
 #[tokio::test]
 async fn a_question_that_cannot_be_asked_is_no_failure_of_anybody() {
     for url in ["not a url", "ftp://127.0.0.1/", "http://"] {
-        unknown(asked(url.to_owned()).await, "is no URL");
+        unknown(asked(url.to_owned()).await, "is not a URL");
     }
 }
 

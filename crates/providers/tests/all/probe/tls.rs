@@ -167,7 +167,7 @@ async fn an_authority_that_the_agent_does_not_have_is_its_own_trouble() {
     std::fs::write(dir.path().join("empty.pem"), "").expect("written");
     unknown(asked(dir.path(), &server, "localhost", Some("gone.pem")).await, "gone.pem");
     unknown(asked(dir.path(), &server, "localhost", Some("empty.pem")).await, "holds no certificate");
-    unknown(asked(dir.path(), &server, "localhost", Some("../empty.pem")).await, "is no file name");
+    unknown(asked(dir.path(), &server, "localhost", Some("../empty.pem")).await, "is not a file name");
     let question = HttpQuestion { ca_file: Some("empty.pem".to_owned()), ..get("https://localhost:1/") };
     let url = format!("https://localhost:{}/", server.address.port());
     let question = HttpQuestion { url, ..question };

@@ -93,7 +93,7 @@ pub async fn a_viewer_s_draft_makes_no_agent_connect_to_its_hosts(rig: &Rig) {
     loop {
         let said = meshctl(&viewer, &["doctor", "-f", &draft]).await;
         assert_eq!(connected(), [false; 3], "{said:?}");
-        if said.stdout.contains("was not asked") && said.stdout.contains("were not asked") {
+        if said.stdout.contains("was not checked") && said.stdout.contains("were not checked") {
             break;
         }
         assert!(Instant::now() < deadline, "no agent has looked at the draft: {said:?}");

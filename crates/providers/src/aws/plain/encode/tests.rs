@@ -114,8 +114,8 @@ fn what_the_operation_does_not_take_is_refused_before_it_is_sent() {
         (json!({ "cluster": "c", "service": "s", "desired": 1 }), "UpdateService: it takes no desired"),
         (json!({ "cluster": "c" }), "UpdateService: service is missing"),
         (json!({ "service": "s", "deploymentConfiguration": { "max": 1 } }), "there is no member max"),
-        (json!({ "service": "s", "loadBalancers": "x" }), "\"x\" is no list"),
-        (json!(["s"]), "UpdateService: the input is no object"),
+        (json!({ "service": "s", "loadBalancers": "x" }), "\"x\" is not a list"),
+        (json!(["s"]), "UpdateService: the input is not an object"),
     ] {
         assert_eq!(made("ecs", "UpdateService", input).map(|_| ()), Err(reason.to_owned()));
     }
