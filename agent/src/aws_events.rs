@@ -141,7 +141,7 @@ pub struct Alone {
 }
 
 impl Alone {
-    fn of(&self, id: &str) -> Memory {
+    fn memory_of(&self, id: &str) -> Memory {
         let claimed = self.claimed.get(id).is_some_and(|at| at.elapsed() >= ABANDONED_AFTER);
         Memory { sent_by: self.sent.get(id).cloned(), claimed, is_committed: self.committed.contains_key(id) }
     }
@@ -392,7 +392,7 @@ impl Events {
     }
 
     fn memory(&self, id: &str) -> Memory {
-        self.alone().of(id)
+        self.alone().memory_of(id)
     }
 
     fn alone(&self) -> MutexGuard<'_, Alone> {

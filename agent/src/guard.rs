@@ -36,17 +36,17 @@ pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
     let every = Duration::from_millis(args.every_ms);
     let systemd = Systemd::from_environment().context("the socket of systemd")?;
     while let Err(reason) = ask(args, every).await {
-        systemd.tell(&format!("STATUS=waiting: {reason}")).context("notifying systemd")?;
+        systemd.notify(&format!("STATUS=waiting: {reason}")).context("notifying systemd")?;
         sleep(every).await;
     }
-    systemd.tell("READY=1\nWATCHDOG=1\nSTATUS=the region may write").context("notifying systemd")?;
+    systemd.notify("READY=1\nWATCHDOG=1\nSTATUS=the region may write").context("notifying systemd")?;
     loop {
         sleep(every).await;
         if let Err(reason) = ask(args, every).await {
-            systemd.tell("STOPPING=1").context("notifying systemd")?;
+            systemd.notify("STOPPING=1").context("notifying systemd")?;
             anyhow::bail!("{} may not be written here any more: {reason}", args.service);
         }
-        systemd.tell("WATCHDOG=1").context("notifying systemd")?;
+        systemd.notify("WATCHDOG=1").context("notifying systemd")?;
     }
 }
 

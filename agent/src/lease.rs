@@ -101,10 +101,10 @@ impl Leases {
     /// All services with leases, as the watchlist has them.
     pub fn watch(self: &Arc<Self>, leased: &BTreeMap<ServiceId, Leased>) {
         let mut state = self.lock();
-        for (service, told) in leased {
+        for (service, listed) in leased {
             if let Some(kept) = kept(&mut state, service) {
-                (kept.leased, kept.length) = (true, told.length);
-                kept.writers.clone_from(&told.writers);
+                (kept.leased, kept.length) = (true, listed.length);
+                kept.writers.clone_from(&listed.writers);
             }
         }
         for (_, kept) in state.iter_mut().filter(|(service, _)| !leased.contains_key(*service)) {
@@ -354,8 +354,8 @@ impl Leases {
     fn write_writers(self: &Arc<Self>, leased: &BTreeMap<ServiceId, Leased>) {
         let mut news = Vec::new();
         self.log.read(&mut |book| {
-            let changed = leased.iter().filter(|(service, told)| book.writers(service) != Some(&told.writers));
-            news = changed.map(|(service, told)| (service.clone(), told.writers.clone())).collect();
+            let changed = leased.iter().filter(|(service, listed)| book.writers(service) != Some(&listed.writers));
+            news = changed.map(|(service, listed)| (service.clone(), listed.writers.clone())).collect();
         });
         if news.is_empty() {
             return;

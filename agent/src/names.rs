@@ -72,10 +72,10 @@ impl Names {
     }
 
     /// What a leader reports. `None`: nothing has changed since it last did.
-    pub fn hear(&self, told: Option<v1::ServedNames>) -> Result<(), String> {
-        if let Some(told) = told {
+    pub fn hear(&self, reported: Option<v1::ServedNames>) -> Result<(), String> {
+        if let Some(reported) = reported {
             let mut table = Table::clone(&self.table.borrow());
-            table.take(read(told)?)?;
+            table.take(read(reported)?)?;
             self.table.send_if_modified(|known| {
                 let is_new = !known.is_whole() || known.served() != table.served();
                 if is_new {
@@ -108,9 +108,9 @@ impl Names {
     }
 }
 
-fn read(told: v1::ServedNames) -> Result<Vec<Served>, String> {
+fn read(reported: v1::ServedNames) -> Result<Vec<Served>, String> {
     let mut writers = BTreeMap::new();
-    for v1::NameWriter { record, service, region } in told.writers {
+    for v1::NameWriter { record, service, region } in reported.writers {
         let service = ServiceId::new(service).map_err(|error| format!("{record}: {error}"))?;
         let region = RegionId::new(region).map_err(|error| format!("{record}: {error}"))?;
         writers.insert(record, Writer { service, region });
@@ -121,21 +121,21 @@ fn read(told: v1::ServedNames) -> Result<Vec<Served>, String> {
         let writer = writers.remove(&name.record);
         Ok(Served { zone: name.zone, record: name.record, sets, writer })
     };
-    told.names.into_iter().map(name).collect()
+    reported.names.into_iter().map(name).collect()
 }
 
 fn write<'a>(served: impl IntoIterator<Item = &'a Served>) -> v1::ServedNames {
-    let mut told = v1::ServedNames::default();
+    let mut reported = v1::ServedNames::default();
     for Served { zone, record, sets, writer } in served {
         let sets = sets.iter().map(Into::into).collect();
-        told.names.push(v1::DnsName { zone: zone.clone(), record: record.clone(), sets });
-        told.writers.extend(writer.as_ref().map(|Writer { service, region }| v1::NameWriter {
+        reported.names.push(v1::DnsName { zone: zone.clone(), record: record.clone(), sets });
+        reported.writers.extend(writer.as_ref().map(|Writer { service, region }| v1::NameWriter {
             record: record.clone(),
             service: service.to_string(),
             region: region.to_string(),
         }));
     }
-    told
+    reported
 }
 
 /// One port for both transports.

@@ -218,7 +218,7 @@ impl Ways<'_> {
         let beginning = AtomicBool::new(false);
         let direct = async {
             loop {
-                back::until_mended(&leader.address, &self.link.identities, self.patience).await;
+                back::until_reachable(&leader.address, &self.link.identities, self.patience).await;
                 beginning.store(true, Ordering::Relaxed);
                 if let Ok(direct) =
                     stream::begin(self.link, leader, self.seeker, &self.terms, stream::ANSWER_WITHIN).await

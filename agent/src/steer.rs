@@ -37,11 +37,11 @@ impl Steering {
     }
 
     /// All that a leader reports, in answer to a ping that left at `sent`. It replaces what was reported before.
-    pub fn hear(&self, told: Vec<v1::Steered>, sent: Stamp) -> Result<(), String> {
+    pub fn hear(&self, reported: Vec<v1::Steered>, sent: Stamp) -> Result<(), String> {
         let wrong = |error: mesh_core::ids::NameError| format!("invalid steered service: {error}");
         let mut news = BTreeMap::new();
         let mut heard = self.lock();
-        for one in told.into_iter().take(SERVICES_MAX) {
+        for one in reported.into_iter().take(SERVICES_MAX) {
             let service = ServiceId::new(one.service).map_err(wrong)?;
             if one.to.is_empty() {
                 // The writing region is unknown, so keep the previous answer.

@@ -65,7 +65,7 @@ fn foresee(node: &Node, service: &ServiceId, command: &Command) -> Vec<Command> 
     // Read the flights before the state: a command that leaves its flight in between then appears in the state.
     let flying = node.sessions.ahead.flying(service);
     // Commands that depend on how long this node has led are not predicted.
-    let view = view::of(node, node.now()).connected;
+    let view = view::build(node, node.now()).connected;
     let (calls, now) = (&node.sessions.ahead.calls, Instant::now());
     node.replica.with_fleet(|fleet| {
         calls.note(fleet, now);
@@ -76,6 +76,6 @@ fn foresee(node: &Node, service: &ServiceId, command: &Command) -> Vec<Command> 
 impl Drop for Flight<'_> {
     fn drop(&mut self) {
         self.node.sessions.ahead.end(self.number);
-        self.node.sessions.tell();
+        self.node.sessions.wake_driver();
     }
 }

@@ -145,7 +145,7 @@ fn round(
     lost: &mut Lost,
 ) -> Duration {
     let held = node.sessions.ahead.held();
-    let view = view::of(node, led_since);
+    let view = view::build(node, led_since);
     let stalls = node.sessions.stalls(view.all.now);
     let (commands, stalled, notices, wakeup) = node.replica.with_fleet(|fleet| {
         let now = Instant::now();

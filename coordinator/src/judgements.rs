@@ -43,7 +43,7 @@ impl Judgements {
         self.lock().led_since
     }
 
-    pub fn of(&self, service: &ServiceId) -> Option<Arc<Judgement>> {
+    pub fn for_service(&self, service: &ServiceId) -> Option<Arc<Judgement>> {
         self.lock().of.get(service).cloned()
     }
 

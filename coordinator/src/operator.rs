@@ -47,7 +47,7 @@ type StreamOf<T> = Pin<Box<dyn futures::Stream<Item = Result<T, Status>> + Send>
 /// Answers here when this node leads, and has the leader answer otherwise.
 macro_rules! at_leader {
     ($self:ident, $request:ident, $method:ident, $handler:path) => {{
-        let asked = Asked::of($request)?;
+        let asked = Asked::from_request($request)?;
         match route::route(&$self.node, asked.passed_on).await? {
             Route::Here => $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new),
             Route::There(mut leader) => leader.$method(pass_on(&asked.caller, asked.body)).await,
@@ -58,7 +58,7 @@ macro_rules! at_leader {
 /// Like `at_leader`, for a handler that reads nothing and only commits: the commit itself proves who leads.
 macro_rules! commit_at_leader {
     ($self:ident, $request:ident, $method:ident, $handler:path) => {{
-        let asked = Asked::of($request)?;
+        let asked = Asked::from_request($request)?;
         if $self.node.leads() {
             return $handler(&$self.node, &asked.caller, asked.body).await.map(Response::new);
         }
@@ -100,7 +100,7 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::CheckPlanRequest>,
     ) -> Result<Response<v1::CheckPlanResponse>, Status> {
-        let asked = Asked::of(request)?;
+        let asked = Asked::from_request(request)?;
         match route::route(&self.node, asked.passed_on).await? {
             Route::Here => check::check_plan(&self.node, &asked.caller, asked.body).await.map(Response::new),
             Route::There(mut leader) => {
@@ -110,7 +110,7 @@ impl v1::operator_server::Operator for OperatorService {
     }
 
     async fn survey(&self, request: Request<v1::SurveyRequest>) -> Result<Response<v1::SurveyResponse>, Status> {
-        let asked = Asked::of(request)?;
+        let asked = Asked::from_request(request)?;
         match route::route(&self.node, asked.passed_on).await? {
             Route::Here => survey::survey(&self.node, &asked.caller, asked.body).await.map(Response::new),
             Route::There(mut leader) => {
@@ -149,7 +149,7 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::GetRunRequest>,
     ) -> Result<Response<StreamOf<v1::GetRunResponse>>, Status> {
-        watch::watch_run(&self.node, Asked::of(request)?).await
+        watch::watch_run(&self.node, Asked::from_request(request)?).await
     }
 
     async fn approve(&self, request: Request<v1::ApproveRequest>) -> Result<Response<v1::ApproveResponse>, Status> {
@@ -157,7 +157,7 @@ impl v1::operator_server::Operator for OperatorService {
     }
 
     async fn set_armed(&self, request: Request<v1::SetArmedRequest>) -> Result<Response<v1::SetArmedResponse>, Status> {
-        let asked = Asked::of(request)?;
+        let asked = Asked::from_request(request)?;
         match route::route(&self.node, asked.passed_on).await? {
             Route::Here => writes::set_armed(&self.node, &asked.caller, asked.body).await.map(Response::new),
             Route::There(mut leader) => {
@@ -216,7 +216,7 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::ExportAuditRequest>,
     ) -> Result<Response<StreamOf<v1::AuditRecord>>, Status> {
-        audit::export_audit(&self.node, Asked::of(request)?).await
+        audit::export_audit(&self.node, Asked::from_request(request)?).await
     }
 
     async fn erase_audit(
@@ -244,12 +244,12 @@ impl v1::operator_server::Operator for OperatorService {
         &self,
         request: Request<v1::FoundMeshRequest>,
     ) -> Result<Response<v1::FoundMeshResponse>, Status> {
-        let asked = Asked::of(request)?;
+        let asked = Asked::from_request(request)?;
         membership::found_mesh(&self.node, &asked.caller).await.map(Response::new)
     }
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<StreamOf<v1::BackupChunk>>, Status> {
-        backup::backup(&self.node, Asked::of(request)?).await
+        backup::backup(&self.node, Asked::from_request(request)?).await
     }
 
     async fn why(&self, request: Request<v1::WhyRequest>) -> Result<Response<v1::WhyResponse>, Status> {
@@ -320,7 +320,7 @@ impl v1::operator_server::Operator for OperatorService {
         request: Request<v1::MakeWebLinkRequest>,
     ) -> Result<Response<v1::MakeWebLinkResponse>, Status> {
         let acts = request.metadata().contains_key(LINK_ACTS);
-        let asked = Asked::of(request)?;
+        let asked = Asked::from_request(request)?;
         // A link that a coordinator got in a person's name would still work after that coordinator was denied.
         self.node.sign_ins.make_link(asked.caller, acts && !asked.passed_on).map(Response::new)
     }

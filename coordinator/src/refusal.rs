@@ -13,7 +13,7 @@ use crate::node::Node;
 /// Metadata of a refusal for lack of approvals. It holds the subject that has to be signed.
 pub const NEEDS_APPROVAL: &str = "mesh-needs-approval";
 
-pub fn of(refusal: &Refusal) -> Status {
+pub fn to_status(refusal: &Refusal) -> Status {
     let code = match refusal.code {
         RefusalCode::Invalid => Code::InvalidArgument,
         RefusalCode::NotFound => Code::NotFound,
@@ -23,7 +23,7 @@ pub fn of(refusal: &Refusal) -> Status {
     Status::new(code, refusal.message.clone())
 }
 
-pub fn of_consensus(error: &ConsensusError) -> Status {
+pub fn from_consensus(error: &ConsensusError) -> Status {
     match error {
         ConsensusError::NotLeader { .. } => Status::unavailable(
             "the leader has changed, and it is unknown whether the request was carried out: try again",
@@ -37,9 +37,9 @@ pub fn of_consensus(error: &ConsensusError) -> Status {
 pub async fn commit(node: &Node, command: Command) -> Result<Reply, Status> {
     let subject = subject(&command);
     match ahead::commit(node, command).instrument(info_span!("commit")).await {
-        Err(error) => Err(of_consensus(&error)),
+        Err(error) => Err(from_consensus(&error)),
         Ok(Reply::Refused(refusal)) => {
-            let mut status = of(&refusal);
+            let mut status = to_status(&refusal);
             let subject = subject.filter(|_| refusal.code == RefusalCode::NeedsApproval);
             if let Some(subject) = subject.and_then(|subject| subject.parse().ok()) {
                 status.metadata_mut().insert(NEEDS_APPROVAL, subject);

@@ -43,7 +43,7 @@ pub fn restore(config: &Config, from: &Path, lost_ago: Duration, despite_answers
         options: consensus.store,
     };
     let contents = backup::restore(&order).with_context(|| format!("restoring {}", from.display()))?;
-    print!("{}", told(config, &contents, &order));
+    print!("{}", describe_restore(config, &contents, &order));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -91,7 +91,7 @@ pub fn rescue(config: &Config, to: &Path) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn told(config: &Config, contents: &Contents, order: &Restore<'_>) -> String {
+fn describe_restore(config: &Config, contents: &Contents, order: &Restore<'_>) -> String {
     let minutes = order.now.since(contents.made_at).as_secs() / 60;
     let wait = CALL_LIFETIME.saturating_sub(order.now.since(order.lost_at)).as_secs().div_ceil(60);
     let others: Vec<String> = config

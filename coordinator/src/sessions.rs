@@ -80,7 +80,7 @@ impl Sessions {
         if let Some(older) = replaced {
             older.end("a newer session of this agent has begun");
         }
-        self.tell();
+        self.wake_driver();
         true
     }
 
@@ -99,10 +99,10 @@ impl Sessions {
             let gone = Gone { region: session.region.clone(), heard: session.heard() };
             known.gone.insert(session.agent.clone(), gone);
         }
-        self.tell();
+        self.wake_driver();
     }
 
-    pub fn of(&self, agent: &AgentId) -> Option<Arc<Session>> {
+    pub fn for_agent(&self, agent: &AgentId) -> Option<Arc<Session>> {
         self.lock().live.get(agent).cloned()
     }
 
@@ -110,7 +110,7 @@ impl Sessions {
     pub async fn after(&self, ended: &Arc<Session>) -> Arc<Session> {
         let mut changes = self.changed.subscribe();
         loop {
-            match self.of(&ended.agent) {
+            match self.for_agent(&ended.agent) {
                 Some(newer) if !Arc::ptr_eq(&newer, ended) => return newer,
                 Some(_) | None => {}
             }
@@ -190,7 +190,7 @@ impl Sessions {
     }
 
     /// Wakes the driver.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn wake_driver(&self) {
         self.changed.send_modify(|count| *count = count.wrapping_add(1));
     }
 

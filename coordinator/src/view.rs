@@ -16,14 +16,14 @@ pub struct View {
     pub connected: engine::View,
 }
 
-pub fn of(node: &Node, led_since: Timestamp) -> View {
+pub fn build(node: &Node, led_since: Timestamp) -> View {
     let now = node.now();
     let presence = node.sessions.presence();
     let (mut all, mut connected, mut active) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     node.replica.with_fleet(|fleet| {
         let ahead = fleet.live_runs().filter(|(service, run)| first_change::is_ahead(service, run));
         active.extend(ahead.filter_map(|(service, run)| {
-            let judgement = node.judgements.of(&run.plan.service)?;
+            let judgement = node.judgements.for_service(&run.plan.service)?;
             Some((run.plan.service.clone(), judgement.regions.get(&service.active)?.verdict))
         }));
         let open = open_intents(fleet);

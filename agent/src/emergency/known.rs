@@ -15,7 +15,7 @@ const FILE_NAME: &str = "watchlist";
 
 pub struct Knowledge {
     file: PathBuf,
-    told: watch::Sender<Arc<v1::Watchlist>>,
+    reported: watch::Sender<Arc<v1::Watchlist>>,
 }
 
 impl Knowledge {
@@ -31,11 +31,11 @@ impl Knowledge {
             }
             None => v1::Watchlist::default(),
         };
-        Arc::new(Self { file, told: watch::Sender::new(Arc::new(list)) })
+        Arc::new(Self { file, reported: watch::Sender::new(Arc::new(list)) })
     }
 
     pub fn take(&self, list: &v1::Watchlist) {
-        self.told.send_if_modified(|known| {
+        self.reported.send_if_modified(|known| {
             let is_new = **known != *list;
             if is_new {
                 *known = Arc::new(list.clone());
@@ -45,12 +45,12 @@ impl Knowledge {
     }
 
     pub fn list(&self) -> Arc<v1::Watchlist> {
-        Arc::clone(&self.told.borrow())
+        Arc::clone(&self.reported.borrow())
     }
 
     /// Writes each change to the disk. Without it an agent that restarts needs a leader first.
     pub async fn keep(self: Arc<Self>) {
-        let mut changes = self.told.subscribe();
+        let mut changes = self.reported.subscribe();
         while changes.changed().await.is_ok() {
             let bytes = changes.borrow_and_update().encode_to_vec();
             let file = self.file.clone();
@@ -80,16 +80,16 @@ mod tests {
     async fn what_was_reported_survives_a_restart() {
         let directory = tempfile::tempdir().expect("a directory");
         let peer = v1::PeerAgent { agent: "usw2-a".to_owned(), ..Default::default() };
-        let told = v1::Watchlist { peers: vec![peer], ..Default::default() };
+        let reported = v1::Watchlist { peers: vec![peer], ..Default::default() };
         let known = Knowledge::open(directory.path());
         let keeping = tokio::spawn(Arc::clone(&known).keep());
         while Knowledge::open(directory.path()).list().peers.is_empty() {
             // The first may come before the file is kept.
             known.take(&v1::Watchlist::default());
-            known.take(&told);
+            known.take(&reported);
             tokio::task::yield_now().await;
         }
         keeping.abort();
-        assert_eq!(*Knowledge::open(directory.path()).list(), told);
+        assert_eq!(*Knowledge::open(directory.path()).list(), reported);
     }
 }

@@ -100,15 +100,15 @@ impl Peers {
 
     /// Asks every agent whether it would take part.
     pub fn ask(&mut self) {
-        self.tell(&v1::EmergencyJoinRequest { only_asked: true, ..Default::default() });
+        self.send_to_all(&v1::EmergencyJoinRequest { only_asked: true, ..Default::default() });
     }
 
     /// Sends the order to every agent, including those that did not answer before.
     pub fn join(&mut self, granted: bool) {
-        self.tell(&v1::EmergencyJoinRequest { granted, ..Default::default() });
+        self.send_to_all(&v1::EmergencyJoinRequest { granted, ..Default::default() });
     }
 
-    fn tell(&mut self, request: &v1::EmergencyJoinRequest) {
+    fn send_to_all(&mut self, request: &v1::EmergencyJoinRequest) {
         while self.asked.try_join_next().is_some() {}
         for (agent, peer) in &self.peers {
             if self.asked.len() >= ASKED_MAX || !lock(&self.heard).out.insert((agent.clone(), None)) {

@@ -90,9 +90,9 @@ impl Table {
 
     /// Replaces all names with those that a leader reports. A name reported without records keeps its old ones, since
     /// the writing region of its service is unknown.
-    pub fn take(&mut self, told: Vec<Served>) -> Result<(), String> {
+    pub fn take(&mut self, reported: Vec<Served>) -> Result<(), String> {
         let mut names = BTreeMap::new();
-        for served in told {
+        for served in reported {
             let name = served.record.to_ascii_lowercase();
             let answers = match self.names.remove(&name) {
                 Some(known) if served.sets.is_empty() => known,

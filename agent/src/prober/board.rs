@@ -90,7 +90,7 @@ impl Board {
             let earlier = posted.lags.iter().filter(|_| after == 0);
             earlier.map(|(signal, seen)| (signal, seen)).chain([(&posted.signal, &posted.seen)])
         });
-        (news.map(|(signal, seen)| told(signal, seen, &state.isolation, now)).collect(), state.published)
+        (news.map(|(signal, seen)| encode_signal(signal, seen, &state.isolation, now)).collect(), state.published)
     }
 
     pub fn changes(&self) -> watch::Receiver<()> {
@@ -138,7 +138,7 @@ impl Posted {
     }
 }
 
-fn told(signal: &Signal, seen: &Seen, isolation: &Isolation, now: Stamp) -> v1::Signal {
+fn encode_signal(signal: &Signal, seen: &Seen, isolation: &Isolation, now: Stamp) -> v1::Signal {
     let failing = matches!(signal.reading, Reading::Failing { .. });
     v1::Signal {
         age_ms: duration_millis(seen.age(now)),

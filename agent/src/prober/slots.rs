@@ -42,7 +42,7 @@ impl Slots {
     ///
     /// `None` only if the slots were closed, which nobody does.
     pub async fn share(&self, about: &RegionId) -> Option<Share> {
-        self.of(about).acquire_owned().await.ok().map(Share)
+        self.share_of(about).acquire_owned().await.ok().map(Share)
     }
 
     /// Waits for a slot. If none is free although the caller has a share, this agent is overloaded.
@@ -51,7 +51,7 @@ impl Slots {
         Some(Slot { _share: share, _of_all: of_all })
     }
 
-    fn of(&self, region: &RegionId) -> Arc<Semaphore> {
+    fn share_of(&self, region: &RegionId) -> Arc<Semaphore> {
         let mut by_region = self.by_region.lock().unwrap_or_else(PoisonError::into_inner);
         if by_region.len() >= REGIONS_MAX && !by_region.contains_key(region) {
             return Arc::clone(&self.rest);

@@ -154,7 +154,7 @@ impl Watched {
     fn about_each_region(&self, check: &Check, here: &RegionId) -> Vec<(Subject, Question)> {
         let asked = check.regions(&self.manifest).into_iter().filter(|region| check.is_asked_from(here, region));
         let asks = asked.filter_map(|region| {
-            let question = probe::Question::of(check, &self.manifest, region, &self.active)?;
+            let question = probe::Question::from_check(check, &self.manifest, region, &self.active)?;
             Some((region, Ask::Health(Box::new(question))))
         });
         let question = |ask| Question {

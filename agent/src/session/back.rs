@@ -16,7 +16,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns when the leader at `address` has answered every question for long enough.
-pub async fn until_mended(address: &str, identities: &Arc<Identities>, patience: Patience) {
+pub async fn until_reachable(address: &str, identities: &Arc<Identities>, patience: Patience) {
     let mut answers_since = None;
     loop {
         sleep(ASK_EVERY).await;

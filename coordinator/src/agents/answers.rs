@@ -71,7 +71,7 @@ fn nudge_concerned(before: &Answers, after: &Answers, sessions: impl FnOnce() ->
 
 /// For the agents of each region: where clients go, for the services whose names follow health checks.
 fn steered(fleet: &Fleet) -> BTreeMap<RegionId, Vec<v1::Steered>> {
-    let mut told: BTreeMap<RegionId, Vec<v1::Steered>> = BTreeMap::new();
+    let mut answers: BTreeMap<RegionId, Vec<v1::Steered>> = BTreeMap::new();
     for (id, service) in fleet.services.iter().filter(|(_, service)| steer::follows_health(&service.manifest)) {
         let run = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
         let mut news = v1::Steered { service: id.to_string(), ..v1::Steered::default() };
@@ -79,10 +79,10 @@ fn steered(fleet: &Fleet) -> BTreeMap<RegionId, Vec<v1::Steered>> {
             (news.to, news.primary, news.leased) = (to.to_string(), primary.to_string(), leased);
         }
         for region in service.manifest.regions.keys() {
-            told.entry(region.clone()).or_default().push(news.clone());
+            answers.entry(region.clone()).or_default().push(news.clone());
         }
     }
-    told
+    answers
 }
 
 /// The records that agents in all regions serve for names with `steer: mesh-dns`.
@@ -91,16 +91,16 @@ fn served(fleet: &Fleet) -> v1::ServedNames {
         let run = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
         steer::served(service, run)
     });
-    let mut told = v1::ServedNames::default();
+    let mut answers = v1::ServedNames::default();
     for steer::ServedName { zone, record, sets, writer } in names {
-        told.writers.extend(writer.map(|steer::Writer { service, region }| v1::NameWriter {
+        answers.writers.extend(writer.map(|steer::Writer { service, region }| v1::NameWriter {
             record: record.clone(),
             service: service.to_string(),
             region: region.to_string(),
         }));
-        told.names.push(v1::DnsName { zone, record, sets: sets.iter().map(Into::into).collect() });
+        answers.names.push(v1::DnsName { zone, record, sets: sets.iter().map(Into::into).collect() });
     }
-    told
+    answers
 }
 
 #[cfg(test)]

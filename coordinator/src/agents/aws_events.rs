@@ -44,10 +44,10 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
         }
         return Ok(v1::AwsEventNoted { id, duplicate: false, later: true });
     }
-    let (began, view) = (Instant::now(), view::of(node, now).connected);
+    let (began, view) = (Instant::now(), view::build(node, now).connected);
     let command =
         node.replica.with_fleet(|fleet| report_of_aws_event(fleet, &view, region, (id.clone(), facts), sent_by));
-    let reply = node.replica.propose(command).await.map_err(|error| refusal::of_consensus(&error))?;
+    let reply = node.replica.propose(command).await.map_err(|error| refusal::from_consensus(&error))?;
     let duplicate = match reply {
         Reply::Refused(refused) if refused.code == RefusalCode::Precondition => {
             return Ok(v1::AwsEventNoted { id, duplicate: false, later: true });

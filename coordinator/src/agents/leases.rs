@@ -34,7 +34,7 @@ fn term(node: &Node) -> Option<u64> {
 pub fn news<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Vec<v1::LeaseNews>> {
     let agents: Vec<&AgentId> = agents.collect();
     let silence = node.timing.agent_silence;
-    let told = term(node).and_then(|term| {
+    let updates = term(node).and_then(|term| {
         node.sessions.leases.with(term, |ledger, now| {
             node.replica.with_fleet(|fleet| {
                 // Filter once for all agents, because most services of a large mesh have no leases.
@@ -44,7 +44,7 @@ pub fn news<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<V
             })
         })
     });
-    told.unwrap_or_else(|| agents.iter().map(|_| Vec::new()).collect())
+    updates.unwrap_or_else(|| agents.iter().map(|_| Vec::new()).collect())
 }
 
 fn of_agent(
@@ -97,13 +97,13 @@ pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>)
         changed
     });
     if changed == Some(true) {
-        node.sessions.tell();
+        node.sessions.wake_driver();
     }
 }
 
 /// Returns the lease commands that are due now, after notifying every connected agent of the rights that have ended.
 pub fn due(node: &Node, view: &engine::View) -> Due {
-    tell_ended(node);
+    announce_ended(node);
     let due = term(node).and_then(|term| {
         node.sessions.leases.with(term, |ledger, now| {
             node.replica.with_fleet(|fleet| {
@@ -131,13 +131,13 @@ fn measure_again(node: &Node, view: &engine::View, due: &mut Due) {
     node.replica.with_fleet(|fleet| last_look::check(fleet, &evidence, due));
 }
 
-fn tell_ended(node: &Node) {
+fn announce_ended(node: &Node) {
     let ended = node.replica.with_fleet(ended);
     if ended.is_empty() {
         return;
     }
     for session in node.sessions.live() {
-        for (service, wanted) in session.first_told(&ended) {
+        for (service, wanted) in session.mark_announced(&ended) {
             info!(agent = %session.agent, %service, %wanted, "notified an agent that write rights of older generations have ended");
             session.send(Message::Revoked(v1::Revoked { service: service.to_string(), wanted: wanted.0 }));
         }

@@ -45,7 +45,7 @@ pub async fn settle(node: &Node, agent: &AgentId, report: v1::OutcomeReport) -> 
     let mut standing = node.replica.with_fleet(|fleet| standing(fleet, agent, &report));
     if standing == Standing::Unheard {
         // Only a state that includes every commit can show that the intent does not exist.
-        node.replica.read_index().await.map_err(|error| refusal::of_consensus(&error))?;
+        node.replica.read_index().await.map_err(|error| refusal::from_consensus(&error))?;
         standing = node.replica.with_fleet(|fleet| self::standing(fleet, agent, &report));
     }
     match standing {
@@ -66,7 +66,7 @@ pub async fn settle(node: &Node, agent: &AgentId, report: v1::OutcomeReport) -> 
 
 async fn commit(node: &Node, agent: &AgentId, report: Report) -> Result<bool, Status> {
     let command = closing(node, agent, &report);
-    let reply = ahead::commit(node, command).await.map_err(|error| refusal::of_consensus(&error))?;
+    let reply = ahead::commit(node, command).await.map_err(|error| refusal::from_consensus(&error))?;
     match reply {
         Reply::Refused(refused) => {
             // The leader may have closed it as unknown in the meantime.

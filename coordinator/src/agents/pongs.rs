@@ -54,9 +54,9 @@ pub async fn run(node: Arc<Node>) {
             let now = node.now();
             let paused: Vec<String> =
                 node.replica.with_fleet(|fleet| fleet.stopped(now).map(ToString::to_string).collect());
-            let told = leases::news(&node, batch.iter().map(|(session, _)| &session.agent));
+            let updates = leases::news(&node, batch.iter().map(|(session, _)| &session.agent));
             let Answers { steered, served } = node.replica.with_fleet(Answers::committed);
-            batch.iter().zip(told).for_each(|((session, nonce), leases)| {
+            batch.iter().zip(updates).for_each(|((session, nonce), leases)| {
                 let steered = steered.get(&session.region).cloned().unwrap_or_default();
                 session.pong(*nonce, &paused, leases, steered, &served);
             });

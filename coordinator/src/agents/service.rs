@@ -146,7 +146,7 @@ async fn begin(
         return Err(Status::unavailable("this coordinator is stopping"));
     }
     match lead_for(node, &agent, &region).await {
-        Ok(Reply::Refused(refused)) => return Err(refusal::of(&refused)),
+        Ok(Reply::Refused(refused)) => return Err(refusal::to_status(&refused)),
         Ok(Reply::Ok | Reply::ManifestApplied { .. } | Reply::RunStarted { .. } | Reply::IntentOpened { .. }) => {}
         Err(ConsensusError::NotLeader { .. }) => {
             if let Some(leader) = relay::wanted(node, &hello).filter(|_| speaker.via.is_none()) {
@@ -155,7 +155,7 @@ async fn begin(
             let _ = outbound.try_send(Ok(not_leader(node)));
             return Ok(Begun::Elsewhere);
         }
-        Err(error) => return Err(refusal::of_consensus(&error)),
+        Err(error) => return Err(refusal::from_consensus(&error)),
     }
     belongs(node, &agent, &region)?;
     bind_journal(node, &agent, &hello.journal).await?;
@@ -164,7 +164,7 @@ async fn begin(
     let session = Session::new(agent, region, version, outbound.clone()).of_process(hello.process);
     let listens = Listens { names: hello.answers_names, health_checks: hello.answers_health_checks };
     let session = Arc::new(session.listening(listens).passed_on_by(speaker.via.clone()));
-    if node.sessions.of(&session.agent).is_some_and(|live| live.is_of_another(&session)) {
+    if node.sessions.for_agent(&session.agent).is_some_and(|live| live.is_of_another(&session)) {
         return Err(Status::failed_precondition(format!(
             "another process runs as {}, with a copy of this data directory: stop one of them, and give it a name and an empty \
              data directory of its own. If it has just ended, this one is admitted within seconds",
@@ -233,7 +233,7 @@ async fn bind_journal(node: &Node, agent: &AgentId, journal: &[u8]) -> Result<()
         )),
     };
     let is_bound = node.replica.with_fleet(|fleet| fleet.check_journal(agent, journal));
-    match (is_bound.map_err(|refused| refusal::of(&refused))?, journal) {
+    match (is_bound.map_err(|refused| refusal::to_status(&refused))?, journal) {
         (true, _) | (false, None) => Ok(()),
         (false, Some(journal)) => {
             refusal::commit(node, Command::BindJournal { agent: agent.clone(), journal }).await.map(drop)
@@ -322,15 +322,15 @@ fn hear(node: &Node, session: &Arc<Session>, message: Heard) -> Result<(), Statu
             leases::record(node, session, ping.standings);
             node.pongs.ask(session, ping.nonce);
         }
-        Heard::Standings(told) => leases::record(node, session, told.standings),
+        Heard::Standings(reported) => leases::record(node, session, reported.standings),
         Heard::Signals(signals) => record_signals(node, session, signals)?,
         Heard::HaltAck(ack) => match RunId::new(ack.run) {
             Ok(run) => session.note_halted(&run),
             Err(error) => return Err(Status::invalid_argument(format!("HaltAck: {error}"))),
         },
-        Heard::Stalls(told) => {
-            if session.note_stalls(stalls(told)?) {
-                node.sessions.tell();
+        Heard::Stalls(reported) => {
+            if session.note_stalls(stalls(reported)?) {
+                node.sessions.wake_driver();
             }
         }
         Heard::Check(report) => session.note_checked(report),
@@ -342,8 +342,8 @@ fn hear(node: &Node, session: &Arc<Session>, message: Heard) -> Result<(), Statu
     Ok(())
 }
 
-fn stalls(told: v1::Stalls) -> Result<Stalls, Status> {
-    if told.stalls.len() > STALLS_MAX {
+fn stalls(reported: v1::Stalls) -> Result<Stalls, Status> {
+    if reported.stalls.len() > STALLS_MAX {
         return Err(Status::invalid_argument(format!("more than {STALLS_MAX} stalled intents")));
     }
     let now = Instant::now();
@@ -355,12 +355,12 @@ fn stalls(told: v1::Stalls) -> Result<Stalls, Status> {
         let reason = stalled.reason.chars().take(STALL_REASON_MAX).collect();
         Ok(((service, IntentSeq(stalled.intent)), Stalled { kind, reason, since }))
     };
-    told.stalls.into_iter().map(one).collect()
+    reported.stalls.into_iter().map(one).collect()
 }
 
 /// Whether this is the agent's current session. An older session may still deliver messages, which are out of date.
 fn is_present(node: &Node, session: &Arc<Session>) -> bool {
-    node.sessions.of(&session.agent).is_some_and(|present| Arc::ptr_eq(&present, session))
+    node.sessions.for_agent(&session.agent).is_some_and(|present| Arc::ptr_eq(&present, session))
 }
 
 fn record_signals(node: &Node, session: &Arc<Session>, signals: v1::Signals) -> Result<(), Status> {

@@ -17,7 +17,7 @@ use crate::node::Node;
 
 /// Maximum number of denials sent to agents, newest first. Older ones no longer matter: a program's certificate is
 /// valid for a day, and a denied one is not renewed.
-const DENIED_TOLD_MAX: usize = 500;
+const DENIED_SENT_MAX: usize = 500;
 /// Maximum length of a denial's reason as sent to agents, in characters.
 const REASON_MAX: usize = 128;
 /// The number of agents per region that all others know, for `meshctl emergency`. It is more than one because any agent
@@ -126,9 +126,9 @@ fn peers(fleet: &Fleet) -> Vec<v1::PeerAgent> {
 fn denied(fleet: &Fleet) -> Vec<v1::DeniedHolder> {
     let mut newest: Vec<_> = fleet.denied.iter().collect();
     newest.sort_by_key(|(_, denial)| std::cmp::Reverse(denial.at));
-    let told = newest.into_iter().take(DENIED_TOLD_MAX).map(|(holder, denial)| v1::DeniedHolder {
+    let holders = newest.into_iter().take(DENIED_SENT_MAX).map(|(holder, denial)| v1::DeniedHolder {
         holder: holder.to_string(),
         reason: denial.reason.chars().take(REASON_MAX).collect(),
     });
-    told.collect()
+    holders.collect()
 }

@@ -154,11 +154,11 @@ pub async fn watch(consensus: Arc<Consensus>, fatal: Fatal) {
 async fn say_so(consensus: &Consensus) {
     let id = consensus.config.node_id;
     let voters = voters(&consensus.store.summary().membership);
-    let told = voters.iter().filter(|voter| voter.id != id).map(|voter| {
+    let reports = voters.iter().filter(|voter| voter.id != id).map(|voter| {
         let request = v1::StandingRequest { admit: None, at: None, differs: Some(id) };
         ask_member(ASK_WITHIN, &consensus.peers, voter, request)
     });
-    for unheard in join_all(told).await.into_iter().filter_map(Result::err) {
+    for unheard in join_all(reports).await.into_iter().filter_map(Result::err) {
         tracing::info!(reason = unheard, "could not report to a coordinator that the state of this one differs");
     }
 }

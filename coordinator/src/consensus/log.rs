@@ -45,9 +45,9 @@ impl LogStore {
 
 /// Runs a write and waits until it is on disk.
 async fn durably(write: impl FnOnce(Synced) -> Result<(), StoreError>) -> io::Result<()> {
-    let (tell, told) = oneshot::channel();
-    write(Box::new(move || tell.send(()).unwrap_or_default()))?;
-    told.await.map_err(|_| io::Error::other("the log failed"))
+    let (on_synced, until_synced) = oneshot::channel();
+    write(Box::new(move || on_synced.send(()).unwrap_or_default()))?;
+    until_synced.await.map_err(|_| io::Error::other("the log failed"))
 }
 
 impl RaftLogReader<Types> for LogStore {

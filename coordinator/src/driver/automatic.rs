@@ -99,7 +99,7 @@ async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions) {
         match judge(node, &seen, &service, None) {
             Some(judgement) => {
                 expect(node, &judgement);
-                telling::tell(node.judgements.keep(judgement).as_deref(), node, &service);
+                telling::log_changes(node.judgements.keep(judgement).as_deref(), node, &service);
             }
             None => {
                 node.signals.ripening.expect(&service, BTreeMap::new());

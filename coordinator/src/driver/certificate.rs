@@ -92,7 +92,7 @@ fn silent(node: &Node) -> BTreeSet<String> {
     let members = node.replica.membership().members.into_iter().filter(|one| one.id != node.id);
     let members = members.filter(|one| one.last_heard_ms_ago.is_none_or(|ago| ago > SILENT_AFTER_MS));
     let agents: Vec<AgentId> = node.replica.with_fleet(|fleet| fleet.agents.keys().cloned().collect());
-    let agents = agents.iter().filter(|agent| node.sessions.of(agent).is_none()).map(|agent| format!("agent {agent}"));
+    let agents = agents.iter().filter(|agent| node.sessions.for_agent(agent).is_none()).map(|agent| format!("agent {agent}"));
     members.map(|one| format!("coordinator {}", one.id)).chain(agents).collect()
 }
 

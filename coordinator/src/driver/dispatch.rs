@@ -29,7 +29,7 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
     let mut known: BTreeSet<_> = open.iter().map(|open| open.intent.clone()).collect();
     known.extend(notices.iter().map(|(_, job)| (job.service.clone(), job.token.intent)));
     for (agent, job) in notices {
-        let Some(session) = node.sessions.of(&agent) else { continue };
+        let Some(session) = node.sessions.for_agent(&agent) else { continue };
         if session.first_offer(&(job.service.clone(), job.token.intent), &known) {
             let (service, step, intent) = (&job.service, &job.step, job.token.intent);
             info!(%agent, %service, %step, %intent, key = job.key, "notice offered");
@@ -43,7 +43,7 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
         if lost.holds(&open.run, open.intent.1) {
             continue;
         }
-        let Some(session) = node.sessions.of(&open.agent) else { continue };
+        let Some(session) = node.sessions.for_agent(&open.agent) else { continue };
         if !session.first_offer(&open.intent, &known) {
             continue;
         }
@@ -59,7 +59,7 @@ pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
     }
     // Withdrawals are sent after the offers, because an agent can give up only an intent that it knows.
     for (service, agent, seq) in needless {
-        let Some(session) = node.sessions.of(&agent) else { continue };
+        let Some(session) = node.sessions.for_agent(&agent) else { continue };
         let intent = (service, seq);
         if session.first_withdrawal(&intent, &known) {
             info!(%agent, service = %intent.0, intent = %seq, "intent withdrawn: the run continues without it");

@@ -27,7 +27,7 @@ impl Lost {
             };
             let key = (run.clone(), *seq);
             let agent = node.replica.with_fleet(|fleet| agent_of_open(fleet, &key));
-            let session = agent.and_then(|agent| node.sessions.of(&agent));
+            let session = agent.and_then(|agent| node.sessions.for_agent(&agent));
             if session.is_none_or(|session| session.end_if_silent(node.timing.agent_silence)) {
                 self.0.insert(key, command);
             }

@@ -128,7 +128,7 @@ fn is_moving(fleet: &Fleet) -> bool {
 /// Checks whether a standby of the service could take over. Returns `None` if that cannot be determined now.
 async fn look(node: &Node, led_since: Timestamp, id: &ServiceId) -> Option<Protection> {
     // A replica whose primary is lost says nothing about the next outage.
-    let judged = node.judgements.of(id);
+    let judged = node.judgements.for_service(id);
     let service = node.replica.with_fleet(|fleet| fleet.services.get(id).cloned())?;
     let verdict = |region: &RegionId| Some(judged.as_ref()?.regions.get(region)?.verdict);
     if verdict(&service.active) == Some(Verdict::Down) {
@@ -177,7 +177,7 @@ async fn ask<'a>(node: &Node, plan: &'a Plan) -> Option<Vec<(&'a Step, Seen)>> {
 
 async fn one<'a>(node: &Node, plan: &Plan, step: &'a Step, position: usize) -> (&'a Step, Seen) {
     let report = check::ask(node, plan, step, position).await;
-    (step, seen::of(&step.action, report.verdict(), report.detail))
+    (step, seen::interpret(&step.action, report.verdict(), report.detail))
 }
 
 /// Stores the result, and commits it if people need to know of a change.

@@ -47,7 +47,7 @@ async fn export(node: Arc<Node>, mut from: u64, last: u64, records: mpsc::Sender
         let page = match node.replica.audit(from, PAGE).await {
             Ok(page) => page,
             Err(error) => {
-                let _ = records.send(Err(refusal::of_consensus(&error))).await;
+                let _ = records.send(Err(refusal::from_consensus(&error))).await;
                 return;
             }
         };
@@ -75,7 +75,7 @@ pub async fn erase_audit(
     }
     let mut runs = BTreeSet::new();
     for index in &records {
-        let found = node.replica.audit(*index, 1).await.map_err(|error| refusal::of_consensus(&error))?;
+        let found = node.replica.audit(*index, 1).await.map_err(|error| refusal::from_consensus(&error))?;
         let record = found.into_iter().find(|record| record.index == *index);
         let record = record.ok_or_else(|| Status::not_found(format!("the audit has no record {index}")))?;
         check_is_replaced(node, &record)?;

@@ -29,7 +29,7 @@ pub async fn backup(
         }
         Route::Here => {
             // The route has waited for ReadIndex: the backup holds every commit that was acknowledged before.
-            let backup = node.replica.backup().await.map_err(|error| refusal::of_consensus(&error))?;
+            let backup = node.replica.backup().await.map_err(|error| refusal::from_consensus(&error))?;
             tracing::info!(by = %asked.caller, "a backup is sent");
             let (pieces, stream) = mpsc::channel(PIECES_WAITING);
             tokio::task::spawn_blocking(move || {

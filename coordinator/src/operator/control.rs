@@ -98,8 +98,8 @@ async fn pause(node: &Node, run: &RunId, by: String) -> Result<Halted, Status> {
 pub async fn halted(node: &Node, runs: &[RunId], committed: Instant) -> Halted {
     let mesh_now = node.now();
     let executors = node.replica.with_fleet(|fleet| executors(fleet, runs, mesh_now));
-    let told = executors.into_iter().map(|((agent, run), command)| async move {
-        let session = node.sessions.of(&agent);
+    let halts = executors.into_iter().map(|((agent, run), command)| async move {
+        let session = node.sessions.for_agent(&agent);
         // An agent without a session here may hold a permission of the leader before this one.
         let permitted_until =
             session.as_ref().and_then(|session| session.ponged()).unwrap_or(committed).min(committed) + PERMIT_FOR;
@@ -110,7 +110,7 @@ pub async fn halted(node: &Node, runs: &[RunId], committed: Instant) -> Halted {
         };
         (agent, acknowledged, permitted_until)
     });
-    let silent: Vec<_> = join_all(told).await.into_iter().filter(|(_, acknowledged, _)| !acknowledged).collect();
+    let silent: Vec<_> = join_all(halts).await.into_iter().filter(|(_, acknowledged, _)| !acknowledged).collect();
     let now = Instant::now();
     let left = silent.iter().map(|(_, _, until)| until.saturating_duration_since(now));
     let silent_after = left.max().unwrap_or_default();

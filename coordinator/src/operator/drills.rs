@@ -91,7 +91,7 @@ fn target(node: &Node, id: &ServiceId) -> Result<RegionId, Status> {
 
 /// Returns an obstacle if a region is failing. A drill then moves the service neither away nor back.
 pub fn failing(node: &Node, id: &ServiceId) -> Option<Obstacle> {
-    let Some(judged) = node.judgements.of(id) else {
+    let Some(judged) = node.judgements.for_service(id) else {
         return Some(Obstacle::NotKnown("the leader has no verdict about its regions yet".to_owned()));
     };
     let fails = |verdict: Verdict| matches!(verdict, Verdict::Down | Verdict::Suspect);

@@ -42,7 +42,7 @@ pub async fn change_membership(
 ) -> Result<v1::ChangeMembershipResponse, Status> {
     let change = decode(request.change)?;
     // Check first, so that a change that would be refused is not recorded in the audit as decided.
-    node.replica.check_membership(&change).await.map_err(|error| refusal::of_consensus(&error))?;
+    node.replica.check_membership(&change).await.map_err(|error| refusal::from_consensus(&error))?;
     if let MembershipChange::AddLearner { address, .. } = &change {
         denials::check_newcomer(node, address)?;
     }
@@ -53,7 +53,7 @@ pub async fn change_membership(
         refusal::commit(node, Command::NoteMembership { text, approvals, by }).await?;
     }
     tracing::info!(by = %caller, ?change, "membership changes");
-    node.replica.change_membership(change).await.map_err(|error| refusal::of_consensus(&error))?;
+    node.replica.change_membership(change).await.map_err(|error| refusal::from_consensus(&error))?;
     // A removed coordinator loses its certificate with its vote. If that is not committed here, a background task does
     // it within seconds.
     if node.leads()
@@ -67,7 +67,7 @@ pub async fn change_membership(
 /// Answered by the node that is asked: there is no leader yet.
 pub async fn found_mesh(node: &Node, caller: &Identity) -> Result<v1::FoundMeshResponse, Status> {
     tracing::info!(by = %caller, "a mesh is to be founded");
-    node.replica.found().await.map_err(|error| refusal::of_consensus(&error))?;
+    node.replica.found().await.map_err(|error| refusal::from_consensus(&error))?;
     Ok(v1::FoundMeshResponse { membership: Some(node.replica.membership()) })
 }
 

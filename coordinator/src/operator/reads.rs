@@ -63,7 +63,7 @@ pub fn status(node: &Node, stale: bool) -> v1::GetStatusResponse {
         agent.connected = present.connected;
         agent.via = present.via;
         agent.last_heard_ms_ago = Some(duration_millis(present.heard.elapsed()));
-        let session = AgentId::new(agent.agent.as_str()).ok().and_then(|id| node.sessions.of(&id));
+        let session = AgentId::new(agent.agent.as_str()).ok().and_then(|id| node.sessions.for_agent(&id));
         let overdue = session.as_ref().and_then(|session| session.overdue_until());
         agent.overdue_certificate_until = overdue.map(|until| until.as_millis());
         agent.version = session.map(|session| session.version.clone()).unwrap_or_default();
@@ -139,7 +139,7 @@ pub async fn whole_run(node: &Node, id: &RunId) -> Result<v1::GetRunResponse, St
     if let Some(answer) = node.replica.with_fleet(|fleet| Some(answer(fleet, fleet.runs.get(id)?, now))) {
         return Ok(answer);
     }
-    let run = node.replica.retired_run(id).await.map_err(|error| refusal::of_consensus(&error))?;
+    let run = node.replica.retired_run(id).await.map_err(|error| refusal::from_consensus(&error))?;
     let (run, left_out) = fit::fit(run.ok_or_else(|| no_run(id))?);
     Ok(v1::GetRunResponse { run: Some(run), left_out, now: now.as_millis(), ..Default::default() })
 }
@@ -188,7 +188,7 @@ pub async fn list_runs(
     });
     // A retired run is older than its own service's runs in the state, but runs of other services may be older still.
     let retired = node.replica.retired_runs(service.as_ref(), limit).await;
-    runs.extend(retired.map_err(|error| refusal::of_consensus(&error))?);
+    runs.extend(retired.map_err(|error| refusal::from_consensus(&error))?);
     // A removed service still has its history.
     if let Some(service) = unknown.filter(|_| runs.is_empty()) {
         return Err(no_service(service));

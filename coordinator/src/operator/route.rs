@@ -31,7 +31,7 @@ pub struct Asked<T> {
 }
 
 impl<T> Asked<T> {
-    pub fn of(request: Request<T>) -> Result<Self, Status> {
+    pub fn from_request(request: Request<T>) -> Result<Self, Status> {
         let caller = identity::caller(&request)?;
         let passed_on = identity::peer(&request)?.role == Role::Coordinator;
         Ok(Self { caller, passed_on, body: request.into_inner() })
@@ -43,7 +43,7 @@ pub async fn route(node: &Node, passed_on: bool) -> Result<Route, Status> {
         match node.replica.read_index().await {
             Ok(()) => return Ok(Route::Here),
             Err(ConsensusError::NotLeader { leader }) => leader.filter(|(id, _)| *id != node.id),
-            Err(error) => return Err(refusal::of_consensus(&error)),
+            Err(error) => return Err(refusal::from_consensus(&error)),
         }
     } else {
         node.other_leader()

@@ -57,7 +57,7 @@ fn known(node: &Node, service: &mesh_core::ids::ServiceId, to: Option<&RegionId>
 
 /// The last judgement of a service, shortened for a status that lists all services.
 pub fn in_short(node: &Node, service: &mesh_core::ids::ServiceId) -> Option<v1::Judgement> {
-    let judgement = node.judgements.of(service)?;
+    let judgement = node.judgements.for_service(service)?;
     let mut short = JudgementRecord::from(judgement.as_ref());
     for region in short.regions.values_mut() {
         region.views.clear();

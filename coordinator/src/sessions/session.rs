@@ -73,7 +73,7 @@ struct State {
     /// The agent was sent `PingNow` and has not been sent a pong since.
     is_nudged: bool,
     /// The ended write rights that were already reported to the agent.
-    told: BTreeSet<(ServiceId, Generation)>,
+    announced: BTreeSet<(ServiceId, Generation)>,
     halts: BTreeMap<RunId, Vec<oneshot::Sender<()>>>,
     checks: BTreeMap<u64, oneshot::Sender<v1::CheckReport>>,
     surveys: BTreeMap<u64, oneshot::Sender<v1::SurveyReport>>,
@@ -82,7 +82,7 @@ struct State {
 }
 
 impl State {
-    fn served_anew(&mut self, served: &v1::ServedNames) -> Option<v1::ServedNames> {
+    fn served_if_changed(&mut self, served: &v1::ServedNames) -> Option<v1::ServedNames> {
         let is_new = self.served.as_ref() != Some(served);
         is_new.then(|| self.served.insert(served.clone()).clone())
     }
@@ -100,7 +100,7 @@ impl Session {
             overdue_until: None,
             served: None,
             is_nudged: false,
-            told: BTreeSet::new(),
+            announced: BTreeSet::new(),
             halts: BTreeMap::new(),
             checks: BTreeMap::new(),
             surveys: BTreeMap::new(),
@@ -238,7 +238,7 @@ impl Session {
         steered: Vec<v1::Steered>,
         served: &v1::ServedNames,
     ) {
-        let served = self.lock().served_anew(served);
+        let served = self.lock().served_if_changed(served);
         self.send(Message::Pong(v1::Pong { nonce, paused_runs: paused_runs.to_vec(), leases, steered, served }));
     }
 
@@ -283,10 +283,10 @@ impl Session {
     }
 
     /// Returns the entries of `ended` that were not yet reported in this session, and marks them as reported.
-    pub fn first_told(&self, ended: &BTreeSet<(ServiceId, Generation)>) -> Vec<(ServiceId, Generation)> {
+    pub fn mark_announced(&self, ended: &BTreeSet<(ServiceId, Generation)>) -> Vec<(ServiceId, Generation)> {
         let mut state = self.lock();
-        state.told.retain(|told| ended.contains(told));
-        ended.iter().filter(|one| state.told.insert((*one).clone())).cloned().collect()
+        state.announced.retain(|announced| ended.contains(announced));
+        ended.iter().filter(|one| state.announced.insert((*one).clone())).cloned().collect()
     }
 
     /// Asks the agent to start no mutating call of `run` any more; resolves with its acknowledgement.

@@ -176,7 +176,7 @@ impl State {
             return Recorded::NoRoom;
         }
         let of = self.services.entry(signal.service.clone()).or_default().entry(signal.region.clone()).or_default();
-        let subject = of.entry(signal.subject.clone()).or_insert_with(|| Subject::of(&signal));
+        let subject = of.entry(signal.subject.clone()).or_insert_with(|| Subject::for_signal(&signal));
         self.by_observer.entry(signal.observer.clone()).or_default().places.push(Arc::clone(&subject.place));
         subject.by_observer.insert(signal.observer.clone(), Held::new(Arc::new(signal), age, now));
         self.total += 1;
@@ -241,7 +241,7 @@ impl State {
 }
 
 impl Subject {
-    fn of(signal: &Signal) -> Self {
+    fn for_signal(signal: &Signal) -> Self {
         let (service, region) = (signal.service.clone(), signal.region.clone());
         let place = Place { service, region, subject: signal.subject.clone() };
         Self { place: Arc::new(place), by_observer: BTreeMap::new() }

@@ -205,10 +205,10 @@ pub fn restore(restore: &Restore<'_>) -> Result<Contents, StoreError> {
 fn save_vote(dir: &Path, machine: &Machine) -> Result<(), StoreError> {
     let Some(place) = machine.summary.applied else { return Ok(()) };
     let wal = Wal::open(&dir.join("log"), false, Fatal::new(|_| {}))?;
-    let (tell, told) = std::sync::mpsc::channel::<()>();
+    let (on_synced, until_synced) = std::sync::mpsc::channel::<()>();
     let ballot = Ballot { term: place.term, node: place.node, committed: false };
-    wal.save_vote(ballot, Box::new(move || tell.send(()).unwrap_or_default()))?;
-    told.recv().map_err(|_| StoreError::Failed("the vote could not be written".to_owned()))
+    wal.save_vote(ballot, Box::new(move || on_synced.send(()).unwrap_or_default()))?;
+    until_synced.recv().map_err(|_| StoreError::Failed("the vote could not be written".to_owned()))
 }
 
 fn check(restore: &Restore<'_>, contents: &Contents) -> Result<(), StoreError> {

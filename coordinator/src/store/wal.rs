@@ -340,11 +340,11 @@ impl Shared {
 
     /// Syncs everything written so far, and waits until that is done.
     fn sync_within(&self, log: &mut RaftLog<MeshLog>) -> Result<(), StoreError> {
-        let (tell, told) = std::sync::mpsc::channel::<()>();
-        let synced: Synced = Box::new(move || tell.send(()).unwrap_or_default());
+        let (on_synced, until_synced) = std::sync::mpsc::channel::<()>();
+        let synced: Synced = Box::new(move || on_synced.send(()).unwrap_or_default());
         let failed = |error: &dyn std::fmt::Display| StoreError::Failed(error.to_string());
         self.sync(log, vec![synced]).map_err(|error| failed(&error))?;
-        told.recv().map_err(|error| failed(&error))
+        until_synced.recv().map_err(|error| failed(&error))
     }
 
     /// Lets `disk` decide when to sync. Writes made before that sync ends are covered by the next one.

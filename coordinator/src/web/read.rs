@@ -290,7 +290,7 @@ impl Reader {
     }
 
     async fn own_audit(&self, from: u64, limit: usize) -> Result<Vec<v1::AuditRecord>, Status> {
-        self.node.replica.audit(from, limit).await.map_err(|error| refusal::of_consensus(&error))
+        self.node.replica.audit(from, limit).await.map_err(|error| refusal::from_consensus(&error))
     }
 }
 

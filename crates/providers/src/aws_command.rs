@@ -109,7 +109,7 @@ async fn carried_out(arguments: &[String]) -> Result<String, Failed> {
 }
 
 async fn answered(command: Command, config: &SdkConfig) -> Result<String, Failed> {
-    let plain = Plain::of(config, command.service);
+    let plain = Plain::for_service(config, command.service);
     if let Some(waiter) = command.waiter {
         return waiter.wait(&plain, &command.input).await.map(|()| String::new());
     }

@@ -69,7 +69,7 @@ pub(crate) struct Hooks(pub BTreeMap<String, HookConfig>);
 
 impl Hooks {
     pub(crate) async fn observe(&self, job: &Job) -> Observation {
-        let Some((name, hook, closing)) = self.of(job) else {
+        let Some((name, hook, closing)) = self.for_job(job) else {
             return Observation::Blocked { reason: self.unknown(job) };
         };
         let ended = run(&hook.check, job, name, hook.timeout).await;
@@ -84,7 +84,7 @@ impl Hooks {
     }
 
     pub(crate) async fn call(&self, job: &Job) -> CallResult {
-        let Some((name, hook, closing)) = self.of(job) else {
+        let Some((name, hook, closing)) = self.for_job(job) else {
             return CallResult::Rejected { reason: self.unknown(job) };
         };
         let command = if closing { &hook.fence } else { &hook.unfence };
@@ -98,7 +98,7 @@ impl Hooks {
     }
 
     /// Name, commands, and whether it is to close.
-    fn of<'a>(&'a self, job: &'a Job) -> Option<(&'a str, &'a HookConfig, bool)> {
+    fn for_job<'a>(&'a self, job: &'a Job) -> Option<(&'a str, &'a HookConfig, bool)> {
         let (Action::HookFence { hook: name } | Action::HookUnfence { hook: name }) = &job.action else { return None };
         let closing = matches!(job.action, Action::HookFence { .. });
         Some((name, self.0.get(name)?, closing))

@@ -127,7 +127,7 @@ impl Servers {
                     left: state::left_timeline_at(&session, &state).await?,
                     looked: evidence(job, PostgresStep::CHECK_REPLICA),
                     fenced: evidence(job, PostgresStep::FENCE),
-                    positions: self.positions.of(instance),
+                    positions: self.positions.history_of(instance),
                     state,
                 };
                 Ok(promote::observe(&seen, job.token, accepted.is_some()))

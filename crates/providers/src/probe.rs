@@ -45,7 +45,7 @@ pub(crate) use http::Met;
 pub(crate) use tls::{Alpn, Trust};
 
 pub(crate) fn is_url(url: &str) -> bool {
-    http::Place::of(url).is_ok()
+    http::Place::from_url(url).is_ok()
 }
 
 /// A probe of one region.
@@ -83,7 +83,7 @@ impl Asker {
 
     /// The CloudWatch client for a region that may be down.
     pub(crate) fn cloudwatch_of(&self, region: &RegionId) -> CloudWatch {
-        self.elsewhere.of(region).cloudwatch.clone()
+        self.elsewhere.clients_of(region).cloudwatch.clone()
     }
 
     /// Asks within `timeout`. `servers` holds the sessions with PostgreSQL.

@@ -107,7 +107,7 @@ impl Databases {
                 let found = self.rds.describe(instance).await?;
                 self.origins.note(&found);
                 let source = found.id.beside(source_region, source_instance);
-                let former = self.origins.of(&found);
+                let former = self.origins.source_of(&found);
                 Ok(check_replica::observe(&found, &source, closed_security_group, *standalone_ok, former.as_ref()))
             }
             RdsStep::AwaitCaughtUp { instance } => {
@@ -152,17 +152,17 @@ impl Databases {
                 let (here, aside) = self.find_both(former).await?;
                 let settings =
                     self.rds.settings(if aside.is_some() { &former.aside } else { &former.instance }).await?;
-                Ok(former::check(former, &former::Place::of(former, here.as_ref(), aside.as_ref()), settings.as_ref()))
+                Ok(former::check(former, &former::Place::from_instances(former, here.as_ref(), aside.as_ref()), settings.as_ref()))
             }
             RdsStep::SetAside { former } => {
                 let (here, aside) = self.find_both(former).await?;
-                let place = former::Place::of(former, here.as_ref(), aside.as_ref());
+                let place = former::Place::from_instances(former, here.as_ref(), aside.as_ref());
                 let exchanged = former::exchanged(&place, evidence(job, RdsStep::CHECK_FORMER));
                 Ok(exchanged.unwrap_or_else(|| former::set_aside(former, &place, accepted)))
             }
             RdsStep::CreateReplica { former } => {
                 let (here, aside) = self.find_both(former).await?;
-                Ok(former::create(former, &former::Place::of(former, here.as_ref(), aside.as_ref()), accepted))
+                Ok(former::create(former, &former::Place::from_instances(former, here.as_ref(), aside.as_ref()), accepted))
             }
             RdsStep::SetParameterGroup { former } => {
                 let found = self.rds.describe(&former.instance).await?;

@@ -169,8 +169,8 @@ fn may_publish(fifo: bool, job: &Job, sent_ago: Option<Duration>, now: Timestamp
 
 /// The known data loss, as lines of the message.
 fn loss(job: &Job) -> String {
-    let told = job.evidence.iter().find(|(name, _)| name.as_str() == NOTICE_LOSS);
-    told.map(|(_, text)| format!("\n{text}\n")).unwrap_or_default()
+    let loss_entry = job.evidence.iter().find(|(name, _)| name.as_str() == NOTICE_LOSS);
+    loss_entry.map(|(_, text)| format!("\n{text}\n")).unwrap_or_default()
 }
 
 fn is_fifo(topic_arn: &str) -> bool {

@@ -125,11 +125,11 @@ fn failed(subject: &str, error: ReadError) -> Finding {
             Finding::problem(subject, reason, "correct the manifest, or create what it names")
         }
         ReadError::Denied(reason) => {
-            let mend = match reason.split_once(": ") {
+            let remedy = match reason.split_once(": ") {
                 Some((operation, _)) => format!("allow {operation} to the agents' role (deploy/ has the policy)"),
                 None => "allow this operation to the agents' role (deploy/ has the policy)".to_owned(),
             };
-            Finding::problem(subject, reason, mend)
+            Finding::problem(subject, reason, remedy)
         }
         ReadError::Unreadable(reason) => {
             Finding::unknown(subject, reason, "check whether AWS is healthy in this region, then ask again")

@@ -80,7 +80,7 @@ impl Systemd {
         Ok(Self { socket, watchdog: micros.map(Duration::from_micros) })
     }
 
-    pub fn tell(&self, state: &str) -> io::Result<()> {
+    pub fn notify(&self, state: &str) -> io::Result<()> {
         let Some((socket, address)) = &self.socket else { return Ok(()) };
         socket.send_to_addr(state.as_bytes(), address).map(drop)
     }
@@ -110,7 +110,7 @@ impl Systemd {
 
     /// Sends a state to systemd. A failure is only logged; systemd then acts as if no message was sent.
     pub fn say(&self, state: &str) {
-        if let Err(error) = self.tell(state) {
+        if let Err(error) = self.notify(state) {
             tracing::warn!(%error, state, "systemd cannot be notified");
         }
     }

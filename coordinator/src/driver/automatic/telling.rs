@@ -8,18 +8,18 @@ use tracing::{info, warn};
 use super::meters;
 use crate::node::Node;
 
-pub fn tell(before: Option<&Judgement>, node: &Node, service: &ServiceId) {
-    let Some(now) = node.judgements.of(service) else { return };
+pub fn log_changes(before: Option<&Judgement>, node: &Node, service: &ServiceId) {
+    let Some(now) = node.judgements.for_service(service) else { return };
     for (region, verdict) in &now.regions {
         let former = before.and_then(|before| before.regions.get(region));
         if is_news(former, verdict) {
-            tell_verdict(&now, region, former, verdict);
+            log_verdict(&now, region, former, verdict);
             meters::verdict(service, region, verdict);
         }
     }
     let gist = gist(&now);
     if before.map(self::gist).as_ref() != Some(&gist) {
-        tell_conclusion(&now);
+        log_conclusion(&now);
         meters::conclusion(&now, gist.kind);
     }
 }
@@ -32,7 +32,7 @@ fn is_news(former: Option<&RegionVerdict>, now: &RegionVerdict) -> bool {
     }
 }
 
-fn tell_verdict(judged: &Judgement, region: &RegionId, former: Option<&RegionVerdict>, now: &RegionVerdict) {
+fn log_verdict(judged: &Judgement, region: &RegionId, former: Option<&RegionVerdict>, now: &RegionVerdict) {
     let before = former.map_or("none", |former| former.verdict.name());
     let (service, verdict, pattern) = (&judged.service, now.verdict.name(), now.pattern.name());
     let (failing, needed, fresh) = (now.quorum.failing, now.quorum.needed, now.quorum.fresh);
@@ -73,7 +73,7 @@ fn gist(judged: &Judgement) -> Gist {
     Gist { kind, blocking }
 }
 
-fn tell_conclusion(judged: &Judgement) {
+fn log_conclusion(judged: &Judgement) {
     let service = &judged.service;
     match &judged.conclusion {
         Conclusion::Nothing { text } => info!(%service, reason = text, "nothing to do"),

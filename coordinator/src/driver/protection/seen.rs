@@ -8,7 +8,7 @@ use mesh_core::plan::{Action, PostgresStep, RdsStep};
 use mesh_core::protection::Seen;
 use mesh_proto::v1::CheckVerdict;
 
-pub fn of(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
+pub fn interpret(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
     let is_replica = look.looks_at_replica();
     match verdict {
         CheckVerdict::Satisfied => trouble(look, &detail).map_or(Seen::Well, Seen::Stops),
@@ -58,7 +58,7 @@ mod tests {
     }
 
     fn satisfied(look: &Action, read_back: &str) -> Seen {
-        of(look, CheckVerdict::Satisfied, read_back.to_owned())
+        interpret(look, CheckVerdict::Satisfied, read_back.to_owned())
     }
 
     #[test]
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn what_is_being_changed_is_no_standby_if_it_holds_the_data() {
-        let changing = |look: &Action| of(look, CheckVerdict::Ready, "a change is under way".to_owned());
+        let changing = |look: &Action| interpret(look, CheckVerdict::Ready, "a change is under way".to_owned());
         assert!(matches!(changing(&rds()), Seen::Stops(_)));
         assert_eq!(changing(&nodes()), Seen::Well);
     }
@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn a_denied_look_is_unknown_and_neither_well_nor_an_alarm() {
         let denied = "in any words".to_owned();
-        assert!(matches!(of(&rds(), CheckVerdict::Denied, denied), Seen::Unknown(_)));
-        assert!(matches!(of(&rds(), CheckVerdict::Blocked, "no such instance".to_owned()), Seen::Stops(_)));
+        assert!(matches!(interpret(&rds(), CheckVerdict::Denied, denied), Seen::Unknown(_)));
+        assert!(matches!(interpret(&rds(), CheckVerdict::Blocked, "no such instance".to_owned()), Seen::Stops(_)));
         for verdict in [CheckVerdict::Unknown, CheckVerdict::Unspecified] {
-            assert!(matches!(of(&nodes(), verdict, "throttled".to_owned()), Seen::Unknown(_)));
+            assert!(matches!(interpret(&nodes(), verdict, "throttled".to_owned()), Seen::Unknown(_)));
         }
     }
 }

@@ -19,7 +19,7 @@ impl Signals {
             drop(state);
             return (self.all(), 0);
         }
-        let subjects: Vec<Views<'_>> = state.subjects().map(Views::of).collect();
+        let subjects: Vec<Views<'_>> = state.subjects().map(Views::from_subject).collect();
         let each = (max / subjects.len().max(1)).max(1);
         let views = subjects.iter().flat_map(|views| views.ailing.iter().chain(&views.well).take(each));
         let shown: Vec<Signal> = views.take(max).map(|held| held.signal().clone()).collect();
@@ -29,7 +29,7 @@ impl Signals {
 }
 
 impl<'a> Views<'a> {
-    fn of(subject: &'a Subject) -> Self {
+    fn from_subject(subject: &'a Subject) -> Self {
         let ails = |held: &&Held| matches!(held.signal().reading, Reading::Failing { .. } | Reading::Unknown { .. });
         let (ailing, well) = subject.by_observer.values().partition(ails);
         Self { ailing, well }

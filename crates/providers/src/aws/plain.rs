@@ -69,12 +69,12 @@ impl Plain {
     /// `config::elsewhere` is for another region, which may be dead.
     pub(crate) fn new(config: &SdkConfig, service: &'static str) -> Self {
         match Service::find(service) {
-            Some(service) => Self::of(config, service),
+            Some(service) => Self::for_service(config, service),
             None => Self { name: service, codes: &Codes::NONE, known: None },
         }
     }
 
-    pub(crate) fn of(config: &SdkConfig, service: Service) -> Self {
+    pub(crate) fn for_service(config: &SdkConfig, service: Service) -> Self {
         let sender = send::sender(config, &service);
         Self { name: service.name, codes: codes(service.name), known: Some(Arc::new(Known { service, sender })) }
     }

@@ -42,7 +42,7 @@ impl Provided for Aurora {
         let accepted = accepted.is_some();
         let rds = Rds::new(&aws.config(&aws.region));
         let global = rds.global_cluster(&deed.resource.global_cluster).await?;
-        let clusters = Clusters::of(deed, &global);
+        let clusters = Clusters::for_step(deed, &global);
         Ok(match deed.does {
             Does::Check => match deed.resource.clusters.get(&deed.to) {
                 Some(name) => check(&clusters, &rds.db_cluster(name).await?),
@@ -134,7 +134,7 @@ struct Clusters<'a> {
 }
 
 impl<'a> Clusters<'a> {
-    fn of(deed: &Deed<Aurora, Does>, global: &'a GlobalCluster) -> Self {
+    fn for_step(deed: &Deed<Aurora, Does>, global: &'a GlobalCluster) -> Self {
         let member = |region: &RegionId| {
             let name = deed.resource.clusters.get(region)?.to_ascii_lowercase();
             global.members.iter().find(|member| member.id.region == *region && member.id.name == name)

@@ -193,13 +193,13 @@ fn checked(job: &Job, found: &Service, images: Result<Vec<String>, ReadError>) -
             images::from_elsewhere(std::iter::once((name.as_str(), &regions)), &job.region)
         }
         Err(error) => {
-            let mend = match &error {
+            let remedy = match &error {
                 ReadError::Denied(_) => {
                     "allow ecs:DescribeTaskDefinition to the agents' role (deploy/iam has the policy)"
                 }
                 ReadError::NotFound(_) | ReadError::Unreadable(_) => "check its task definition",
             };
-            vec![format!("it is not known from which region its images come ({}); {mend}", error.reason())]
+            vec![format!("it is not known from which region its images come ({}); {remedy}", error.reason())]
         }
     };
     let mut read_back = read_back(found);

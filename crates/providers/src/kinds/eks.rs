@@ -79,12 +79,12 @@ impl Provided for Eks {
         let found: Sizes = serde_json::from_str(read_back).ok()?;
         (found.max < *desired).then(|| {
             let text = format!("holds at most {} nodes now, and a failover wants {desired}", found.max);
-            let mend = format!(
+            let remedy = format!(
                 "the failover raises it to {max}; check the instance quota, or raise it now: aws eks update-nodegroup-config \
                  --cluster-name {} --nodegroup-name {group} --scaling-config maxSize={max}",
                 own.cluster
             );
-            Finding::warning(subject, text, mend)
+            Finding::warning(subject, text, remedy)
         })
     }
 }

@@ -45,7 +45,7 @@ impl Servers {
         if let Some(primary) = primary {
             self.ask_primary(replica, primary).await;
         }
-        let known = self.positions.of(replica);
+        let known = self.positions.history_of(replica);
         let mut state = self.replica(replica, timeout).await?;
         for _ in 1..LOOKS {
             let newest = known.last(state.followed);

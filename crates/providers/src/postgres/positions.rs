@@ -65,7 +65,7 @@ impl History {
 pub(super) struct Positions(Mutex<BTreeMap<PostgresInstance, Known>>);
 
 impl Positions {
-    pub(super) fn of(&self, replica: &PostgresInstance) -> History {
+    pub(super) fn history_of(&self, replica: &PostgresInstance) -> History {
         self.lock().get(replica).map(|known| known.history.clone()).unwrap_or_default()
     }
 

@@ -37,7 +37,7 @@ impl Servers {
     pub(crate) async fn seen(&self, instance: &PostgresInstance, timeout: Duration) -> Result<ServerSeen, Trouble> {
         let started = Instant::now();
         let state = self.state_within(instance, timeout).await?;
-        Ok(told(&state, started.elapsed()))
+        Ok(summarize(&state, started.elapsed()))
     }
 
     /// Reads the server's state within `timeout`. Connecting to a distant server takes seven round trips, which may be
@@ -58,7 +58,7 @@ impl Servers {
     }
 }
 
-fn told(state: &State, latency: Duration) -> ServerSeen {
+fn summarize(state: &State, latency: Duration) -> ServerSeen {
     let replica = state.in_recovery.then(|| ReplicaSeen {
         streaming: state.streaming,
         lag: state.lag_ms().map(Duration::from_millis),

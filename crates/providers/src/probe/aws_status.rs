@@ -25,7 +25,7 @@ impl Elsewhere {
         timeout: Duration,
     ) -> Result<Duration, Trouble> {
         let deadline = Deadline::after(timeout);
-        let clients = self.of(region);
+        let clients = self.clients_of(region);
         let looked = async { look(&clients, resource).await };
         deadline.of_another(&format!("AWS in {region} gave no answer"), looked).await?;
         Ok(deadline.elapsed())

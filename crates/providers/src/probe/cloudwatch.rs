@@ -36,7 +36,7 @@ impl Elsewhere {
     ) -> Result<Duration, Trouble> {
         let deadline = Deadline::after(timeout);
         let place = question.metric.published_in.as_ref().unwrap_or(about);
-        let clients = self.of(place);
+        let clients = self.clients_of(place);
         let (series, (from, until)) = (question.series(), question.range(now));
         let asked = async { clients.cloudwatch.points(&series, from, until).await.map_err(unread) };
         let found = deadline.of_another(&format!("CloudWatch in {place} gave no answer"), asked).await?;
@@ -46,7 +46,7 @@ impl Elsewhere {
 
     pub(crate) async fn alarm(&self, alarm: &str, place: &RegionId, timeout: Duration) -> Result<Duration, Trouble> {
         let deadline = Deadline::after(timeout);
-        let clients = self.of(place);
+        let clients = self.clients_of(place);
         let asked = async { clients.cloudwatch.alarm(alarm).await.map_err(unread) };
         let found = deadline.of_another(&format!("CloudWatch in {place} gave no answer"), asked).await?;
         match found.state.as_str() {

@@ -60,7 +60,7 @@ pub(crate) struct Heard(Arc<OnceLock<rustls::Error>>);
 
 impl Heard {
     pub(crate) fn trouble(&self, address: SocketAddr) -> Option<Trouble> {
-        self.0.get().map(|error| verdict::of(address, error))
+        self.0.get().map(|error| verdict::classify(address, error))
     }
 
     fn note<T>(&self, polled: Poll<std::io::Result<T>>) -> Poll<std::io::Result<T>> {
@@ -170,7 +170,7 @@ impl Dialer {
 
 fn refused(address: SocketAddr, error: &std::io::Error) -> Trouble {
     match of_tls(error) {
-        Some(error) => verdict::of(address, error),
+        Some(error) => verdict::classify(address, error),
         None => Trouble::io("TLS handshake", address, error),
     }
 }

@@ -41,7 +41,7 @@ impl Elsewhere {
         Self { config, period_s, call_timeout, clients: Mutex::default() }
     }
 
-    pub(crate) fn of(&self, region: &RegionId) -> Arc<Clients> {
+    pub(crate) fn clients_of(&self, region: &RegionId) -> Arc<Clients> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if clients.len() >= REGIONS_MAX && !clients.contains_key(region) {
             clients.clear();

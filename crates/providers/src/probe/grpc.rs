@@ -34,7 +34,7 @@ impl Dialer {
     pub(crate) async fn grpc(&self, question: &GrpcQuestion, timeout: Duration) -> Result<Duration, Trouble> {
         let GrpcQuestion { target, service, latency_max, ca_file, server_name } = question;
         let deadline = Deadline::after(timeout);
-        let place = Place::of(target)?;
+        let place = Place::from_url(target)?;
         let wrap = match place.is_https {
             true => Wrap::Tls { ca_file: ca_file.as_deref(), alpn: Alpn::Http2, server_name: server_name.as_deref() },
             false => Wrap::Plain,

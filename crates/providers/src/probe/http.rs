@@ -108,7 +108,7 @@ impl Dialer {
 
     /// Sends a GET and waits for the head of the answer.
     pub(crate) async fn get(&self, url: &str, manner: Manner<'_>, deadline: Deadline) -> Result<Response, Trouble> {
-        let place = Place::of(url)?;
+        let place = Place::from_url(url)?;
         let Manner { ca_file, server_name, .. } = manner;
         let wrap = if place.is_https { Wrap::Tls { ca_file, alpn: Alpn::Http1, server_name } } else { Wrap::Plain };
         let dialed = self.dial(&place.host, place.port, wrap, deadline).await?;
@@ -194,7 +194,7 @@ impl Response {
 }
 
 impl Place {
-    pub(crate) fn of(url: &str) -> Result<Self, Trouble> {
+    pub(crate) fn from_url(url: &str) -> Result<Self, Trouble> {
         let wrong = |why: &str| Trouble::Own(format!("{url:?} is not a URL that can be probed: {why}"));
         let uri: Uri = url.parse().map_err(|error: http::uri::InvalidUri| wrong(&error.to_string()))?;
         let is_https = match uri.scheme() {

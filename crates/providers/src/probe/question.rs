@@ -11,7 +11,7 @@ use super::{
 impl Question {
     /// The probe that `check` defines for `region`; `None` if it does not cover that region. `active` is the service's
     /// active region.
-    pub fn of(check: &Check, manifest: &Manifest, region: &RegionId, active: &RegionId) -> Option<Self> {
+    pub fn from_check(check: &Check, manifest: &Manifest, region: &RegionId, active: &RegionId) -> Option<Self> {
         Some(match &check.probe {
             Probe::Http { urls, expect_status, body_contains, latency_max, ca_file, host, server_name } => {
                 Self::Http(HttpQuestion {

@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 
 use crate::trouble::Trouble;
 
-pub(super) fn of(address: SocketAddr, error: &Error) -> Trouble {
+pub(super) fn classify(address: SocketAddr, error: &Error) -> Trouble {
     let own = |text: &str| Trouble::Own(format!("TLS with {address}: {text}"));
     #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
@@ -77,7 +77,7 @@ mod tests {
     fn only_what_every_client_sees_counts_against_the_region() {
         let is_own = |error: CertificateError| {
             let address = SocketAddr::from(([127, 0, 0, 1], 443));
-            matches!(of(address, &Error::InvalidCertificate(error)), Trouble::Own(_))
+            matches!(classify(address, &Error::InvalidCertificate(error)), Trouble::Own(_))
         };
         for error in [
             CertificateError::UnknownIssuer,
@@ -103,7 +103,7 @@ mod tests {
     fn a_server_that_wants_a_client_certificate_is_not_down() {
         let address = SocketAddr::from(([127, 0, 0, 1], 443));
         for alert in [AlertDescription::CertificateRequired, AlertDescription::BadCertificate] {
-            let trouble = of(address, &Error::AlertReceived(alert));
+            let trouble = classify(address, &Error::AlertReceived(alert));
             assert!(matches!(&trouble, Trouble::Own(why) if why.contains("client certificate")), "{trouble:?}");
         }
     }

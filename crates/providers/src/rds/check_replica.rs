@@ -62,15 +62,15 @@ pub(super) fn observe(
 }
 
 fn standalone(source: &ResourceId, standalone_ok: bool, former: Option<&ResourceId>) -> Observation {
-    let mend = format!("create a replica of {source} there first");
+    let remedy = format!("create a replica of {source} there first");
     if !standalone_ok {
         let reason =
-            format!("the target is not a replica: it is a former writer, with outdated data; {mend}");
+            format!("the target is not a replica: it is a former writer, with outdated data; {remedy}");
         return Observation::Blocked { reason };
     }
     let why = match former.filter(|former| *former != source) {
         Some(former) => format!("it was promoted, and replicated from {former} before"),
         None => "this agent never saw it replicate, so it may be any database".to_owned(),
     };
-    Observation::WritesAlone { reason: format!("the target accepts writes of its own: {why}; {mend}") }
+    Observation::WritesAlone { reason: format!("the target accepts writes of its own: {why}; {remedy}") }
 }

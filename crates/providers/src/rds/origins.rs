@@ -40,7 +40,7 @@ impl Origins {
     }
 
     /// The instance's source, or `None` if this agent has never seen it replicate.
-    pub(super) fn of(&self, found: &Instance) -> Option<ResourceId> {
+    pub(super) fn source_of(&self, found: &Instance) -> Option<ResourceId> {
         let all = self.lock();
         let known = all.get(&found.id.name).filter(|known| known.resource_id == found.resource_id);
         known.and_then(|known| known.source.clone())

@@ -316,14 +316,14 @@ fn a_standalone_target_counts_only_if_it_was_seen_to_replicate_from_the_old_prim
 #[test]
 fn the_last_source_of_a_replica_is_remembered_for_that_instance_alone() {
     let origins = Origins::default();
-    assert_eq!(origins.of(&instance("available")), None, "it was never seen");
+    assert_eq!(origins.source_of(&instance("available")), None, "it was never seen");
     origins.note(&replica("available"));
     origins.note(&instance("available"));
-    assert_eq!(origins.of(&instance("available")), Some(id("us-east-1", "primary")));
+    assert_eq!(origins.source_of(&instance("available")), Some(id("us-east-1", "primary")));
     let namesake = Instance { resource_id: "db-OTHER".to_owned(), ..instance("available") };
-    assert_eq!(origins.of(&namesake), None);
+    assert_eq!(origins.source_of(&namesake), None);
     origins.note(&namesake);
-    assert_eq!(origins.of(&instance("available")), None);
+    assert_eq!(origins.source_of(&instance("available")), None);
 }
 
 #[test]

@@ -31,13 +31,13 @@ pub(super) fn changing(zone: &str, changes: &[Change<'_>]) -> Result<Message, St
     for change in changes {
         match change {
             Change::Delete { name, item } => {
-                let records = Records::of(name, item)?;
+                let records = Records::from_item(name, item)?;
                 records.must_be_there(&mut update);
                 update.add_update(without_data(&records, DNSClass::ANY));
                 gone.insert((records.name, records.kind));
             }
             Change::Create { name, item } => {
-                let records = Records::of(name, item)?;
+                let records = Records::from_item(name, item)?;
                 if !gone.contains(&(records.name.clone(), records.kind)) {
                     update.add_pre_requisite(without_data(&records, DNSClass::NONE));
                 }
@@ -55,7 +55,7 @@ pub(super) fn repeating(zone: &str, record: &str, listing: &Listing) -> Result<M
     let tokens = listing.tokens.iter().map(|of| (token_name(record), token(of)));
     let sets = listing.sets.iter().map(|set| (record.to_owned(), Item::Set(set)));
     for (name, item) in tokens.chain(sets) {
-        let records = Records::of(&name, &item)?;
+        let records = Records::from_item(&name, &item)?;
         records.must_be_there(&mut update);
         records.add(&mut update);
     }
@@ -77,7 +77,7 @@ fn without_data(records: &Records, class: DNSClass) -> Record {
 }
 
 impl Records {
-    fn of(name: &str, item: &Item<'_>) -> Result<Self, String> {
+    fn from_item(name: &str, item: &Item<'_>) -> Result<Self, String> {
         let name = parsed(name)?;
         match item {
             Item::Token { ttl_seconds, values } => {

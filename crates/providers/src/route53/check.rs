@@ -51,8 +51,8 @@ pub(crate) fn beside_the_address(listing: &Listing) -> impl Iterator<Item = (Str
     })
 }
 
-/// `told_again` means that a person saw this step refused and retried it.
-pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Seen, told_again: bool) -> Observation {
+/// `retried` means that a person saw this step refused and retried it.
+pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Seen, retried: bool) -> Observation {
     let Seen { zone_id, zone, listing, missing, other_zones } = seen;
     if let Some(note) = locked(zone) {
         return Observation::Pending { note };
@@ -60,21 +60,21 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
     let mut reasons = refusals(record, wanted, zone, listing, missing);
     reasons.extend(wanted.iter().filter_map(in_wrong_zone));
     let mut warnings: Vec<String> =
-        beside_the_address(listing).map(|(text, mend)| format!("{record} {text}; {mend}")).collect();
+        beside_the_address(listing).map(|(text, remedy)| format!("{record} {text}; {remedy}")).collect();
     for remark in other_zones {
-        let (text, mend) = remark.words(zone_id);
+        let (text, remedy) = remark.words(zone_id);
         match remark {
-            Remark::AnsweredFrom { has_token: false, .. } => reasons.push(format!("{record} {text}; {mend}")),
+            Remark::AnsweredFrom { has_token: false, .. } => reasons.push(format!("{record} {text}; {remedy}")),
             // A step does not see the manifest. A token there says that another entry under `traffic` may move the name.
             Remark::AnsweredFrom { has_token: true, .. } => {
-                warnings.push(format!("{record} {text}; unless another entry under `traffic` has that zone, {mend}"));
+                warnings.push(format!("{record} {text}; unless another entry under `traffic` has that zone, {remedy}"));
             }
             Remark::AlsoIn { has_token: true, .. } => {}
             Remark::AlsoIn { has_token: false, .. }
             | Remark::Undecided { .. }
             | Remark::NotShown
             | Remark::Cut(_)
-            | Remark::Unread(_) => warnings.push(format!("{record} {text}; {mend}")),
+            | Remark::Unread(_) => warnings.push(format!("{record} {text}; {remedy}")),
         }
     }
     let mut without_token = false;
@@ -83,7 +83,7 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
             return Observation::Superseded { found: format!("token {token} at {record}") };
         }
         Ok(Some(_)) => {}
-        Ok(None) if told_again => without_token = true,
+        Ok(None) if retried => without_token = true,
         Ok(None) => reasons.push(format!(
             "{record} has no fencing token, so late changes cannot be refused: before a run `meshctl traffic setup` creates it, in a held run \
              `meshctl retry` does"

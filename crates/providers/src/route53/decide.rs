@@ -18,13 +18,13 @@ pub(crate) enum Decision {
     },
 }
 
-/// `told_again` means that a person saw this step refused and retried it, which adopts the records as they are.
+/// `retried` means that a person saw this step refused and retried it, which adopts the records as they are.
 pub(crate) fn replace(
     ours: Token,
     record: &str,
     wanted: &[RecordSet],
     listing: &Listing,
-    told_again: bool,
+    retried: bool,
 ) -> Decision {
     let blocked = |reason: String| Decision::Now(Observation::Blocked { reason });
     if let Err(reason) = refuse_empty(wanted) {
@@ -38,7 +38,7 @@ pub(crate) fn replace(
     }
     let (set, token) = match the_token(record, &listing.tokens) {
         Ok(Some(found)) => found,
-        Ok(None) if told_again => return adopt(wanted, listing),
+        Ok(None) if retried => return adopt(wanted, listing),
         Ok(None) => {
             return blocked(format!(
                 "{record} has no fencing token, so late changes cannot be refused: before a run `meshctl traffic setup` creates it, \

@@ -40,11 +40,11 @@ fn clock(subject: &str, date: Timestamp, before: Timestamp, after: Timestamp) ->
     let behind = date.since(after);
     let (off, way) = if ahead >= behind { (ahead, "ahead of") } else { (behind, "behind") };
     let text = format!("its clock is {} s {way} AWS's", off.as_secs());
-    let mend = "synchronise the clock of the agent's machine: `timedatectl set-ntp true`, then `timedatectl`";
+    let remedy = "synchronise the clock of the agent's machine: `timedatectl set-ntp true`, then `timedatectl`";
     if off > SKEW_MAX {
-        Finding::problem(subject, text, mend)
+        Finding::problem(subject, text, remedy)
     } else if off > SKEW_SEEN {
-        Finding::warning(subject, text, mend)
+        Finding::warning(subject, text, remedy)
     } else {
         Finding::ok(subject, "its clock agrees with AWS's")
     }

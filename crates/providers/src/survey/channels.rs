@@ -22,16 +22,16 @@ async fn one(scene: &Scene<'_>, outlets: &Outlets, notice: &Notice, outlet: &Out
     match outlets.check(outlet).await {
         Ok(text) => Finding::ok(&subject, text),
         Err(Obstacle::Secret(reason)) => {
-            let mend = format!(
+            let remedy = format!(
                 "put the file {} into `credentials_dir` of {} and of every other agent",
                 outlet.secret(),
                 scene.agent
             );
-            Finding::problem(&subject, reason, mend)
+            Finding::problem(&subject, reason, remedy)
         }
         Err(Obstacle::Way(reason)) => {
-            let mend = "let the agents reach it; another region's agents send the notice meanwhile";
-            Finding::warning(&subject, reason, mend)
+            let remedy = "let the agents reach it; another region's agents send the notice meanwhile";
+            Finding::warning(&subject, reason, remedy)
         }
     }
 }

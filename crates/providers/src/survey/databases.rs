@@ -126,8 +126,8 @@ fn status(subject: &str, found: &Instance) -> Finding {
 fn in_cluster(subject: &str, found: &Instance) -> Option<Finding> {
     let cluster = found.cluster()?;
     let text = format!("is a member of the DB cluster {cluster}, which RDS does not promote as a read replica");
-    let mend = "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest";
-    Some(Finding::problem(subject, text, mend))
+    let remedy = "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest";
+    Some(Finding::problem(subject, text, remedy))
 }
 
 fn writer(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Finding> {
@@ -137,12 +137,12 @@ fn writer(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Findi
         findings.push(Finding::problem(subject, text, "name the region that serves as `primary` in the manifest"));
     }
     findings.push(if found.backup_retention_days == 0 {
-        let mend = format!(
+        let remedy = format!(
             "aws rds modify-db-instance --region {} --db-instance-identifier {} --backup-retention-period 7 \
              --apply-immediately",
             expected.region, expected.declared.instance
         );
-        Finding::problem(subject, "has no automated backups, which read replicas and failback need", mend)
+        Finding::problem(subject, "has no automated backups, which read replicas and failback need", remedy)
     } else {
         Finding::ok(subject, format!("keeps backups for {} days", found.backup_retention_days))
     });
@@ -180,9 +180,9 @@ fn replica(
         Some(broken) => {
             let why = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
             let text = format!("replication is in the state `{}`{why}", broken.status);
-            let mend =
+            let remedy =
                 format!("while {region} is down this is expected; otherwise fix the replication, or make a new replica");
-            Finding::problem(subject, text, mend)
+            Finding::problem(subject, text, remedy)
         }
         None => Finding::ok(subject, format!("replicates from {} of {region}", source.instance)),
     }
@@ -196,30 +196,30 @@ fn groups(subject: &str, found: &Instance, expected: &Expected<'_>) -> Finding {
     if present.contains(closed) {
         let text = format!("has the closed security group {closed}: nobody can reach it");
         if let (Some((serves, _)), None) = (expected.source, &found.source) {
-            let mend = format!(
+            let remedy = format!(
                 "leave it closed: {serves} serves, and if opened it would accept writes, too. `meshctl protect` makes a new replica in its place"
             );
-            return Finding::warning(subject, text, mend);
+            return Finding::warning(subject, text, remedy);
         }
-        let mend = format!(
+        let remedy = format!(
             "if it should serve, open it: aws rds modify-db-instance --region {} --db-instance-identifier {} \
              --vpc-security-group-ids {} --apply-immediately",
             expected.region,
             expected.declared.instance,
             open.iter().map(String::as_str).collect::<Vec<_>>().join(" ")
         );
-        return Finding::problem(subject, text, mend);
+        return Finding::problem(subject, text, remedy);
     }
     if present == open.iter().collect() {
         return Finding::ok(subject, format!("has the security groups of the manifest, {}", listed(&mut open.iter())));
     }
     let present = listed(&mut present.into_iter());
     let text = format!("has the security groups {present}, and the manifest says {}", listed(&mut open.iter()));
-    let mend = format!(
+    let remedy = format!(
         "write `security-groups: [{present}]` for {} if those are right: un-fence restores exactly these groups",
         expected.region
     );
-    Finding::problem(subject, text, mend)
+    Finding::problem(subject, text, remedy)
 }
 
 fn lag(subject: &str, read: Result<Vec<LagPoint>, ReadError>, rpo: Duration) -> Finding {

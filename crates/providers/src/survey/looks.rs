@@ -93,8 +93,8 @@ fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
     let texts = found.get(WARNINGS).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
     let warning = |text: &str| {
-        let (text, mend) = blocked(text);
-        Finding::warning(subject, text, mend)
+        let (text, remedy) = blocked(text);
+        Finding::warning(subject, text, remedy)
     };
     texts.map(warning).collect()
 }
@@ -111,8 +111,8 @@ async fn one(
     };
     let (finding, evidence) = judge(subject.clone(), scene.provider.observe(&job, None).await);
     let is_unread = finding.level == Level::Unknown && job.action.is_postgres();
-    let mend = "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
-    let finding = if is_unread { Finding { mend, ..finding } } else { finding };
+    let remedy = "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
+    let finding = if is_unread { Finding { mend: remedy, ..finding } } else { finding };
     let beside = evidence.iter().flat_map(|evidence| warnings(&subject, evidence));
     (std::iter::once(finding).chain(beside).collect(), evidence)
 }
@@ -125,8 +125,8 @@ pub(super) fn judge(subject: String, observation: Observation) -> (Finding, Opti
             Finding::warning(subject, format!("is changing: {note}"), "wait until it has settled, then ask again")
         }
         Observation::Blocked { reason } | Observation::Denied { reason } | Observation::WritesAlone { reason } => {
-            let (text, mend) = blocked(&reason);
-            Finding::problem(subject, text, mend)
+            let (text, remedy) = blocked(&reason);
+            Finding::problem(subject, text, remedy)
         }
         Observation::Superseded { found } => {
             Finding::problem(subject, format!("a newer change was found: {found}"), "find out who made it")

@@ -119,7 +119,7 @@ async fn refused(
         let missing = Missing { load_balancers, ..route53.missing(&traffic.zone_id, &traffic.record, sets).await? };
         is_unknown |= missing.protected.is_none();
         let reasons = refusals(&traffic.record, sets, zone, listing, &missing);
-        findings.extend(reasons.iter().map(|reason| told(subject, region, reason)));
+        findings.extend(reasons.iter().map(|reason| refusal_finding(subject, region, reason)));
         findings.extend(missing.unknown().map(|(name, why)| {
             let text =
                 format!("for {region} points at {name}, and it is not known whether that load balancer exists: {why}");
@@ -141,16 +141,16 @@ fn unheard(subject: &str, region: &RegionId, zone_id: &str, zone: &ZoneSeen) -> 
     let is_silent = zone.is_private && !zone.vpc_regions.is_empty() && !zone.vpc_regions.contains(region.as_str());
     is_silent.then(|| {
         let text = format!("lies in a private zone that answers in no VPC of {region}: nothing there finds the name");
-        let mend = format!(
+        let remedy = format!(
             "aws route53 associate-vpc-with-hosted-zone --hosted-zone-id {zone_id} --vpc VPCRegion={region},VPCId=VPC"
         );
-        Finding::warning(subject, text, mend)
+        Finding::warning(subject, text, remedy)
     })
 }
 
-fn told(subject: &str, region: &RegionId, reason: &str) -> Finding {
-    let (text, mend) = reason.rsplit_once(": ").unwrap_or((reason, "correct the manifest"));
-    Finding::problem(subject, format!("Route 53 would refuse the answer for {region}: {text}"), mend)
+fn refusal_finding(subject: &str, region: &RegionId, reason: &str) -> Finding {
+    let (text, remedy) = reason.rsplit_once(": ").unwrap_or((reason, "correct the manifest"));
+    Finding::problem(subject, format!("Route 53 would refuse the answer for {region}: {text}"), remedy)
 }
 
 async fn listing(route53: &Route53, traffic: &TrafficRecord) -> Result<Listing, ReadError> {
@@ -207,8 +207,8 @@ fn present(subject: &str, traffic: &TrafficRecord, active: &RegionId, service: &
     }
     let wanted: Vec<String> = of(active).iter().map(describe).collect();
     let text = format!("{shown}, and the manifest says for {active}: {}", wanted.join("; "));
-    let mend = format!("correct `active.{active}` of {} in the manifest, or the record", traffic.name);
-    Finding::problem(subject, text, mend)
+    let remedy = format!("correct `active.{active}` of {} in the manifest, or the record", traffic.name);
+    Finding::problem(subject, text, remedy)
 }
 
 /// Where record sets lead clients: another TTL or health evaluation does not make it another region.
@@ -275,8 +275,8 @@ fn declared(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Finding
             if wanted != zone_id {
                 let of = elb::region_of_zone(zone_id).map(|of| format!(", which is that of {of}")).unwrap_or_default();
                 let text = format!("for {region} names zone {zone_id}{of}; {dns_name} is in zone {wanted}");
-                let mend = format!("write `zone-id: {wanted}` for the alias of {region}");
-                return Some(Finding::problem(subject, text, mend));
+                let remedy = format!("write `zone-id: {wanted}` for the alias of {region}");
+                return Some(Finding::problem(subject, text, remedy));
             }
             None
         }
@@ -324,9 +324,9 @@ fn reserve(subject: &str, region: &RegionId, traffic: &TrafficRecord) -> Option<
         "for {region} has a reserve in {there}: Route 53 answers it as soon as {region} is unhealthy, before a failover has \
          promoted the database there, so clients reach a region that cannot write"
     );
-    let mend =
+    let remedy =
         format!("leave out the set of {there}, or give the set of {region} no health check and no target health");
-    Some(Finding::warning(subject, text, mend))
+    Some(Finding::warning(subject, text, remedy))
 }
 
 /// Two regions with the same answer: a failover would change nothing.
@@ -346,7 +346,7 @@ fn alike(subject: &str, traffic: &TrafficRecord) -> Option<Finding> {
 /// The zone's own name servers are asked when a reply was lost.
 async fn servers(scene: &Scene<'_>, route53: &Route53, traffic: &TrafficRecord) -> Finding {
     let subject = format!("route53 {} name servers", traffic.record);
-    let mend = "open UDP and TCP port 53 from the agents, or set dns.route53_nameservers of the agents";
+    let remedy = "open UDP and TCP port 53 from the agents, or set dns.route53_nameservers of the agents";
     let mut addresses = scene.config.route53_nameservers.clone();
     if addresses.is_empty() {
         let names = match bounded(&subject, route53.name_servers(&traffic.zone_id)).await {
@@ -366,7 +366,7 @@ async fn servers(scene: &Scene<'_>, route53: &Route53, traffic: &TrafficRecord) 
             Err(reason) => why = reason,
         }
     }
-    Finding::warning(subject, format!("do not answer: {why}"), mend)
+    Finding::warning(subject, format!("do not answer: {why}"), remedy)
 }
 
 #[cfg(test)]

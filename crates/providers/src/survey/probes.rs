@@ -27,9 +27,9 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
     if !check.is_asked_from(scene.region, region) {
         return None;
     }
-    let question = Question::of(check, &examination.manifest, region, &examination.active)?;
+    let question = Question::from_check(check, &examination.manifest, region, &examination.active)?;
     let subject = format!("{} check {} of {region}", scene.region, check.name);
-    let (place, mend) =
+    let (place, remedy) =
         (question.place(), "make it answer, open the way from the agents to it, or correct the manifest");
     Some(match scene.asks.ask(&question, region, check.timeout).await {
         Answer::Passed { latency } => {
@@ -39,18 +39,18 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
             let text = format!("{place}: {reason}");
             // A standby may be scaled to nothing until it is needed.
             if check.critical && !check.observe_only && *region == examination.active {
-                Finding::problem(subject, text, mend)
+                Finding::problem(subject, text, remedy)
             } else {
-                Finding::warning(subject, text, mend)
+                Finding::warning(subject, text, remedy)
             }
         }
         Answer::Unknown { reason } => {
             // The reason ends with a remedy, if one is known.
-            let (reason, mend) = reason.rsplit_once("; ").unwrap_or((
+            let (reason, remedy) = reason.rsplit_once("; ").unwrap_or((
                 reason.as_str(),
                 "check that the agent can run the probe: its resolvers, its role, the files that the manifest names",
             ));
-            Finding::unknown(subject, format!("{place}: {reason}"), mend)
+            Finding::unknown(subject, format!("{place}: {reason}"), remedy)
         }
     })
 }

@@ -47,8 +47,8 @@ fn subject_of(agent: &str, step: &Step) -> String {
 
 fn missing(subject: String, programs: &BTreeMap<String, ProgramConfig>, step: &Step) -> Option<Finding> {
     let reason = commands(step).into_iter().find_map(|words| refusal(programs, words))?;
-    let (text, mend) = reason.split_once("; ").unwrap_or((reason.as_str(), "allow it in the agent's configuration"));
-    Some(Finding::problem(subject, text, mend))
+    let (text, remedy) = reason.split_once("; ").unwrap_or((reason.as_str(), "allow it in the agent's configuration"));
+    Some(Finding::problem(subject, text, remedy))
 }
 
 async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step: Step, asks: bool) -> Finding {

@@ -54,7 +54,7 @@ fn heard(subject: &str, arn: &str, subscribers: Option<u32>) -> Option<Finding> 
     if subscribers != Some(0) {
         return None;
     }
-    let mend = match arn.ends_with(".fifo") {
+    let remedy = match arn.ends_with(".fifo") {
         true => format!(
             "aws sns subscribe --topic-arn {arn} --protocol sqs --notification-endpoint QUEUE-ARN (a FIFO topic takes no \
              e-mail, SMS or HTTPS)"
@@ -63,7 +63,7 @@ fn heard(subject: &str, arn: &str, subscribers: Option<u32>) -> Option<Finding> 
             "aws sns subscribe --topic-arn {arn} --protocol email --notification-endpoint ADDRESS, and confirm it"
         ),
     };
-    Some(Finding::warning(subject, "has no confirmed subscription: nobody would hear of a failover", mend))
+    Some(Finding::warning(subject, "has no confirmed subscription: nobody would hear of a failover", remedy))
 }
 
 #[cfg(test)]

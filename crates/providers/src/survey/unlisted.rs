@@ -61,7 +61,7 @@ fn judge(subject: &str, examination: &Examination, region: &str, databases: &[Da
         "has {}, by name or tags of this service and not in its manifest: a failover from or to {region} leaves its data as it is",
         own.join(", ")
     );
-    let mend =
+    let remedy =
         "name it under `resources` with `writer: single`: as `rds`, or the global cluster that it is in as `aurora`";
-    Some(Finding::warning(subject, text, mend))
+    Some(Finding::warning(subject, text, remedy))
 }

@@ -21,7 +21,7 @@ pub struct Question {
 }
 
 impl Question {
-    pub fn of(check: &Check, manifest: &Manifest, region: &RegionId, active: &RegionId) -> Option<Self> {
+    pub fn from_check(check: &Check, manifest: &Manifest, region: &RegionId, active: &RegionId) -> Option<Self> {
         Some(Self {
             service: manifest.service.clone(),
             check: check.name.clone(),

@@ -75,7 +75,7 @@ fn each_step_goes_on_from_what_stands_there() {
         ("two instances and no replica", closed(), aside(), ["blocked", "blocked", "blocked"]),
         ("nothing", None, None, ["blocked", "blocked", "blocked"]),
     ] {
-        let place = Place::of(&former(), here.as_ref(), kept.as_ref());
+        let place = Place::from_instances(&former(), here.as_ref(), kept.as_ref());
         let seen =
             [check(&former(), &place, None), set_aside(&former(), &place, false), create(&former(), &place, false)];
         assert_eq!(seen.each_ref().map(kind), expected, "{what}: {seen:?}");

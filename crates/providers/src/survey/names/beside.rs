@@ -18,7 +18,7 @@ use crate::zone::name::is_same_name;
 const NEIGHBOUR_PAGES_MAX: usize = 10;
 
 pub(super) fn browsers(subject: &str, listing: &Listing) -> Vec<Finding> {
-    beside_the_address(listing).map(|(text, mend)| Finding::warning(subject, text, mend)).collect()
+    beside_the_address(listing).map(|(text, remedy)| Finding::warning(subject, text, remedy)).collect()
 }
 
 pub(super) async fn controllers(
@@ -37,8 +37,8 @@ fn judge_owners(subject: &str, record: &str, neighbours: &Listed<Neighbour>) -> 
             "it is not known whether a DNS controller owns the name: its zone has more than the {} record sets that were read",
             neighbours.items.len()
         );
-        let mend = "look for a TXT record with `heritage=external-dns` and a similar name: aws route53 list-resource-record-sets";
-        return vec![Finding::warning(subject, text, mend)];
+        let remedy = "look for a TXT record with `heritage=external-dns` and a similar name: aws route53 list-resource-record-sets";
+        return vec![Finding::warning(subject, text, remedy)];
     }
     owners.iter().map(|owner| controlled(subject, owner)).collect()
 }
@@ -80,9 +80,9 @@ fn controlled(subject: &str, owner: &str) -> Finding {
     let text = format!(
         "is owned by a DNS controller ({owner}), which puts its own records back: it would undo a failover within minutes"
     );
-    let mend = "take the name away from it (external-dns: annotate the Ingress or Service with \
+    let remedy = "take the name away from it (external-dns: annotate the Ingress or Service with \
                 external-dns.alpha.kubernetes.io/controller: none, or use --policy=create-only), then delete its TXT record";
-    Finding::warning(subject, text, mend)
+    Finding::warning(subject, text, remedy)
 }
 
 /// `None` for a zone in which the manifest moves the name, too.
@@ -95,14 +95,14 @@ pub(super) fn other_zone(
     let is_moved = |zone: &Zone| {
         manifest.traffic.iter().any(|other| other.zone_id == zone.id && is_same_name(&other.record, &traffic.record))
     };
-    let (text, mend) = remark.words(&traffic.zone_id);
+    let (text, remedy) = remark.words(&traffic.zone_id);
     Some(match remark {
         Remark::AnsweredFrom { zone, .. } | Remark::AlsoIn { zone, .. } if is_moved(zone) => return None,
-        Remark::AnsweredFrom { .. } => Finding::problem(subject, text, mend),
-        Remark::Undecided { is_hidden: false, .. } => Finding::unknown(subject, text, mend),
+        Remark::AnsweredFrom { .. } => Finding::problem(subject, text, remedy),
+        Remark::Undecided { is_hidden: false, .. } => Finding::unknown(subject, text, remedy),
         Remark::Unread(error) => failed(subject, error.clone()),
         Remark::Undecided { is_hidden: true, .. } | Remark::NotShown | Remark::AlsoIn { .. } | Remark::Cut(_) => {
-            Finding::warning(subject, text, mend)
+            Finding::warning(subject, text, remedy)
         }
     })
 }

@@ -16,13 +16,13 @@ pub(super) async fn look(scene: &Scene<'_>, traffic: &TrafficRecord, examination
     let listing = match bounded(&subject, zones.survey(traffic)).await {
         Ok(Ok(listing)) => listing,
         Ok(Err(Fault::Refused(reason))) => {
-            let (text, mend) =
+            let (text, remedy) =
                 reason.split_once("; ").unwrap_or((reason.as_str(), "correct the agent's configuration"));
-            return vec![Finding::problem(subject, text, mend)];
+            return vec![Finding::problem(subject, text, remedy)];
         }
         Ok(Err(Fault::Silent(reason))) => {
-            let mend = "check that the server runs, and open its TCP port 53 for the agents";
-            return vec![Finding::unknown(subject, reason, mend)];
+            let remedy = "check that the server runs, and open its TCP port 53 for the agents";
+            return vec![Finding::unknown(subject, reason, remedy)];
         }
         Err(finding) => return vec![finding],
     };
