@@ -89,7 +89,7 @@ impl Default for Surroundings {
     }
 }
 
-/// The identity that the certificate gives must be the configured one.
+/// The certificate's identity must match the configured one.
 pub fn identities(config: &AgentConfig) -> anyhow::Result<Arc<Identities>> {
     let identities = Identities::load(&config.tls, &config.mesh).context("reading the certificate")?;
     let identity = identities.identity();
@@ -259,7 +259,7 @@ async fn inbox(config: &AgentConfig) -> anyhow::Result<Option<Arc<dyn Inbox>>> {
     Ok(Some(Arc::new(inbox.context("setting up [aws_events]")?)))
 }
 
-/// The session goes on meanwhile, so that outcomes of the last calls are still reported.
+/// The session continues meanwhile, so that outcomes of the last calls are still reported.
 async fn drained(shutdown: &Shutdown, gate: &Gate) {
     shutdown.begun().await;
     if tokio::time::timeout(shutdown.drain(), gate.drain()).await.is_err() {

@@ -31,13 +31,13 @@ mod tests;
 const OPEN_MAX: usize = 200;
 /// The agents of each further region wait this much longer: a global table shows a remote write after about a second.
 const REGION_APART: Duration = Duration::from_secs(5);
-/// Pauses after a queue that did not answer.
+/// The backoff after the queue did not answer.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Events that this process remembers.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// What is to be reported to the leader, by `communicationId`.
+/// The events to report to the leader, by `communicationId`.
 #[derive(Default)]
 pub struct Reports {
     waiting: Mutex<BTreeMap<String, Waiting>>,
@@ -127,7 +127,7 @@ impl Drop for Forget<'_> {
     }
 }
 
-/// What this process knows of events that the mesh or the table could not take.
+/// This process's record of events that the mesh or the table could not accept.
 #[derive(Default)]
 pub struct Alone {
     /// Events that this agent is notifying people of itself. If a channel hangs, this can last until the redelivery.

@@ -8,7 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 pub use mesh_core::lease::Stamp;
 
-/// Where the agent's time comes from; a test has its own.
+/// The source of the agent's time. Tests supply their own.
 pub trait Clock: Send + Sync {
     fn stamp(&self) -> Stamp;
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -54,10 +54,10 @@ pub struct AgentConfig {
     /// The queue of AWS Health events of this region.
     #[serde(default)]
     pub aws_events: Option<AwsEventsConfig>,
-    /// Commands of the operator's own that manifests may name.
+    /// The operator's own commands that manifests may name.
     #[serde(default)]
     pub hooks: BTreeMap<String, HookConfig>,
-    /// Programs that manifests may have run here; none by default.
+    /// Programs that manifests may run on this host; none by default.
     #[serde(default)]
     pub programs: BTreeMap<String, ProgramConfig>,
 }
@@ -147,7 +147,7 @@ impl AgentConfig {
         }
     }
 
-    /// The key that breaks a rule which its type cannot state.
+    /// Returns the key that breaks a rule which its type cannot express.
     fn fault(&self) -> Option<(&'static str, String)> {
         if self.coordinators.is_empty() || self.coordinators.len() > COORDINATORS_MAX {
             return Some(("coordinators", format!("must name 1 to {COORDINATORS_MAX} coordinators")));

@@ -73,7 +73,7 @@ struct Signed {
 }
 
 impl Emergency {
-    /// What this agent last heard of the service.
+    /// The service as it was last reported to this agent.
     fn known_of(&self, service: &ServiceId) -> Result<Known, Status> {
         let list = self.known.list();
         let of_service = |watched: &&v1::WatchedService| {

@@ -54,7 +54,7 @@ struct Shared {
     outcomes: watch::Sender<()>,
 }
 
-/// What is shared with the task of an intent.
+/// The state that is shared with an intent's task.
 #[derive(Clone, Default)]
 struct Task {
     /// Ends the task without an outcome, when none is expected any more.
@@ -66,7 +66,7 @@ struct Task {
 }
 
 impl Executor {
-    /// Goes on with what the journal says is unfinished.
+    /// Resumes the intents that the journal lists as unfinished.
     pub fn start(
         log: Arc<dyn Log>,
         gate: Arc<Gate>,
@@ -97,7 +97,7 @@ impl Executor {
         executor
     }
 
-    /// Takes the job unless it is known.
+    /// Accepts the job, unless it is already known.
     pub fn offer(&self, job: Job) -> Offered {
         let intent = IntentId::from(&job);
         let (mut answer, mut entries) = (None, 0);
@@ -125,7 +125,7 @@ impl Executor {
         self.shared.gate.halt(run).await;
     }
 
-    /// The outcome is committed, or the intent was closed without us: it may be forgotten.
+    /// The outcome is committed, or the intent was closed without this agent, so it may be forgotten.
     pub async fn acknowledge(&self, intent: &IntentId) -> Result<(), JournalError> {
         let mut known = false;
         self.shared.log.read(&mut |book| known = book.entry(intent).is_some());
@@ -155,7 +155,7 @@ impl Executor {
         stalled.collect()
     }
 
-    /// Outcomes that nobody has acknowledged.
+    /// Outcomes that are not acknowledged yet.
     pub fn unacknowledged(&self) -> Vec<Report> {
         let mut reports = Vec::new();
         self.shared.log.read(&mut |book| {

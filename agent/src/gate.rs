@@ -120,7 +120,7 @@ impl Gate {
         self.lock().forget(intent);
     }
 
-    /// No call of `run` starts from here on; returns when none is out.
+    /// Blocks new calls of `run`, and returns when none is in flight.
     pub async fn halt(&self, run: &RunId) {
         let mut changed = self.changed.subscribe();
         self.lock().halt(run);
@@ -130,7 +130,7 @@ impl Gate {
         }
     }
 
-    /// No call of any run starts from here on; returns when none is out.
+    /// Blocks new calls of all runs, and returns when none is in flight.
     pub async fn drain(&self) {
         let mut changed = self.changed.subscribe();
         self.lock().drain();
@@ -176,7 +176,7 @@ impl Gate {
         }
     }
 
-    /// Takes the right to send one call, if there is one now.
+    /// Takes the permission to send one call, if it is available now.
     pub fn begin(self: &Arc<Self>, job: &Job) -> Option<OpenCall> {
         let now = self.clock.stamp();
         let mut state = self.lock();

@@ -1,11 +1,11 @@
 //! Fence on stop, on the writer's own host: a small process under a systemd watchdog that lives only while the region may
 //! write. The writer's unit is bound to it (`BindsTo=`), so systemd stops the writer when it ends, however it ends.
 //!
-//! It tells systemd `READY=1` with the first yes of the lease endpoint, `WATCHDOG=1` with every further one, and exits with
-//! the first no or missing answer. If it hangs or is stopped (SIGSTOP), systemd misses the watchdog and kills it. What it
-//! does not cover: a host whose systemd or kernel hangs while the writer goes on (that is a hardware watchdog's,
-//! `RuntimeWatchdogSec=`), and a writer that outlives its unit's stop; `TimeoutStopSec=` of the writer is part of the
-//! reaction time that the manifest declares.
+//! It sends systemd `READY=1` with the first yes of the lease endpoint, `WATCHDOG=1` with every further one, and exits
+//! with the first no or missing answer. If it hangs or is stopped (SIGSTOP), systemd misses the watchdog and kills it.
+//! What it does not cover: a host whose systemd or kernel hangs while the writer goes on (that is a hardware
+//! watchdog's, `RuntimeWatchdogSec=`), and a writer that outlives its unit's stop; `TimeoutStopSec=` of the writer is
+//! part of the reaction time that the manifest declares.
 
 use std::time::Duration;
 
@@ -20,18 +20,18 @@ const STATUS_LINE: usize = 12;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct GuardArgs {
-    /// `host:port` of the lease endpoint of an agent of this region, best on this host.
+    /// `host:port` of the lease endpoint of an agent of this region, preferably on this host.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: String,
-    /// The service that is written here.
+    /// The service whose writer runs on this host.
     #[arg(long)]
     service: mesh_core::ids::ServiceId,
-    /// Milliseconds between two questions, and longest time of each.
+    /// Interval between requests to the endpoint, and the timeout of each, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     every_ms: u64,
 }
 
-/// Returns when the region may not write any more: the process must end then.
+/// Returns when the region may no longer write. The process must then exit.
 pub async fn run(args: &GuardArgs) -> anyhow::Result<()> {
     let every = Duration::from_millis(args.every_ms);
     let systemd = Systemd::from_environment().context("the socket of systemd")?;

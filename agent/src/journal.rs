@@ -28,7 +28,7 @@ pub use mesh_core::journal::{Book, Entry, Event, IntentId, Ordered, Record};
 
 use frame::Frame;
 
-/// First bytes of the file: what it is, and the version of its form.
+/// The first bytes of the file, which identify its type and format version.
 const MAGIC: &[u8; 8] = b"meshjnl1";
 const FILE_NAME: &str = "journal";
 const NEW_FILE_NAME: &str = "journal.new";
@@ -52,7 +52,7 @@ pub enum JournalError {
     Damaged { path: PathBuf, offset: u64, reason: String },
     #[error("a record of {bytes} bytes is larger than any that a mesh agent writes")]
     TooLarge { bytes: usize },
-    /// After a failed write nobody knows what is on disk.
+    /// After a failed write the content of the disk is unknown.
     #[error("the journal failed earlier and accepts no more records")]
     Failed,
 }
@@ -117,7 +117,7 @@ impl Journal {
         self.append_all(vec![record])
     }
 
-    /// The same for several records, with one sync if they fit one frame.
+    /// Appends several records, with one sync if they fit into one frame.
     pub fn append_all(&mut self, records: Vec<Record>) -> Result<(), JournalError> {
         if self.failed {
             return Err(JournalError::Failed);
@@ -201,7 +201,8 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
     }
 }
 
-/// Writes beside, syncs, renames, syncs the directory: a crash leaves the old file or the new one.
+/// Writes a temporary file, syncs it, renames it and syncs the directory, so a crash leaves the old file or the new
+/// one.
 fn write_compacted(directory: &Path, id: JournalId, book: &Book, now: Timestamp) -> Result<(File, u64), JournalError> {
     let (path, new_path) = (directory.join(FILE_NAME), directory.join(NEW_FILE_NAME));
     let mut bytes = MAGIC.to_vec();

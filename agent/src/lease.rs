@@ -46,7 +46,7 @@ pub struct Leases {
 #[derive(Default)]
 struct Kept {
     holder: Holder,
-    /// What two people ordered while no coordinator answered.
+    /// The emergency order that two people gave while no coordinator answered.
     ordered: Option<Ordered>,
     /// Whether the service has leases. If not, this module blocks nothing.
     leased: bool,
@@ -82,7 +82,7 @@ pub struct Round {
 }
 
 impl Leases {
-    /// Fenced, with the floors and promises of the journal.
+    /// Starts fenced, with the floors and promises from the journal.
     pub fn start(log: Arc<dyn Log>, clock: Arc<dyn Clock>, region: RegionId, call_deadline: Duration) -> Arc<Self> {
         let now = clock.stamp();
         let mut state = BTreeMap::new();
@@ -177,7 +177,7 @@ impl Leases {
         self.changed.send_replace(());
     }
 
-    /// A promise to an agent of `asker`, another region, on disk when this returns it.
+    /// Gives a promise to an agent of the region `asker`. The promise is on disk when this returns.
     pub async fn promise(
         &self,
         service: &ServiceId,
@@ -223,7 +223,8 @@ impl Leases {
         rounds
     }
 
-    /// True once all have promised: the region may write for a promise's length from the asking.
+    /// Returns true once all have promised. The region may then write for the length of a promise, counted from the
+    /// request.
     pub fn promised(&self, service: &ServiceId, giver: &AgentId, round: u64) -> bool {
         let now = self.clock.stamp();
         let held = self.lock().get_mut(service).is_some_and(|kept| kept.holder.promised(giver, round, now));

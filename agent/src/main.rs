@@ -27,7 +27,7 @@ struct Args {
     /// Configuration file (TOML).
     #[arg(long, value_name = "FILE", required = true)]
     config: Option<PathBuf>,
-    /// Read the configuration and the certificate, say what is wrong, and start nothing.
+    /// Check the configuration and the certificate, report what is wrong, and start nothing.
     #[arg(long)]
     check_config: bool,
     #[command(subcommand)]
@@ -36,15 +36,16 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Lives only while the region may write a service, for the writer's unit to be bound to; needs no configuration.
+    /// Run only while the region may write a service, so that the writer's systemd unit can be bound to it. Needs no
+    /// configuration.
     Guard(GuardArgs),
     /// Ask a running agent whether it works; exit code 0 if it does. For health checks of containers.
     Health {
         /// `listen` of its `[metrics]` table.
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// Ask whether it has a session with the leader, too. Not for a supervisor that restarts: a restart does not
-        /// bring a leader back.
+        /// Also check that it has a session with the leader. Do not use this for a supervisor that restarts the agent:
+        /// a restart does not bring a leader back.
         #[arg(long)]
         ready: bool,
     },

@@ -53,7 +53,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// Reads what was answered last.
+    /// Loads the stored answers.
     pub fn open(
         zones: &Zones,
         directory: &Path,
@@ -71,7 +71,7 @@ impl Names {
         Arc::new(Self { clock, began, heard, table, file, may_lead_to: Box::new(may_lead_to) })
     }
 
-    /// What a leader reports. `None`: nothing has changed since it last did.
+    /// Records a leader's report. `None` means that nothing has changed since its last report.
     pub fn hear(&self, reported: Option<v1::ServedNames>) -> Result<(), String> {
         if let Some(reported) = reported {
             let mut table = Table::clone(&self.table.borrow());
@@ -172,11 +172,11 @@ impl Sockets {
     }
 }
 
-/// Serves until `stop`, or until what it returns is dropped.
+/// Serves until `stop`, or until the returned handle is dropped.
 pub fn start(sockets: Sockets, names: &Arc<Names>, stop: &CancellationToken) -> AbortOnDropHandle<()> {
     let (names, stop) = (Arc::clone(names), stop.clone());
     AbortOnDropHandle::new(tokio::spawn(async move {
-        // A task of its own: with each datagram, it alone is polled.
+        // A separate task, so that a datagram wakes only this loop.
         let asked = Arc::clone(&names);
         let _by_udp = AbortOnDropHandle::new(tokio::spawn(async move { udp::serve(sockets.udp, &asked).await }));
         tokio::select! {

@@ -37,10 +37,10 @@ use watched::{Ask, Question, Watched};
 /// The most questions over all services. Further ones are not asked, and that is logged.
 pub const QUESTIONS_MAX: usize = 4096;
 
-/// Between two looks of one agent at published records.
+/// The interval between two checks of published records by one agent.
 const RECORDS_APART: Duration = Duration::from_secs(4);
 
-/// How questions are asked; a test answers them itself.
+/// Asks the questions. Tests supply their own implementation.
 #[async_trait]
 pub trait Probes: Send + Sync {
     async fn ask(&self, question: &probe::Question, about: &RegionId, timeout: Duration) -> Answer;
@@ -111,7 +111,11 @@ impl Prober {
             services.iter().flat_map(|service| service.questions(&self.region)).collect();
         spread_looks_at_records(&mut wanted);
         if wanted.len() > QUESTIONS_MAX {
-            tracing::warn!(questions = wanted.len(), max = QUESTIONS_MAX, "too many checks for one agent: the excess is not run");
+            tracing::warn!(
+                questions = wanted.len(),
+                max = QUESTIONS_MAX,
+                "too many checks for one agent: the excess is not run"
+            );
             wanted = wanted.into_iter().take(QUESTIONS_MAX).collect();
         }
         wanted

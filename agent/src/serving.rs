@@ -75,7 +75,7 @@ impl Serving {
         self
     }
 
-    /// Runs until `stop`, or until what it returns is dropped.
+    /// Runs until `stop`, or until the returned handle is dropped.
     pub fn start(
         self,
         leases: &Arc<Leases>,

@@ -44,7 +44,7 @@ const AT_ONCE_MAX: u32 = 16;
 const RECONNECT_MIN: Duration = Duration::from_millis(50);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// What a session connects with the rest of the agent.
+/// The parts of the agent that a session uses.
 pub struct Link {
     pub agent: AgentId,
     pub region: RegionId,
@@ -72,7 +72,7 @@ pub struct Link {
     pub watchlist: watch::Sender<Arc<Vec<Watched>>>,
     pub surveys: Arc<dyn Surveys>,
     pub aws_events: Arc<Reports>,
-    /// What leaders report, for the time without one.
+    /// The leaders' reports, kept for when no leader answers.
     pub known: Arc<Knowledge>,
 }
 
@@ -177,7 +177,7 @@ struct Ways<'a> {
     link: &'a Link,
     stop: &'a CancellationToken,
     seeker: &'a Mutex<Seeker<String>>,
-    /// A leader of an older term than this was deposed before it welcomed us.
+    /// A leader of an older term than this was deposed before it welcomed this agent.
     terms: AtomicU64,
     patience: Patience,
 }
@@ -203,7 +203,11 @@ impl Ways<'_> {
             let leader = Target { address: leader, pass_on_to: None };
             match self.passed_on_until_direct(opened, &leader).await {
                 Ok(direct) => {
-                    tracing::info!(coordinator = leader.address, by = target.address, "the leader is directly reachable again");
+                    tracing::info!(
+                        coordinator = leader.address,
+                        by = target.address,
+                        "the leader is directly reachable again"
+                    );
                     returned = Some(Instant::now());
                     (target, opened) = (leader, direct);
                 }

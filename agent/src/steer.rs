@@ -36,7 +36,7 @@ impl Steering {
         Arc::new(Self { region, clock, leases, heard: Mutex::default() })
     }
 
-    /// All that a leader reports, in answer to a ping that left at `sent`. It replaces what was reported before.
+    /// Replaces the stored answers with a leader's full report, which answers a ping sent at `sent`.
     pub fn hear(&self, reported: Vec<v1::Steered>, sent: Stamp) -> Result<(), String> {
         let wrong = |error: mesh_core::ids::NameError| format!("invalid steered service: {error}");
         let mut news = BTreeMap::new();
@@ -84,7 +84,7 @@ pub async fn bind(config: &TrafficConfig) -> anyhow::Result<Option<TcpListener>>
     Ok(Some(listener))
 }
 
-/// Serves until `stop`, or until what it returns is dropped.
+/// Serves until `stop`, or until the returned handle is dropped.
 pub fn start(listener: TcpListener, steering: &Arc<Steering>, stop: &CancellationToken) -> AbortOnDropHandle<()> {
     let routes = Router::new().route("/v1/traffic/{service}/{region}", get(respond)).with_state(Arc::clone(steering));
     let served = endpoint::serve_routes(listener, routes, stop.clone());

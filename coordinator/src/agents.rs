@@ -1,4 +1,4 @@
-//! What this node does for agents: it serves their sessions, answers their pings and commits what they report.
+//! The agents' side of this node: it serves their sessions, answers their pings and commits what they report.
 
 pub mod answers;
 pub mod aws_events;

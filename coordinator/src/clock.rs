@@ -32,7 +32,7 @@ struct State {
 }
 
 impl MeshClock {
-    /// The time to stamp now: `committed` is that of the last command, `wall` this node's clock.
+    /// Returns the time to stamp now. `committed` is the last command's time, and `wall` is this node's clock.
     pub fn stamp(&self, committed: Timestamp, wall: Timestamp, now: Instant) -> Timestamp {
         let mut state = self.state();
         let (committed, wall) = (exact(committed), exact(wall));

@@ -98,8 +98,8 @@ impl Default for StorageConfig {
 
 impl Default for TimingConfig {
     fn default() -> Self {
-        // Heartbeat and election fit 150 ms round trips; an agent's permission ends 5 s after its last answered
-        // ping, and clocks drift. Whether a standby could take over is known in minutes, and costs a few reads.
+        // Heartbeat and election allow for 150 ms round trips. An agent's permission ends 5 s after its last answered
+        // ping, and clocks drift. Standbys are checked every few minutes, which costs a few reads.
         Self { heartbeat: 300, election_min: 1000, election_max: 1500, agent_silence: 6_000, protection: 300_000 }
     }
 }
@@ -157,10 +157,7 @@ impl Config {
             return refuse("election_max", "must be above election_min");
         }
         if Duration::from_millis(timing.agent_silence) <= PERMIT_FOR {
-            return refuse(
-                "agent_silence",
-                "must be above 5000 ms: a silent agent may still act for up to 5 s",
-            );
+            return refuse("agent_silence", "must be above 5000 ms: a silent agent may still act for up to 5 s");
         }
         if !PROTECTION.contains(&timing.protection) {
             return refuse(
@@ -189,7 +186,10 @@ impl Config {
         }
         let own = self.bootstrap.iter().find(|founder| founder.id == self.node_id)?;
         if own.address != self.advertise {
-            return Some(format!("[[bootstrap]] gives this node the address {}, but advertise says {}", own.address, self.advertise));
+            return Some(format!(
+                "[[bootstrap]] gives this node the address {}, but advertise says {}",
+                own.address, self.advertise
+            ));
         }
         (own.region != self.region)
             .then(|| format!("[[bootstrap]] puts this node in {}, but region says {}", own.region, self.region))

@@ -38,7 +38,7 @@ impl Judgements {
         *self.lock() = Memory::default();
     }
 
-    /// Since when this node leads, as far as it judges.
+    /// When this node began to judge as the leader.
     pub fn led_since(&self) -> Option<Timestamp> {
         self.lock().led_since
     }

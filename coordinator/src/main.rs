@@ -66,26 +66,26 @@ struct Args {
     command: Option<Other>,
 }
 
-/// What else the program does than to run as a coordinator.
+/// The commands besides running as a coordinator.
 #[derive(Subcommand)]
 enum Other {
-    /// Found a new group from a backup, when the old one is lost. Makes the empty data directory of this node, and only
-    /// that: then start this node and the other founders, theirs empty.
+    /// Found a new group from a backup, when the old group is lost. Fills only the empty data directory of this node.
+    /// Then start this node, and the other founders with empty data directories.
     Restore {
         /// The file, from `meshctl coordinator backup`.
         #[arg(long, value_name = "FILE")]
         from: PathBuf,
-        /// For how long the old group has had no majority: since then it has sent no call. Calls from before are waited
-        /// out for ten minutes, counted from there.
+        /// How long the old group has been without a majority, and so has sent no call. The mesh waits ten minutes from
+        /// that time for earlier calls.
         #[arg(long, value_name = "MINUTES", default_value_t = 0)]
         lost_minutes_ago: u64,
-        /// Restore although something answers at the address of a former coordinator: it is none any more, or it can reach no
-        /// agent and no other coordinator.
+        /// Restore even if something answers at the address of a former coordinator. Use it only if that is no longer a
+        /// coordinator, or can reach no agent and no other coordinator.
         #[arg(long)]
         despite_answers: bool,
     },
-    /// Write a backup from the disk of this node, which must not run: for when no coordinator can start any more. Leaves the disk as
-    /// it is.
+    /// Write a backup from the disk of this node, for when no coordinator can start. The node must be stopped. The disk
+    /// is not changed.
     Backup {
         /// The new file.
         #[arg(long, value_name = "FILE")]
@@ -96,7 +96,8 @@ enum Other {
         /// `listen` of its `[metrics]` table.
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// Ask whether it is ready, too. Not for a supervisor that restarts: a restart does not bring a quorum back.
+        /// Also check that it is ready. Do not use this for a supervisor that restarts the coordinator: a restart does
+        /// not bring a quorum back.
         #[arg(long)]
         ready: bool,
     },
@@ -190,7 +191,10 @@ fn allow_connections() {
     let wanted = (grpc::CONNECTIONS_MAX as u64).saturating_add(OTHER_FILES);
     let files = files::raise_limit(wanted);
     if files < wanted {
-        warn!(files, wanted, "the limit of open files is low (LimitNOFILE, ulimit -Hn): it limits how many agents can connect");
+        warn!(
+            files,
+            wanted, "the limit of open files is low (LimitNOFILE, ulimit -Hn): it limits how many agents can connect"
+        );
     }
 }
 

@@ -30,7 +30,7 @@ impl Peers {
         Self { identities, channels: Mutex::default(), lanes }
     }
 
-    /// When this node's own certificate ends.
+    /// When this node's own certificate expires.
     pub fn certificate_until(&self) -> Timestamp {
         self.identities.not_after()
     }
@@ -44,7 +44,7 @@ impl Peers {
         self.identities.authority_not_after()
     }
 
-    /// Whose certificates this node refuses.
+    /// The identities whose certificates this node refuses.
     pub fn denials(&self) -> &Denials {
         self.identities.denials()
     }

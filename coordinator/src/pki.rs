@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use crate::node::Node;
 
-/// The pair that signs renewals, read anew for each: it is replaced in place.
+/// The pair that signs renewals. It is read for each renewal, because it is replaced in place.
 #[derive(Clone, Debug)]
 pub struct IssuingFiles {
     pub certificate: PathBuf,

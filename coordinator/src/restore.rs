@@ -1,4 +1,4 @@
-//! `mesh-coordinator restore`: makes this node the first of a new group, from a backup, and says what follows from it.
+//! `mesh-coordinator restore`: makes this node the first of a new group, from a backup, and prints the consequences.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -67,7 +67,7 @@ fn refuse_beside_others(config: &Config, from: &Path) -> anyhow::Result<()> {
     )
 }
 
-/// `mesh-coordinator backup`: what the disk of this node holds, in one file.
+/// `mesh-coordinator backup`: writes the content of this node's disk to one file.
 pub fn rescue(config: &Config, to: &Path) -> anyhow::Result<ExitCode> {
     let rescued = rescue::rescue(&config.data_dir, &config.mesh, to, config.consensus().store);
     let Rescued { contents, without_log } = rescued.with_context(|| format!("saving {}", config.data_dir.display()))?;

@@ -1,5 +1,5 @@
-//! One-time links and the sessions that they open. Both are in this process's memory alone and end with it. Only hashes are
-//! kept, so that neither a core dump nor a log holds what signs somebody in.
+//! One-time links and the sessions that they open. Both are in this process's memory alone and end with it. Only hashes
+//! are kept, so that neither a core dump nor a log holds a secret that signs somebody in.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -19,12 +19,13 @@ use crate::hex::hex;
 const LINK_FOR: Duration = Duration::from_secs(5 * 60);
 /// Long enough for a night shift. A wall screen uses a client certificate instead.
 pub const SESSION_FOR: Duration = Duration::from_secs(12 * 60 * 60);
-/// How long a session may act, if its link allows that. Long enough for an incident; a phone that is lost later only shows.
+/// How long a session may act, if its link allows that. Long enough for an incident; a phone that is lost later can
+/// only view.
 const ACTS_FOR: Duration = Duration::from_secs(60 * 60);
 /// Beyond this limit, the entry that would expire first is dropped.
 const LINKS_MAX: usize = 64;
 const SESSIONS_MAX: usize = 256;
-/// 128 bits: nobody guesses one, and a link stays short enough for a small QR code.
+/// 128 bits cannot be guessed, and a link stays short enough for a small QR code.
 const SECRET_BYTES: usize = 16;
 
 type Hash = [u8; 32];
@@ -40,7 +41,7 @@ pub struct SignIns {
 #[derive(Clone)]
 struct Pass {
     person: Identity,
-    /// `None` if the link was made only for looking.
+    /// `None` if the link is read-only.
     acts_until: Option<Instant>,
     until: Instant,
 }

@@ -68,7 +68,7 @@ pub enum StoreError {
              is at {applied:?}. Remove this node from the mesh, empty its data directory and add it again under a \
              new id", dir.display())]
     StateLost { dir: PathBuf, applied: Option<LogPosition>, purged: Option<LogPosition> },
-    /// A committed entry that this version cannot apply. Going on would make the replicas differ.
+    /// A committed entry that this version cannot apply. Continuing would make the replicas differ.
     #[error(
         "this version of mesh-coordinator cannot apply what was committed: {0}. Install the version that the other \
              coordinators run (`meshctl doctor` names it)"

@@ -62,7 +62,7 @@ struct Conduct {
 }
 
 impl Conductor {
-    /// Begins to carry the order out, or goes on where this agent was before it restarted.
+    /// Starts to carry out the order, or resumes it after a restart.
     pub async fn begin(emergency: &Arc<Emergency>, signed: Signed) -> Result<Self, Status> {
         let Signed { order, approvals, wire } = signed;
         let run = order.run().map_err(|refused| refusal(&refused))?;

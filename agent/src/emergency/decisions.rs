@@ -17,7 +17,7 @@ pub struct Decisions {
     path: PathBuf,
 }
 
-/// What the file of a run holds.
+/// The content of a run's file.
 pub struct Stored {
     pub begun: v1::EmergencyBegun,
     pub decisions: Vec<(Timestamp, Command)>,

@@ -1,4 +1,4 @@
-//! What a leader last reported, on disk.
+//! The leader's last report, stored on disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -66,7 +66,7 @@ impl Peers {
         Self { clock, order, peers, asked: JoinSet::new(), heard: Arc::default() }
     }
 
-    /// Those that have answered since the order began, and the others.
+    /// The agents that have answered since the order began, and those that have not.
     pub fn names(&self) -> (Vec<String>, Vec<String>) {
         let heard = lock(&self.heard);
         let (joined, silent): (Vec<_>, Vec<_>) = self.peers.keys().partition(|agent| heard.last.contains_key(*agent));

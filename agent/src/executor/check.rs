@@ -1,4 +1,4 @@
-//! What would happen if a step were offered now: one observation, no journal, no call.
+//! Predicts what would happen if a step were offered now. It observes once, journals nothing and makes no call.
 
 use mesh_core::execute::{Job, Observation};
 use mesh_core::plan::Action;

@@ -9,16 +9,17 @@ use mesh_core::run::StallKind;
 
 use crate::clock::Stamp;
 
-/// An AWS control plane answers within a second; five without an answer are no coincidence, and soon enough for a person.
+/// An AWS control plane normally answers within a second. Five seconds of silence are significant, and early enough to
+/// report.
 const STALLS_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
 pub struct Pulse {
     /// When the observation in progress began.
     looking: Option<Since>,
-    /// Since when no observation has been answered.
+    /// When observations stopped being answered.
     silent: Option<(Since, String)>,
-    /// Since when the provider has been carrying the change out.
+    /// When the provider began to carry out the change.
     pending: Option<(Since, String)>,
 }
 

@@ -15,9 +15,9 @@ use tracing::{Instrument, Span};
 use super::{Shared, Task};
 use crate::journal::{Entry, Event, IntentId, JournalError};
 
-/// How often an agent that runs a program looks whether it still hears a leader.
+/// How often an agent that runs a program checks whether it still hears a leader.
 const ALONE_STEP: Duration = Duration::from_secs(1);
-/// A leader offers what is open as soon as a session begins. An intent that is missing for longer was closed.
+/// A leader offers all open intents as soon as a session begins. An intent that is missing for longer was closed.
 const OFFERED_WITHIN: Duration = Duration::from_secs(10);
 
 struct Worker<'a> {
@@ -37,7 +37,8 @@ pub async fn carry_out(shared: &Shared, job: Job, task: &Task) -> Result<(), Jou
 }
 
 impl Worker<'_> {
-    /// Ends early when the intent was closed without us: then its entry is gone. A call is not interrupted for that.
+    /// Ends early when the intent was closed without this agent, which removes its entry. A call is not interrupted for
+    /// that.
     async fn run(&mut self, task: &Task) -> Result<(), JournalError> {
         loop {
             let Some(entry) = entry(self.shared, &self.intent) else { return Ok(()) };

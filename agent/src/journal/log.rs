@@ -22,7 +22,7 @@ pub trait Log: Send + Sync {
     /// again after a crash.
     async fn append(&self, record: Record) -> Result<(), JournalError>;
 
-    /// Shows what the records on disk add up to. `look` must be quick.
+    /// Calls `look` with the state that results from the records on disk. `look` must be quick.
     fn read(&self, look: &mut dyn FnMut(&Book));
 }
 
@@ -42,7 +42,7 @@ struct Inner {
 
 struct Disk {
     journal: Journal,
-    /// Number of the last record that is on it.
+    /// The number of the last record on disk.
     written: u64,
 }
 
@@ -62,7 +62,7 @@ impl JournalLog {
         Self { inner: Arc::new(inner), failed: watch::Sender::new(false) }
     }
 
-    /// Becomes true when a record could not be written: the process must end, it can promise nothing more.
+    /// Becomes true when a record could not be written: the process must exit, because it can give no more promises.
     pub fn failed(&self) -> watch::Receiver<bool> {
         self.failed.subscribe()
     }
@@ -70,7 +70,7 @@ impl JournalLog {
 
 impl Inner {
     async fn append(self: Arc<Self>, record: Record) -> Result<(), JournalError> {
-        // Refused here, since it must not fail the records beside it.
+        // Refuse it here, so that it does not fail the other records of its batch.
         let bytes = record::encode(&record).len();
         if bytes > BODY_MAX {
             return Err(JournalError::TooLarge { bytes });

@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 
 use super::{Leases, Round};
 
-/// How often a right that runs out is looked at.
+/// How often an expiring right is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long to wait for one agent's answer. A round gains only one lease length, so slower answers are not awaited.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(1);

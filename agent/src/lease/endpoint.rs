@@ -30,10 +30,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Leases, Right};
 
-/// From the connection to the end of the answer. Checkers ask again every second or two.
+/// The time limit from the connection to the end of the answer. Checkers ask again every second or two.
 const REQUEST_WITHIN: Duration = Duration::from_secs(2);
-/// Open connections. An answer takes a millisecond, so that a thousand checks a second need a few; and so few leave most of
-/// the process's file descriptors to the journal and the session, also where it may have only 1,024.
+/// Maximum number of open connections. An answer takes a millisecond, so a thousand checks a second need only a few.
+/// The limit leaves most file descriptors to the journal and the session, even if the process may have only 1,024.
 pub const CONNECTIONS_MAX: usize = 256;
 /// Open connections of one address.
 pub const PER_ADDRESS_MAX: usize = 64;

@@ -30,7 +30,9 @@ impl AgentPeer for Peers {
     async fn promise(&self, request: Request<v1::PromiseRequest>) -> Result<Response<v1::PromiseReply>, Status> {
         let caller = identity::caller(&request)?;
         if caller.role != Role::Agent {
-            return Err(Status::permission_denied(format!("only agents may ask for promises, and {caller} is not an agent")));
+            return Err(Status::permission_denied(format!(
+                "only agents may ask for promises, and {caller} is not an agent"
+            )));
         }
         if caller.region == self.region {
             return Err(Status::permission_denied("promises are given only to agents of other regions"));

@@ -245,7 +245,8 @@ impl Choice {
             RecordKind::Aaaa => RecordType::AAAA,
             RecordKind::Cname => RecordType::CNAME,
         };
-        let data = values.iter().map(|value| data(set.kind, value).ok_or_else(|| format!("{value:?} is not a valid {kind}")));
+        let data =
+            values.iter().map(|value| data(set.kind, value).ok_or_else(|| format!("{value:?} is not a valid {kind}")));
         Ok(Self { kind, weight, ttl: *ttl_seconds, data: data.collect::<Result<_, _>>()? })
     }
 }

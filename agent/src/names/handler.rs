@@ -33,7 +33,7 @@ pub(super) fn respond<'b>(
     buffer: &'b mut Vec<u8>,
 ) -> Option<&'b [u8]> {
     let asked = Header::read(&mut BinDecoder::new(question)).ok()?.metadata;
-    // Two servers would answer each other without end.
+    // Otherwise two servers could answer each other for ever.
     if asked.message_type == MessageType::Response {
         return None;
     }

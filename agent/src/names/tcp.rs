@@ -15,7 +15,7 @@ use super::Names;
 use super::handler::{Via, respond};
 use crate::lease::endpoint;
 
-/// For the next question to arrive and its answer to leave.
+/// The time limit for the next question to arrive and its answer to be sent.
 const EXCHANGE_WITHIN: Duration = Duration::from_secs(5);
 
 /// Serves until `stop`.

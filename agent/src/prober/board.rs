@@ -14,8 +14,8 @@ use tokio::sync::watch;
 
 use crate::clock::Stamp;
 
-/// Measurements of replica lag that are kept of each subject: a new leader learns from them what the lag was before an
-/// outage. CloudWatch has one a minute, so an hour's.
+/// The number of lag measurements kept for each subject. A new leader learns from them what the lag was before an
+/// outage. CloudWatch publishes one a minute, so they cover an hour.
 const LAGS_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -30,7 +30,7 @@ pub struct Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
     pub at: Duration,
-    /// From when on the next one is due.
+    /// The earliest time of the next question.
     pub over: Duration,
 }
 

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use mesh_core::ids::RegionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Each is a connection to something that may be dead, and a file descriptor (1,024 where nobody raised the limit).
+/// Each probe holds a connection to a target that may be dead, and so a file descriptor (the default limit is 1,024).
 pub const AT_ONCE: usize = 512;
 /// The most concurrent probes of one region. By default a probe lasts a second and runs every ten, so this allows 2,560
 /// probes of a dead region.
 pub const AT_ONCE_A_REGION: usize = 256;
-/// Regions of all services together; beyond them all share one.
+/// Maximum number of regions with their own share, over all services. Further regions share one.
 const REGIONS_MAX: usize = 256;
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Default for Slots {
 impl Slots {
     /// Waits for a place in the region's share. A full share is normal when the region is dead.
     ///
-    /// `None` only if the slots were closed, which nobody does.
+    /// `None` only if the slots were closed, which never happens.
     pub async fn share(&self, about: &RegionId) -> Option<Share> {
         self.share_of(about).acquire_owned().await.ok().map(Share)
     }

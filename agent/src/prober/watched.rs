@@ -12,7 +12,7 @@ use mesh_providers::{Count, probe};
 
 use super::board::Subject;
 
-/// How often replication lag is looked at.
+/// How often replication lag is measured.
 const LAG_EVERY: Duration = Duration::from_secs(5);
 /// A PostgreSQL replica is queried directly and reports its current lag. The age of the last answer counts as loss.
 const REPLAY_LAG_EVERY: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(50);
 const RECORDS_EVERY: Duration = Duration::from_secs(30);
 /// Record checks queue behind each other, since Route 53 allows few requests a second.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Whatever a manifest says, nothing is asked more often than this.
+/// The shortest interval between questions, regardless of the manifest.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Watched {
     pub active: RegionId,
 }
 
-/// One thing to ask again and again.
+/// A question that is asked repeatedly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
     pub ask: Ask,

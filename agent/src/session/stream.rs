@@ -34,7 +34,7 @@ use crate::prober::watched::Watched;
 
 /// The most outgoing messages that the leader has not received yet.
 const OUTBOUND_MAX: usize = 256;
-/// For a connection and for a Welcome.
+/// The time limit for a connection and for a Welcome.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const PING_EVERY: Duration = Duration::from_secs(1);
 /// Pings per length of the shortest lease, so that one lost answer does not end a right. Leases of 4 s and more are
@@ -117,7 +117,10 @@ pub async fn begin(
         Some(Heard::Welcome(welcome)) => {
             let highest = terms.fetch_max(welcome.term, Ordering::Relaxed);
             if welcome.term < highest {
-                return lost(format!("it leads term {}, and term {highest} has already welcomed this agent", welcome.term), true);
+                return lost(
+                    format!("it leads term {}, and term {highest} has already welcomed this agent", welcome.term),
+                    true,
+                );
             }
             let passed_on = welcome.passed_on;
             if !passed_on {
@@ -202,7 +205,7 @@ async fn open(
 fn turned_away(status: &tonic::Status) -> Loss {
     let cure = match connect_error(status) {
         Some(error) => error.is_lasting().then(|| error.hint()),
-        // The coordinator that refuses says itself what to do.
+        // The coordinator's refusal already says what to do.
         None => REFUSALS.contains(&status.code()).then_some("do what the reason says, then restart this agent"),
     };
     Loss { reason: said(status), reached: REFUSALS.contains(&status.code()), cure }
@@ -461,7 +464,7 @@ impl Conversation<'_> {
         self.signals_sent = newest;
     }
 
-    /// False if the leader does not take our messages; whatever matters is sent again.
+    /// Returns false if the leader does not accept messages. Important ones are sent again.
     fn say(&self, message: Say) -> bool {
         self.outbound.try_send(v1::FromAgent { message: Some(message) }).is_ok()
     }

@@ -1,4 +1,4 @@
-//! A survey's answer, in time and of a size that fits a message.
+//! Answers a survey within a time limit, and within the size of a message.
 
 use std::time::Duration;
 

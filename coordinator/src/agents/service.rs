@@ -32,7 +32,7 @@ use crate::{denials, refusal};
 
 /// Limits how often a refused session is logged, by agent and reason.
 static REFUSED: Seldom = Seldom::new();
-/// How long a new connection may take to say who it is.
+/// The time limit for a new connection to identify itself.
 const HELLO_WITHIN: Duration = Duration::from_secs(5);
 /// Maximum number of one agent's outcomes that are committed concurrently. At this limit nothing more is read from the
 /// agent.
@@ -65,7 +65,9 @@ impl v1::agent_session_server::AgentSession for AgentSessionService {
     async fn open(&self, request: Request<Streaming<v1::FromAgent>>) -> Result<Response<ToAgentStream>, Status> {
         let caller = identity::caller(&request)?;
         if caller.role != Role::Agent {
-            return Err(Status::permission_denied(format!("only agents may open a session, and {caller} is not an agent")));
+            return Err(Status::permission_denied(format!(
+                "only agents may open a session, and {caller} is not an agent"
+            )));
         }
         let peer = identity::peer(&request)?;
         let via = (peer.role == Role::Coordinator).then(|| format!("{} of {}", peer.name, peer.region));
@@ -191,7 +193,7 @@ async fn hello(inbound: &mut Streaming<v1::FromAgent>) -> Result<v1::Hello, Stat
     }
 }
 
-/// An agent is who its certificate says: Hello must agree with it.
+/// The certificate identifies the agent, and Hello must agree with it.
 fn claimed(caller: &Identity, hello: &v1::Hello) -> Result<(AgentId, RegionId), Status> {
     let invalid = |error: mesh_core::ids::NameError| Status::invalid_argument(format!("Hello: {error}"));
     let agent = AgentId::new(hello.agent.as_str()).map_err(invalid)?;
@@ -260,7 +262,7 @@ async fn converse(
     if !node.sessions.enter(session) {
         return Err(Status::resource_exhausted("too many agents have a session"));
     }
-    // The agent may have been denied while its session began. Then nobody has ended this session yet.
+    // The agent may have been denied while its session began. In that case nothing has ended this session yet.
     if denials::is_refused(node, session) {
         return Err(Status::permission_denied("its certificate was denied a moment ago"));
     }

@@ -35,7 +35,7 @@ impl Rounds {
             .get_or_insert_with(|| {
                 let round = async move {
                     let _permit = under_way.acquire().await;
-                    // From here on it is too late to join.
+                    // From here on, new callers wait for the next round.
                     lock(&waiting).take();
                     confirm().await
                 };

@@ -44,7 +44,9 @@ pub async fn bring_in(consensus: Arc<Consensus>) {
     let removed = std::fs::remove_file(&marker).and_then(|()| sync_dir(&consensus.config.data_dir));
     match removed {
         Ok(()) => tracing::info!("all founders of the restored group have joined"),
-        Err(error) => tracing::warn!(%error, path = %marker.display(), "the marker of a restored group could not be removed"),
+        Err(error) => {
+            tracing::warn!(%error, path = %marker.display(), "the marker of a restored group could not be removed")
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The gRPC service `Raft`: what the other coordinators ask of this one.
+//! The gRPC service `Raft`, which the other coordinators call.
 
 use std::pin::Pin;
 use std::sync::Arc;

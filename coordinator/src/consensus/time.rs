@@ -49,7 +49,7 @@ impl MeshTime {
         runs.then(|| self.stamp(Timestamp::default()))
     }
 
-    /// A leader of `term` said that it is `now`.
+    /// Records that the leader of `term` reported the time `now`.
     pub fn follow(&self, term: u64, now: Timestamp) {
         if now > Timestamp::default() && self.clock.follow(term, now, Instant::now()) {
             self.runs.send_if_modified(|runs| !std::mem::replace(runs, true));

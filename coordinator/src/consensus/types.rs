@@ -25,7 +25,7 @@ pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Member>;
 pub type Snapshot = openraft::Snapshot<LeaderId, u64, Member, SnapshotData>;
 pub type Raft = openraft::Raft<Types, super::machine::StateMachine>;
 
-/// An encoded `mesh.v1.LogCommand`: the log's bytes are ours, whatever openraft does with its types.
+/// An encoded `mesh.v1.LogCommand`. The mesh defines the log's bytes, independently of openraft's types.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LogBytes(pub Bytes);
 

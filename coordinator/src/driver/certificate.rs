@@ -1,5 +1,5 @@
-//! While this node leads: people are notified before the authority that issues the mesh's certificates ends, and
-//! when a coordinator or an agent has not renewed its certificate.
+//! While this node leads: notifies people before the authority that issues the mesh's certificates expires, and when a
+//! coordinator or an agent has not renewed its certificate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use tracing::info;
 
 use crate::node::Node;
 
-/// A certificate of one hour is overdue for ten minutes before it ends.
+/// A one-hour certificate is overdue for the last ten minutes before it expires.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// A coordinator that has not answered for this long may be locked out.
 const SILENT_AFTER_MS: u64 = 5_000;
 
-/// By program, like `agent use1-a`: when its certificate ends.
+/// When each program's certificate expires, keyed by a name such as `agent use1-a`.
 pub type Overdue = BTreeMap<String, Timestamp>;
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
@@ -37,18 +37,18 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// What the earlier looks of this term found. One look proves nothing: a program that has just started renews seconds later, and a new leader
-/// has heard nobody yet.
+/// The results of this term's earlier checks. One check proves nothing: a program that has just started renews seconds
+/// later, and a new leader has heard nobody yet.
 #[derive(Default)]
 pub struct Watch {
     before: Option<Overdue>,
-    /// If an earlier leader reported overdue programs: those that this leader has not heard yet. The state does not record which
-    /// programs were overdue, so each of them may be locked out. `None` before the first look.
+    /// If an earlier leader reported overdue programs: those that this leader has not heard yet. The state does not
+    /// record which programs were overdue, so each of them may be locked out. `None` before the first check.
     unheard: Option<BTreeSet<String>>,
 }
 
 impl Watch {
-    /// Records one look, and returns the command that is due. `authority` is when the issuing authority ends.
+    /// Records one check, and returns the command that is due. `authority` is when the issuing authority ends.
     pub fn next(
         &mut self,
         fleet: &Fleet,
@@ -59,7 +59,7 @@ impl Watch {
     ) -> Option<Command> {
         let inherited = || if reports_programs(fleet) { silent.clone() } else { BTreeSet::new() };
         let unheard = self.unheard.get_or_insert_with(inherited);
-        // As of the previous look: a program that has just connected may not have reported its certificate yet.
+        // As of the previous check: a program that has just connected may not have reported its certificate yet.
         let has_heard_all = unheard.is_empty();
         unheard.retain(|program| silent.contains(program));
         let command = certificate_due(fleet, authority, &self.record(overdue.clone(), silent)?, now)?;
@@ -67,8 +67,8 @@ impl Watch {
         (has_heard_all || !is_all_clear).then_some(command)
     }
 
-    /// The programs that two looks in a row found overdue. `None`: it is too early to say that there are none. A program that falls
-    /// silent stays overdue, since its certificate may have ended.
+    /// The programs that two checks in a row found overdue. `None`: it is too early to say that there are none. A
+    /// program that falls silent stays overdue, since its certificate may have ended.
     fn record(&mut self, mut overdue: Overdue, silent: &BTreeSet<String>) -> Option<Overdue> {
         let before = self.before.take();
         let kept = before.iter().flatten().filter(|(program, _)| silent.contains(*program));
@@ -92,11 +92,12 @@ fn silent(node: &Node) -> BTreeSet<String> {
     let members = node.replica.membership().members.into_iter().filter(|one| one.id != node.id);
     let members = members.filter(|one| one.last_heard_ms_ago.is_none_or(|ago| ago > SILENT_AFTER_MS));
     let agents: Vec<AgentId> = node.replica.with_fleet(|fleet| fleet.agents.keys().cloned().collect());
-    let agents = agents.iter().filter(|agent| node.sessions.for_agent(agent).is_none()).map(|agent| format!("agent {agent}"));
+    let agents =
+        agents.iter().filter(|agent| node.sessions.for_agent(agent).is_none()).map(|agent| format!("agent {agent}"));
     members.map(|one| format!("coordinator {}", one.id)).chain(agents).collect()
 }
 
-/// The programs whose renewal is overdue, by their own word, and when each certificate ends.
+/// The programs that reported an overdue renewal, and when each certificate expires.
 pub fn overdue(node: &Node, now: Timestamp) -> Overdue {
     let members = node.replica.membership().members.into_iter();
     let others = members.filter_map(|one| Some((one.id, Timestamp::from_millis(one.overdue_certificate_until?))));

@@ -1,5 +1,5 @@
-//! While this node leads: carries out the drills of the state. Each round starts from the state, so the next leader goes on
-//! where this one stopped.
+//! While this node leads: carries out the drills of the state. Each round starts from the state, so the next leader
+//! continues where this one stopped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

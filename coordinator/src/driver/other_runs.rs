@@ -45,7 +45,10 @@ pub async fn run(node: Arc<Node>) {
             warn!(%procedure, %step, reason, "a step fails");
             let failed = Command::FailStep { run: procedure, step, direction, reason };
             if let Err(status) = refusal::commit(&node, failed).await {
-                info!(reason = status.message(), "the command was not committed, or its outcome is unknown: the next round proposes it again");
+                info!(
+                    reason = status.message(),
+                    "the command was not committed, or its outcome is unknown: the next round proposes it again"
+                );
             }
         }
         sleep(LOOK_EVERY).await;

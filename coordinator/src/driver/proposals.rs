@@ -32,7 +32,7 @@ impl Default for Proposals {
 }
 
 impl Proposals {
-    /// Begins to propose, unless the same thing is being proposed or failed a moment ago.
+    /// Starts a proposal, unless the same command is in flight or has just failed.
     pub fn propose(&mut self, replica: &Arc<dyn Replicated>, command: Command) {
         let replica = Arc::clone(replica);
         self.begin(command, |command| async move { replica.propose(command).await }.boxed());

@@ -22,13 +22,15 @@ use super::reads;
 use crate::node::Node;
 use crate::sessions::Session;
 
-/// How long an agent may take to look at one thing.
+/// The time limit for one check by an agent.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
-/// In a procedure: its checks are programs, which an agent runs a few at a time. No region's failover waits for them.
+/// The time limit in a procedure, whose checks are programs, which an agent runs a few at a time. No region's failover
+/// waits for them.
 const PROGRAMS_WITHIN: Duration = Duration::from_secs(40);
-/// Longest that the check of a whole plan takes: agents are settled first, then all are asked at the same time.
+/// The time limit for checking a whole plan: first the wait for agents, then all checks concurrently.
 pub const CHECK_PLAN_MAX: Duration = Duration::from_secs(50);
-/// An agent between two sessions is waited for, and whoever fails over at night waits for no more.
+/// How long to wait for an agent that is between two sessions. It is short, because an operator is waiting to fail
+/// over.
 const SETTLED_WITHIN: Duration = Duration::from_secs(3);
 
 pub async fn check_plan(
@@ -45,7 +47,7 @@ pub async fn check_plan(
     Ok(v1::CheckPlanResponse { steps: look_at(node, &plan, &service).await })
 }
 
-/// Each step of a plan of now, as its agents see it.
+/// Checks each step of a current plan through its agents.
 pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::StepCheck> {
     settle(node, SETTLED_WITHIN).await;
     let asked = plan.steps.iter().enumerate().map(|(position, step)| async move {
@@ -67,7 +69,7 @@ pub async fn look_at(node: &Node, plan: &Plan, service: &Service) -> Vec<v1::Ste
     join_all(asked).await
 }
 
-/// Operators get a denied look as blocked. The watch over the standbys has to tell the two apart.
+/// Operators see a denied check as blocked. The monitoring of standbys has to distinguish the two.
 fn for_operators(mut check: v1::StepCheck) -> v1::StepCheck {
     if check.verdict() == Verdict::Denied {
         check.set_verdict(Verdict::Blocked);
@@ -75,7 +77,7 @@ fn for_operators(mut check: v1::StepCheck) -> v1::StepCheck {
     check
 }
 
-/// One agent's look at one step. `position` spreads the steps of a region over its agents.
+/// One agent's check of one step. `position` spreads the steps of a region over its agents.
 pub async fn ask(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::StepCheck {
     let Some(session) = pick(node.sessions.in_region(&step.region), position) else {
         return answer(step, Verdict::Unknown, no_agents(&step.region), String::new());
@@ -126,7 +128,7 @@ fn job(plan: &Plan, step: &Step, time_left: Duration) -> Result<Job, String> {
         run,
         step: step.id.clone(),
         direction: Direction::Forward,
-        // Newer than all that a run of this generation has done already, if one is going.
+        // Newer than everything that an active run of this generation has done.
         token: Token { generation: plan.generation, intent: IntentSeq(u64::MAX) },
         region: step.region.clone(),
         action: step.action.clone(),
@@ -160,7 +162,7 @@ fn check_grant(plan: &Plan, step: &Step, service: &Service) -> v1::StepCheck {
     answer(step, verdict, detail, String::new())
 }
 
-/// Fence steps of `region` that stand before `step`.
+/// Fence steps of `region` that come before `step`.
 fn fences<'a>(plan: &'a Plan, step: &Step, region: &RegionId) -> Vec<&'a StepId> {
     let before = plan.steps.iter().take_while(|other| other.id != step.id);
     let fences = before.filter(|other| {

@@ -1,4 +1,4 @@
-//! `ControlDrill`, and what keeps a drill from beginning.
+//! `ControlDrill`, and the obstacles to starting a drill.
 
 use std::time::Duration;
 

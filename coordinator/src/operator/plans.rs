@@ -121,7 +121,10 @@ fn plan_one(
         }
         if !service.gives_up(run, wanted.kind) {
             let (id, kind, to) = (&run.id, run.plan.kind, &run.plan.to);
-            return Err((Code::Aborted, format!("run {id} ({kind} to {to}) is still in progress: `meshctl watch {id}`")));
+            return Err((
+                Code::Aborted,
+                format!("run {id} ({kind} to {to}) is still in progress: `meshctl watch {id}`"),
+            ));
         }
     }
     let made = match (wanted.kind, &wanted.to) {

@@ -18,7 +18,7 @@ use crate::view::open_intents;
 
 /// Signals in one status: half a message, whatever the number of agents. `why-not` counts all.
 const SIGNALS_SHOWN_MAX: usize = 8_192;
-/// More than anybody reads; each is a few hundred bytes.
+/// More than a person reads. Each takes a few hundred bytes.
 const ITEMS_SHOWN_MAX: usize = 100;
 const RUNS_LISTED_DEFAULT: usize = 20;
 /// A thousand summaries fit one message.

@@ -1,4 +1,4 @@
-//! `ControlRollout`: what people order a rollout to do.
+//! `ControlRollout`: people's orders to a rollout.
 
 use mesh_core::access::Identity;
 use mesh_core::fleet::Command;

@@ -13,7 +13,7 @@ use crate::consensus::ConsensusError;
 use crate::node::Node;
 use crate::refusal;
 
-/// Longest that a passed-on request may take, unless it says otherwise.
+/// The default time limit for a request that is passed on.
 const PASS_ON_MAX: Duration = Duration::from_secs(15);
 
 pub enum Route {

@@ -1,4 +1,4 @@
-//! `Survey`: has agents look at the world, read-only, and passes on what they answer.
+//! `Survey`: has agents inspect their regions, read-only, and returns their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

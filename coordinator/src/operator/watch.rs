@@ -1,5 +1,5 @@
-//! `WatchRun`: the run now and after every change. One read through the leader, then this node's own state, so that a
-//! watcher of a follower outlives the leader.
+//! `WatchRun` streams the run, now and after every change. It reads once through the leader and then from this node's
+//! own state, so a watch on a follower survives the loss of the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::node::Node;
 const QUEUE: usize = 2;
 /// How long a follower may take to apply the run that the leader knows.
 const CATCH_UP_MAX: Duration = Duration::from_secs(10);
-/// How often a watch without news makes sure that this node is not cut off.
+/// How often a watch without updates checks that this node is not cut off.
 const CONFIRM_EVERY: Duration = Duration::from_secs(5);
 
 pub async fn watch_run(

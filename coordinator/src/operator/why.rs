@@ -19,7 +19,7 @@ pub async fn why(node: &Node, _: &Identity, request: v1::WhyRequest) -> Result<v
     Ok(v1::WhyResponse { run, left_out, attention })
 }
 
-/// Judges the service anew for each request, because the stored judgement may be a second old.
+/// Judges the service again for each request, because the stored judgement may be a second old.
 pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> Result<v1::WhyNotResponse, Status> {
     let service = reads::service_id(&request.service)?;
     let to = match request.to.as_str() {

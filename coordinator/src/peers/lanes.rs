@@ -61,7 +61,9 @@ impl Lanes {
     pub fn enter(&self, leader: &str) -> Result<Place, Status> {
         let free = self.lanes.iter().find_map(|lane| Some((lane, Arc::clone(&lane.room).try_acquire_owned().ok()?)));
         let (lane, room) = free.ok_or_else(|| {
-            Status::resource_exhausted(format!("this coordinator already passes on the sessions of {PASSED_ON_MAX} agents"))
+            Status::resource_exhausted(format!(
+                "this coordinator already passes on the sessions of {PASSED_ON_MAX} agents"
+            ))
         })?;
         Ok(Place { channel: self.channel(lane, leader)?, lane: Arc::clone(lane), _room: room })
     }

@@ -79,7 +79,8 @@ impl Store {
     pub fn lacks_room(&self, view: &View) -> Result<Option<String>, StoreError> {
         let needed = self.backup_bytes(view)?.saturating_add(ROOM_LEFT_BYTES);
         let dir = self.history().dir();
-        let disk = rustix::fs::statvfs(dir).map_err(|error| StoreError::io("check the free space in", dir, error.into()))?;
+        let disk =
+            rustix::fs::statvfs(dir).map_err(|error| StoreError::io("check the free space in", dir, error.into()))?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         let megabytes = |bytes: u64| bytes.div_ceil(1024 * 1024);
         Ok((free < needed).then(|| {

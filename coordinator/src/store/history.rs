@@ -262,7 +262,7 @@ impl History {
         Err(StoreError::HistoryDamaged { path, reason })
     }
 
-    /// At most `limit` audit records with an index of at least `from`, and where to go on after the last segment.
+    /// At most `limit` audit records with an index of at least `from`, and where to continue after the last segment.
     pub fn audit(&self, from: u64, limit: usize) -> Result<Vec<v1::AuditRecord>, StoreError> {
         let mut records = Vec::new();
         for number in self.numbers_from(from) {

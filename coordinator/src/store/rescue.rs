@@ -120,7 +120,8 @@ fn check_room(data_dir: &Path, work: &Path) -> Result<(), StoreError> {
         }
     }
     let needed = bytes.saturating_mul(3);
-    let disk = rustix::fs::statvfs(work).map_err(|error| StoreError::io("check the free space in", work, error.into()))?;
+    let disk =
+        rustix::fs::statvfs(work).map_err(|error| StoreError::io("check the free space in", work, error.into()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let megabytes = |bytes: u64| bytes.div_ceil(1024 * 1024);
     if free >= needed {

@@ -151,7 +151,7 @@ impl Snapshots {
         path.parent() == Some(&self.dir) && path.extension().is_some_and(|extension| extension == "snap")
     }
 
-    /// The newest file that is intact. Damaged ones are set aside under another name, for people to look at.
+    /// The newest file that is intact. Damaged ones are set aside under another name, for inspection.
     pub fn newest(&self) -> Result<Option<SnapshotFile>, StoreError> {
         for path in self.files().map_err(|source| StoreError::io("list", &self.dir, source))? {
             match inspect(&path) {

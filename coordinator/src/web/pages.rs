@@ -1,4 +1,4 @@
-//! The pages: what [`super::read`] knows, as HTML.
+//! Renders the data of [`super::read`] as HTML pages.
 
 use std::sync::Arc;
 use std::time::Duration;

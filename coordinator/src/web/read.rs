@@ -64,7 +64,7 @@ impl Seen {
         self.known == Known::Confirmed && !self.is_lost.load(Ordering::Relaxed)
     }
 
-    /// Notes that this node's own state stands in for an answer of the leader.
+    /// Records that this node's own state replaces an answer of the leader.
     fn own<T>(&self, answer: Result<T, Status>) -> Result<T, Status> {
         if answer.is_ok() {
             self.is_lost.store(true, Ordering::Relaxed);

@@ -68,7 +68,7 @@ pub trait Inbox: Send + Sync {
     async fn claim(&self, id: &str, agent: &str) -> Result<bool, String>;
     /// Records that the agent has notified people.
     async fn confirm(&self, id: &str, agent: &str) -> Result<(), String>;
-    /// Removes the agent's claim: it could notify nobody.
+    /// Removes the agent's claim, because it could not notify anybody.
     async fn take_back(&self, id: &str, agent: &str) -> Result<(), String>;
     fn has_table(&self) -> bool;
 }

@@ -68,7 +68,8 @@ pub(crate) async fn observe(
             Ok(points) => all.push((published.noun, left(&points, now))),
             Err(denied @ ReadError::Denied(_)) => return denied.into(),
             Err(error) => {
-                let note = format!("cannot tell which clients still reach {from}: its CloudWatch says {}", error.reason());
+                let note =
+                    format!("cannot tell which clients still reach {from}: its CloudWatch says {}", error.reason());
                 return Observation::Pending { note };
             }
         }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::hook::HookConfig;
 use crate::postgres::PostgresConfig;
 
-/// One AWS call, connection included. RDS and Route 53 answer within one or two seconds when they are well.
+/// One AWS call, connection included. RDS and Route 53 answer within one or two seconds when they are healthy.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// RDS publishes ReplicaLag once a minute.
 pub const CLOUDWATCH_PERIOD_S: u32 = 60;
@@ -23,7 +23,7 @@ pub(crate) const NAMESERVERS: &str = "MESH_NAMESERVERS";
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProvidersConfig {
-    /// Region of this process: RDS, CloudWatch and SNS are asked there and nowhere else.
+    /// Region of this process: RDS, CloudWatch and SNS are called only there.
     pub region: RegionId,
     #[serde(default)]
     pub aws: AwsConfig,

@@ -182,7 +182,8 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -
 
 /// Parses a name that a person wrote. A name from a server is queried as received, because its text may not parse.
 pub(crate) fn parsed(name: &str) -> Result<Name, Trouble> {
-    let mut parsed = Name::from_ascii(name).map_err(|error| Trouble::Own(format!("{name} is not a DNS name: {error}")))?;
+    let mut parsed =
+        Name::from_ascii(name).map_err(|error| Trouble::Own(format!("{name} is not a DNS name: {error}")))?;
     parsed.set_fqdn(true);
     Ok(parsed)
 }

@@ -97,7 +97,7 @@ impl Hooks {
         }
     }
 
-    /// Name, commands, and whether it is to close.
+    /// Returns the hook's name, its commands, and whether the job closes the region.
     fn for_job<'a>(&'a self, job: &'a Job) -> Option<(&'a str, &'a HookConfig, bool)> {
         let (Action::HookFence { hook: name } | Action::HookUnfence { hook: name }) = &job.action else { return None };
         let closing = matches!(job.action, Action::HookFence { .. });

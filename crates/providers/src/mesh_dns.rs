@@ -88,8 +88,7 @@ impl Zones {
             return Err(silent.join("; "));
         }
         let other = marks.iter().find(|(_, shown)| **shown != wanted);
-        Ok(other
-            .map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record)))
+        Ok(other.map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record)))
     }
 
     async fn ask(&self, zone: &str, record: &str) -> Result<Shown, String> {

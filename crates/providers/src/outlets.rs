@@ -31,11 +31,11 @@ const PAUSED_MAX: usize = 1024;
 pub(crate) struct Outlets {
     dialer: Dialer,
     timeout: Duration,
-    /// Until when a receiver wants to be left alone (HTTP 429 and 503).
+    /// Until when each receiver has asked for a pause (HTTP 429 and 503).
     paused: Mutex<BTreeMap<String, Instant>>,
 }
 
-/// How a request ended that had a receiver's answer.
+/// The result of a request that the receiver answered.
 pub(crate) struct Answered {
     pub result: CallResult,
     pub pause: Option<Duration>,

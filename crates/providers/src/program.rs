@@ -1,8 +1,7 @@
-//! Commands of the team's own. A manifest writes them; the agent's configuration says which of them may run here, and
-//! nothing runs that it does not allow.
+//! The team's own commands. A manifest defines them, and they run only if the agent's configuration allows them.
 //!
-//! An observation depends on three questions: does the check say that it is done, can an earlier run still be going on,
-//! and may the command be run twice? Without an answer a person decides.
+//! An observation depends on three questions: does the check say that it is done, can an earlier run still be in
+//! progress, and may the command be run twice? Without an answer a person decides.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -195,7 +194,9 @@ impl Programs {
             }
             (Some(path), _) => path,
             (None, Some(agent)) => agent,
-            (None, None) => return Err(Failed::NotStarted(format!("{name}: the built-in program is available only in mesh-agent"))),
+            (None, None) => {
+                return Err(Failed::NotStarted(format!("{name}: the built-in program is available only in mesh-agent")));
+            }
         };
         let mut command = match &self.supervisor {
             Some(supervisor) => {

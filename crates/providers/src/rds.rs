@@ -52,7 +52,7 @@ impl Databases {
         if !self.origins.wants_a_look(instance) {
             return;
         }
-        // The lag must not wait for this; the next measurement looks again.
+        // The lag must not wait for this; the next measurement tries again.
         if let Ok(Ok(found)) = tokio::time::timeout(LAG_WITHIN, self.rds.describe(instance)).await {
             self.origins.note(&found);
         }
@@ -152,7 +152,11 @@ impl Databases {
                 let (here, aside) = self.find_both(former).await?;
                 let settings =
                     self.rds.settings(if aside.is_some() { &former.aside } else { &former.instance }).await?;
-                Ok(former::check(former, &former::Place::from_instances(former, here.as_ref(), aside.as_ref()), settings.as_ref()))
+                Ok(former::check(
+                    former,
+                    &former::Place::from_instances(former, here.as_ref(), aside.as_ref()),
+                    settings.as_ref(),
+                ))
             }
             RdsStep::SetAside { former } => {
                 let (here, aside) = self.find_both(former).await?;
@@ -162,7 +166,11 @@ impl Databases {
             }
             RdsStep::CreateReplica { former } => {
                 let (here, aside) = self.find_both(former).await?;
-                Ok(former::create(former, &former::Place::from_instances(former, here.as_ref(), aside.as_ref()), accepted))
+                Ok(former::create(
+                    former,
+                    &former::Place::from_instances(former, here.as_ref(), aside.as_ref()),
+                    accepted,
+                ))
             }
             RdsStep::SetParameterGroup { former } => {
                 let found = self.rds.describe(&former.instance).await?;

@@ -41,7 +41,7 @@ pub(crate) mod zones;
 /// The token's TTL. The token is read from Route 53's own name servers, so nothing waits for it to expire.
 pub(crate) const TOKEN_TTL_S: u32 = 60;
 
-/// The action that looks at a name before it is changed.
+/// The action that checks a name before it is changed.
 const LOOK: &str = "route53-check";
 
 /// How long a failover waits to learn which other zones answer for a name.

@@ -47,7 +47,7 @@ pub struct Surveyor {
     agent: String,
     config: ProvidersConfig,
     asks: Arc<dyn Asks>,
-    /// Looks at a resource as a step of a failover would.
+    /// Checks a resource as a step of a failover would.
     provider: Arc<dyn Provider>,
     turn: Semaphore,
 }
@@ -110,7 +110,7 @@ fn fitted(region: &RegionId, mut findings: Vec<Finding>) -> Vec<Finding> {
     findings
 }
 
-/// A part with its own bound: a region that hangs costs this part and no other.
+/// Runs one part under its own time limit, so that a region that hangs fails only this part.
 async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Finding> {
     timeout(PART_MAX, part).await.map_err(|_| {
         let text = format!("no answer within {} s", PART_MAX.as_secs());

@@ -13,7 +13,7 @@ pub enum Trouble {
     /// Seen at the target, or on the way to it.
     #[error("{0}")]
     Target(String),
-    /// The target answered, and is not well.
+    /// The target answered, and is unhealthy.
     #[error("{0}")]
     Answered(String),
     /// A problem of the prober, or of a service that it depends on. It is no evidence about the target.

@@ -1,4 +1,4 @@
-//! Does the service answer through its public name? Each pass resolves and connects anew.
+//! Checks that the service answers through its public name. Each pass resolves the name and connects again.
 
 use std::time::{Duration, Instant};
 

@@ -57,7 +57,7 @@ pub(crate) struct ZoneSeen {
     pub is_locked: bool,
 }
 
-/// What a set refers to and the zone or the account does not have.
+/// Things that a set refers to, but that do not exist in the zone or the account.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Missing {
     pub health_checks: BTreeSet<String>,
@@ -70,7 +70,7 @@ pub(crate) struct Missing {
 }
 
 impl Missing {
-    /// Load balancers that nobody could look up, each with the reason.
+    /// Load balancers that could not be looked up, each with the reason.
     pub(crate) fn unknown(&self) -> impl Iterator<Item = (&str, &str)> {
         self.load_balancers.iter().filter_map(|(name, target)| match target {
             Target::Unknown(why) => Some((name.as_str(), why.as_str())),

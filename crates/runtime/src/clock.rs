@@ -12,7 +12,7 @@ pub fn unix_now() -> Timestamp {
     Timestamp::from_millis(mesh_core::time::duration_millis(since_epoch))
 }
 
-/// A point of monotonic time until which something may go on.
+/// A deadline in monotonic time.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline(Instant);
 

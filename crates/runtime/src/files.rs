@@ -16,7 +16,7 @@ pub const MODE_PUBLIC: u32 = 0o644;
 const MODE_PRIVATE_DIR: u32 = 0o700;
 const MODE_OTHERS: u32 = 0o077;
 
-/// Writes beside `path`, syncs, renames over it, syncs the directory.
+/// Writes a temporary file beside `path`, syncs it, renames it to `path` and syncs the directory.
 pub fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
     let beside = with_suffix(path, &format!(".{}-{:08x}.tmp", std::process::id(), crate::backoff::os_seed()));
     let written = write_new(&beside, contents, mode).and_then(|()| std::fs::rename(&beside, path));

@@ -1,5 +1,5 @@
-//! Serves browsers over HTTPS. Every request carries a [`Visitor`]: who the client's certificate says that it is, if it showed
-//! one of our mesh.
+//! Serves browsers over HTTPS. Every request carries a [`Visitor`]: the identity in the client's certificate, if it
+//! presented one of this mesh.
 //!
 //! A client that can merely reach the port must not be able to lock people out. When too many connections are open, the
 //! oldest connection of the address with the most is closed.

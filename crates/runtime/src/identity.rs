@@ -13,7 +13,7 @@ use tonic::{Request, Status};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Request metadata with which a coordinator passes on a request: the identity of the one who asked.
+/// Request metadata with which a coordinator passes on a request: the identity of the original caller.
 pub const ON_BEHALF_OF: &str = "mesh-on-behalf-of";
 
 /// The identity in the certificate of the connection's other end.
@@ -121,7 +121,7 @@ pub fn caller<T>(request: &Request<T>) -> Result<Identity, Status> {
     caller.ok_or_else(|| Status::unauthenticated("the request came without an identity"))
 }
 
-/// The connection's other end, whomever it speaks for.
+/// The connection's other end, even if it speaks for another caller.
 pub fn peer<T>(request: &Request<T>) -> Result<Identity, Status> {
     let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.0.clone());
     peer.ok_or_else(|| Status::unauthenticated("the connection has no identity"))
@@ -132,7 +132,7 @@ pub fn peer_names<T>(request: &Request<T>) -> Vec<String> {
     request.extensions().get::<PeerNames>().map(|names| names.0.clone()).unwrap_or_default()
 }
 
-/// Marks a request that a coordinator passes on with the identity of the one who asked.
+/// Marks a request that a coordinator passes on with the identity of the original caller.
 pub fn speak_for<T>(request: &mut Request<T>, caller: &Identity) {
     let value = caller.to_string().parse().expect("an identity is ASCII without control characters");
     request.metadata_mut().insert(ON_BEHALF_OF, value);

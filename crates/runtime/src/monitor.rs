@@ -73,7 +73,10 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>) {
     let routes =
         Router::new().route("/metrics", get(metrics)).route("/healthz", get(alive)).route("/readyz", get(ready));
     if let Err(error) = axum::serve(listener, routes.with_state(shared)).await {
-        tracing::error!(error = &error as &dyn std::error::Error, "the listener for metrics and health checks has stopped");
+        tracing::error!(
+            error = &error as &dyn std::error::Error,
+            "the listener for metrics and health checks has stopped"
+        );
     }
 }
 

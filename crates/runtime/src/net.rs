@@ -1,4 +1,4 @@
-//! How programs reach one another beneath TLS: TCP, or whatever stands for it in a simulation.
+//! The transport beneath TLS: TCP, or its replacement in a simulation.
 
 use std::fmt::Debug;
 use std::io;

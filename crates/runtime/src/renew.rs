@@ -1,4 +1,4 @@
-//! A program renews its own certificate: at two thirds of the lifetime, again and again until it succeeds.
+//! A program renews its own certificate: at two thirds of the lifetime, retrying until it succeeds.
 //!
 //! Certificate and key are two files. The new key goes to `KEY.next` first, then the certificate is renamed into
 //! place, then the key. [`crate::tls`] serves a certificate with the key in `KEY.next` where that is the matching one,
@@ -30,7 +30,7 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// The interval between checks of the expiry, because the wall clock may be set and the files may be replaced by hand.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
-/// Never more often than this, however short the certificates are.
+/// The shortest interval between renewals, even for short-lived certificates.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
@@ -119,7 +119,7 @@ where
     Ok(identities.not_after())
 }
 
-/// The answer must be for us, for the key we just made, and last longer than what we have.
+/// The certificate must be for this identity and the new key, and must expire later than the current one.
 fn check(current: &Subject, chain: &str, key_pem: &str) -> Result<(), RenewError> {
     let refuse = |reason: &str| Err(RenewError::Answer(reason.to_owned()));
     let renewed = pki::inspect(chain).map_err(|err| RenewError::Answer(err.to_string()))?;

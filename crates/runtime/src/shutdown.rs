@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// How long a program may go on finishing after it was asked to stop.
+/// How long a program may take to finish its work after it was asked to stop.
 pub const DRAIN_DEFAULT: Duration = Duration::from_secs(10);
 
 /// Shared by all tasks of a program.

@@ -42,7 +42,7 @@ pub fn rest(name: &'static str) {
     loops().remove(name);
 }
 
-/// A loop that has stood still for longer than any round takes.
+/// A loop that has been stuck for longer than any round takes.
 fn stuck() -> Option<&'static str> {
     loops().iter().find(|(_, began)| began.elapsed() > ROUND_MAX).map(|(name, _)| *name)
 }

@@ -28,7 +28,7 @@ use crate::identity::{IdentityError, Subject};
 use crate::net::{Net, Tcp};
 use crate::pki::is_overdue;
 
-/// How often the files are looked at. Reading three small files costs nothing next to a late renewal.
+/// How often the files are checked. Reading three small files costs nothing next to a late renewal.
 pub const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// More addresses than a mesh has coordinators, their predecessors included.
@@ -62,7 +62,7 @@ pub enum TlsError {
 #[derive(Debug)]
 pub struct Material {
     pub subject: Subject,
-    /// When the first of the authorities above the certificate ends: nothing is issued after that.
+    /// When the first of the authorities above the certificate expires. Nothing is issued after that.
     pub authority_not_after: Timestamp,
     pub server: Arc<ServerConfig>,
     pub client: Arc<ClientConfig>,
@@ -87,7 +87,7 @@ impl Identities {
     /// Reads the files; refuses a certificate of another mesh. An expired one is accepted here, so that a person gets a
     /// clear error when connecting and a program can start and have it replaced.
     ///
-    /// Inside a tokio runtime the files are looked at every [`RELOAD_EVERY`] for as long as the result lives.
+    /// Inside a tokio runtime the files are checked every [`RELOAD_EVERY`] for as long as the result lives.
     pub fn load(files: &TlsFiles, mesh: &str) -> Result<Arc<Self>, TlsError> {
         Self::load_over(files, mesh, Tcp::shared())
     }
@@ -142,7 +142,7 @@ impl Identities {
         self.current().authority_not_after
     }
 
-    /// Whose certificates are refused though they are valid.
+    /// The identities whose certificates are refused although they are valid.
     pub const fn denials(&self) -> &Arc<Denials> {
         &self.denials
     }

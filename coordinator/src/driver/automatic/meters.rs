@@ -27,10 +27,7 @@ static METERS: LazyLock<Meters> = LazyLock::new(|| {
     let changes = |name, description| meter.u64_counter(name).with_description(description).build();
     Meters {
         verdicts: changes("mesh.service.verdict.changes", "Changes of a region's verdict."),
-        conclusions: changes(
-            "mesh.service.conclusion.changes",
-            "Changes of the conclusion of automatic failover.",
-        ),
+        conclusions: changes("mesh.service.conclusion.changes", "Changes of the conclusion of automatic failover."),
         pass: meter
             .f64_histogram("mesh.judging.duration")
             .with_unit("s")

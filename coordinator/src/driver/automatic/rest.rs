@@ -1,4 +1,4 @@
-//! How long judging rests after a pass, so that it takes a bounded part of a core whatever there is to judge.
+//! How long judging rests after a pass, so that it uses a bounded share of a core at any load.
 
 use std::time::Duration;
 

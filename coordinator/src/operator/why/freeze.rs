@@ -28,7 +28,9 @@ pub async fn freeze(node: &Node, caller: &Identity, request: v1::FreezeRequest) 
         return Err(Status::invalid_argument("a freeze may last at most 30 days"));
     }
     if request.reason.trim().is_empty() || request.reason.len() > REASON_LEN_MAX {
-        return Err(Status::invalid_argument(format!("the reason of a freeze may have at most {REASON_LEN_MAX} bytes")));
+        return Err(Status::invalid_argument(format!(
+            "the reason of a freeze may have at most {REASON_LEN_MAX} bytes"
+        )));
     }
     let until = node.now().plus(lasting);
     let command = Command::Freeze { service: service.clone(), until, by: caller.to_string(), reason: request.reason };

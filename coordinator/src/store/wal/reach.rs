@@ -241,7 +241,7 @@ fn read(file: &File) -> io::Result<(u64, Reach)> {
     io::Read::read_to_end(&mut io::Read::take(file, (SLOT_BYTES as u64) * SLOTS), &mut bytes)?;
     match bytes.chunks(SLOT_BYTES).filter_map(decode).max_by_key(|(number, _)| *number) {
         Some(newest) => Ok(newest),
-        // The first write of all can be torn, too; the log then holds next to nothing.
+        // The very first write can be torn, too. The log is then almost empty.
         None if bytes.len() < 2 * SLOT_BYTES => Ok((0, Reach::default())),
         None => Err(io::Error::new(io::ErrorKind::InvalidData, "both its slots are damaged")),
     }

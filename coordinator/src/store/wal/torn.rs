@@ -29,7 +29,7 @@ pub fn cut(dir: &Path) -> io::Result<bool> {
     // Sectors are aligned to the file, not to the record.
     let first_whole = usize::try_from(start.next_multiple_of(SECTOR_BYTES as u64) - start).unwrap_or(usize::MAX);
     let (first, others) = tail.split_at(first_whole.min(tail.len()));
-    // In a sector that was written before, only what is new is missing.
+    // In a sector that was written before, only the new data is missing.
     let mut sectors =
         std::iter::once(first).filter(|first| first.len() >= TYPE_BYTES).chain(others.chunks(SECTOR_BYTES));
     let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);

@@ -25,8 +25,8 @@ const COMMAND_MAX: Duration = Duration::from_secs(60);
 /// As CloudTrail shows it.
 const SESSION_NAME: &str = "mesh-agent";
 
-/// Retries are off for everything: a repeated mutating call is the executor's decision, after it has looked; and a
-/// failed look is repeated by the same loop, with its own backoff.
+/// Retries are always off. The executor decides whether to repeat a mutating call, after an observation, and it repeats
+/// failed observations with its own backoff.
 pub(crate) async fn load(region: &RegionId, aws: &AwsConfig) -> SdkConfig {
     let timeouts = TimeoutConfig::builder()
         .connect_timeout((aws.call_timeout / 2).min(CONNECT_MAX))

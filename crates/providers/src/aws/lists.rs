@@ -62,7 +62,7 @@ impl<T> Listed<T> {
         Ok(listed)
     }
 
-    /// Takes a page; true when nothing more is wanted.
+    /// Adds a page. Returns true when no more pages are needed.
     fn take(&mut self, page: impl IntoIterator<Item = T>, max: usize, last: bool) -> bool {
         self.items.extend(page);
         self.more = self.items.len() > max || (self.items.len() == max && !last);

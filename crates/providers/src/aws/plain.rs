@@ -102,7 +102,7 @@ impl Plain {
         self.send(operation, &input).await.map_err(|error| call_failure(self.codes, &self.title(operation), &error))
     }
 
-    /// For callers that look at the failure themselves.
+    /// For callers that classify the failure themselves.
     pub(crate) async fn send(&self, operation: &str, input: &Value) -> Result<Answer, Failure> {
         let unknown =
             || Failure::construction_failure(format!("{} is not in the table of operations", self.title(operation)));

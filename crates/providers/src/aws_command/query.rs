@@ -50,7 +50,7 @@ fn with_quotes(expression: &str) -> String {
     out
 }
 
-/// The text begins with a quote. Returns the place behind the one that closes it.
+/// The text begins with a quote. Returns the position after the closing quote.
 fn end_of_quoted(text: &str) -> Option<usize> {
     let mut letters = text.char_indices();
     let (_, quote) = letters.next()?;

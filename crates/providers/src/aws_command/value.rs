@@ -1,4 +1,4 @@
-//! From the words behind an option to a value of its type, and from an answer to a file.
+//! Converts an option's arguments to a value of its type, and writes an answer to a file.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

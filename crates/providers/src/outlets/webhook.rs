@@ -14,7 +14,7 @@ use crate::exchange::{Answer, Failed, authority, exchange};
 use crate::probe::{Deadline, Dialer};
 
 const BODY_MAX: usize = 64 * 1024;
-/// As much of a refusal as is shown.
+/// Maximum length shown of a refusal.
 const SHOWN_MAX: usize = 200;
 /// The pause before a retry, if the receiver asks for one without saying when.
 const PAUSE: Duration = Duration::from_secs(1);

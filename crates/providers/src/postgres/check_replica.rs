@@ -44,10 +44,9 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
     // Each promotion begins a timeline; a server on the first one has never been a replica that was promoted.
     if !found.in_recovery && !is_source && origin.is_none() && found.timeline <= 1 {
         return Observation::Blocked {
-            reason:
-                "the target is a standalone server that never replicated: make it a replica of the present writer \
+            reason: "the target is a standalone server that never replicated: make it a replica of the present writer \
                      first (rejoin)"
-                    .to_owned(),
+                .to_owned(),
         };
     }
     if !is_known {

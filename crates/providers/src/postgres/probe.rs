@@ -1,4 +1,4 @@
-//! What a probe sees of a server, from any region.
+//! The state of a server as a probe sees it, from any region.
 
 use std::time::{Duration, Instant};
 

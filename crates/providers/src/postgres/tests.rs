@@ -163,7 +163,10 @@ fn a_replica_of_another_server_is_no_target() {
 #[test]
 fn a_replica_whose_primary_nobody_knows_stops_the_run_and_says_so() {
     let unknown = check_replica::Seen { origin: None, is_known: false, ..looked_at(replica()) };
-    assert!(reason(&check_replica::observe(&unknown, false)).contains("cannot tell which primary the target replicates from"));
+    assert!(
+        reason(&check_replica::observe(&unknown, false))
+            .contains("cannot tell which primary the target replicates from")
+    );
     let known = check_replica::Seen { is_known: true, ..unknown };
     assert_eq!(kind(&check_replica::observe(&known, false)), "satisfied");
 }

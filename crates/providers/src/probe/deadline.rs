@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use crate::trouble::Trouble;
 
-/// When a probe's time is over, and how long it had.
+/// A probe's deadline, and its total time limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     started: Instant,

@@ -1,4 +1,4 @@
-//! A name, looked up at the server in question, or at the agent's resolvers.
+//! Resolves a name at the probed server, or at the agent's resolvers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

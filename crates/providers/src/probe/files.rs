@@ -1,4 +1,4 @@
-//! Files that a manifest names: they lie in one directory, which the agent's own configuration gives.
+//! Files that a manifest names. They are in one directory, which is set in the agent's configuration.
 
 use std::path::PathBuf;
 

@@ -16,9 +16,9 @@ use super::dial::{Dialed, Dialer, Wrap};
 use super::tls::Alpn;
 use crate::trouble::{Trouble, cause, chain};
 
-/// As much of a body as is read to look for the wanted text.
+/// Maximum length of a body that is searched for the wanted text.
 pub(crate) const BODY_MAX: usize = 64 * 1024;
-/// As much of an unwanted body as is shown.
+/// Maximum length shown of an unexpected body.
 const SHOWN_MAX: usize = 120;
 /// Maximum size of the headers. No health endpoint sends more.
 const HEAD_BYTES_MAX: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! A manifest's check, taken apart by region.
+//! Splits a manifest's check into one probe for each region.
 
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{Check, Manifest, PostgresqlRole, Probe, ResourceKind};

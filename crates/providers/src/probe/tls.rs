@@ -1,4 +1,4 @@
-//! Whom a probe trusts: the system's authorities, or those of a file that the manifest names.
+//! The authorities that a probe trusts: the system's, or those in a file that the manifest names.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -96,7 +96,7 @@ fn client(roots: RootCertStore, alpn: Alpn) -> Result<ClientConfig, Trouble> {
         Alpn::Http2 => vec![b"h2".to_vec()],
         Alpn::Unnamed => Vec::new(),
     };
-    // A resumed session would not look at the certificate again.
+    // A resumed session would not verify the certificate again.
     settings.resumption = rustls::client::Resumption::disabled();
     Ok(settings)
 }

@@ -34,7 +34,7 @@ fn of_certificate(address: SocketAddr, error: &CertificateError) -> Trouble {
     let own = |text: String| Trouble::Own(format!("the certificate of {address} cannot be judged: {text}"));
     #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
-        // Every client that looks at certificates sees these, too.
+        // Every client that verifies certificates rejects these, too.
         CertificateError::Expired | CertificateError::ExpiredContext { .. } | CertificateError::Revoked => {
             Trouble::Target(format!("TLS with {address} failed: {error}"))
         }

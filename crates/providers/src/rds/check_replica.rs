@@ -64,8 +64,7 @@ pub(super) fn observe(
 fn standalone(source: &ResourceId, standalone_ok: bool, former: Option<&ResourceId>) -> Observation {
     let remedy = format!("create a replica of {source} there first");
     if !standalone_ok {
-        let reason =
-            format!("the target is not a replica: it is a former writer, with outdated data; {remedy}");
+        let reason = format!("the target is not a replica: it is a former writer, with outdated data; {remedy}");
         return Observation::Blocked { reason };
     }
     let why = match former.filter(|former| *former != source) {

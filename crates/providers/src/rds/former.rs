@@ -44,7 +44,11 @@ pub(super) struct Looked {
 }
 
 impl<'i> Place<'i> {
-    pub(super) fn from_instances(former: &FormerInstance, here: Option<&'i Instance>, aside: Option<&'i Instance>) -> Self {
+    pub(super) fn from_instances(
+        former: &FormerInstance,
+        here: Option<&'i Instance>,
+        aside: Option<&'i Instance>,
+    ) -> Self {
         let follows = |found: &Instance| {
             found.source_id() == Some(found.id.beside(&former.source_region, &former.source_instance))
         };

@@ -19,13 +19,7 @@ pub(crate) enum Decision {
 }
 
 /// `retried` means that a person saw this step refused and retried it, which adopts the records as they are.
-pub(crate) fn replace(
-    ours: Token,
-    record: &str,
-    wanted: &[RecordSet],
-    listing: &Listing,
-    retried: bool,
-) -> Decision {
+pub(crate) fn replace(ours: Token, record: &str, wanted: &[RecordSet], listing: &Listing, retried: bool) -> Decision {
     let blocked = |reason: String| Decision::Now(Observation::Blocked { reason });
     if let Err(reason) = refuse_empty(wanted) {
         return blocked(format!("{reason}: refused"));

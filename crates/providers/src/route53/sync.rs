@@ -17,7 +17,7 @@ use crate::zone::name::token_name;
 /// A delegation set has four name servers. Configuring more than this limit is a harmless mistake.
 const NAME_SERVERS_MAX: usize = 16;
 const DNS_PORT: u16 = 53;
-/// A name server that does not answer within this is no help.
+/// The time limit for a name server's answer. A later one is of no use.
 const SIGHT_WITHIN: Duration = Duration::from_millis(300);
 
 pub(super) enum InSync {

@@ -33,7 +33,7 @@ pub(super) fn now() -> Timestamp {
     Timestamp::from_millis(mesh_core::time::duration_millis(since))
 }
 
-/// The provider said `date`, rounded down to a second, between `before` and `after` of this clock.
+/// The provider reported `date`, rounded down to a second, between `before` and `after` on this agent's clock.
 fn clock(subject: &str, date: Timestamp, before: Timestamp, after: Timestamp) -> Finding {
     let latest = date.plus(Duration::from_secs(1));
     let ahead = before.since(latest);

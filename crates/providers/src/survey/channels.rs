@@ -1,4 +1,4 @@
-//! Webhooks and mail servers of the notices: has this agent their secrets, and does it reach them? Nothing is sent.
+//! Checks that this agent has the secrets of the notices' webhooks and mail servers, and reaches them. Nothing is sent.
 
 use mesh_core::manifest::{Notice, Outlet};
 use mesh_core::survey::{Examination, Finding};

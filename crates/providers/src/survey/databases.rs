@@ -180,8 +180,9 @@ fn replica(
         Some(broken) => {
             let why = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
             let text = format!("replication is in the state `{}`{why}", broken.status);
-            let remedy =
-                format!("while {region} is down this is expected; otherwise fix the replication, or make a new replica");
+            let remedy = format!(
+                "while {region} is down this is expected; otherwise fix the replication, or make a new replica"
+            );
             Finding::problem(subject, text, remedy)
         }
         None => Finding::ok(subject, format!("replicates from {} of {region}", source.instance)),

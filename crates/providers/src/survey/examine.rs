@@ -15,7 +15,7 @@ pub(super) async fn examine(scene: &Scene<'_>, examination: &Examination) -> Vec
         Ok(found) => found,
         Err(finding) => vec![finding],
     };
-    // Without credentials every further look fails for the same reason.
+    // Without credentials every further check fails for the same reason.
     let blind = findings.first().is_some_and(|credentials| credentials.level.stands_in_the_way());
     let is_of_service = examination.manifest.regions.contains_key(scene.region);
     let hooks = examination.manifest.fence.hooks().filter(|_| is_of_service);

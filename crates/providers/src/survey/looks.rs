@@ -26,7 +26,8 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
         ResourceKind::Postgresql { instances } => match instances.get(region) {
             // A manifest may name any host and any file of credentials.
             Some(instance) if !examination.probe => {
-                let text = "was not checked: agents connect only to servers in an applied manifest, or in an admin's draft";
+                let text =
+                    "was not checked: agents connect only to servers in an applied manifest, or in an admin's draft";
                 let subject = format!("{region} postgresql {}", instance.address());
                 vec![Finding::warning(subject, text, "apply the manifest, or ask as an admin")]
             }
@@ -111,7 +112,8 @@ async fn one(
     };
     let (finding, evidence) = judge(subject.clone(), scene.provider.observe(&job, None).await);
     let is_unread = finding.level == Level::Unknown && job.action.is_postgres();
-    let remedy = "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
+    let remedy =
+        "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();
     let finding = if is_unread { Finding { mend: remedy, ..finding } } else { finding };
     let beside = evidence.iter().flat_map(|evidence| warnings(&subject, evidence));
     (std::iter::once(finding).chain(beside).collect(), evidence)
@@ -158,7 +160,7 @@ pub(crate) fn said(evidence: &str) -> String {
     }
 }
 
-/// The step that would look, as an agent gets it; nothing of it is journalled.
+/// The job of the check, as an agent would get it. It is not journalled.
 pub(super) fn job(scene: &Scene<'_>, examination: &Examination, action: Action) -> Option<Job> {
     Some(Job {
         service: examination.manifest.service.clone(),

@@ -1,5 +1,5 @@
-//! Names: is the zone there, do the records stand as the manifest says, is the token there, and would what the
-//! manifest writes at a failover be right?
+//! Checks names: that the zone and the token exist, that the records match the manifest, and that the records which a
+//! failover would write are valid.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ mod updated;
 
 /// With a longer TTL clients keep using the old region for minutes ("DNS not propagating" in many runbooks).
 const TTL_MAX_S: u32 = 60;
-/// A look that is throttled is repeated: several regions look at the same account.
+/// A throttled read is repeated, because several regions read the same account.
 const TRIES: u32 = 4;
 const DNS_PORT: u16 = 53;
 
@@ -265,8 +265,9 @@ fn token(subject: &str, examination: &Examination, listing: &Listing) -> Finding
 fn declared(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Finding> {
     match &set.data {
         RecordData::Values { ttl_seconds, .. } if *ttl_seconds > TTL_MAX_S => {
-            let text =
-                format!("for {region} may be kept for {ttl_seconds} s: clients go to the old region for up to that time");
+            let text = format!(
+                "for {region} may be kept for {ttl_seconds} s: clients go to the old region for up to that time"
+            );
             Some(Finding::warning(subject, text, format!("write `ttl: {TTL_MAX_S}s` for {region}")))
         }
         RecordData::Values { .. } => None,

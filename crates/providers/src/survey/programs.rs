@@ -1,4 +1,4 @@
-//! Commands of the team's own: does this agent allow them, and what do their checks say?
+//! Checks that this agent allows the team's own commands, and runs their checks.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

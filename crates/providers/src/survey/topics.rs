@@ -1,4 +1,4 @@
-//! SNS: are the topics of the notices there, and does anybody hear of what is sent to them?
+//! Checks that the SNS topics of the notices exist, and that they reach somebody.
 
 use mesh_core::manifest::Notice;
 use mesh_core::survey::{Examination, Finding};

@@ -32,7 +32,7 @@ pub(super) struct Verified {
 
 pub(super) type Accepted = Result<Verified, io::Error>;
 
-/// Runs until nobody takes connections any more. Connections end, at the latest, with `cut`.
+/// Runs until the receiver of connections is dropped. Connections end with `cut` at the latest.
 pub(super) async fn accept(
     listener: impl Listener,
     identities: Arc<Identities>,

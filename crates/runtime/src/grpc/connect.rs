@@ -96,7 +96,7 @@ pub(crate) fn still_valid(identities: &Identities) -> Result<(), ConnectError> {
     Ok(())
 }
 
-/// In TLS 1.3 the client is done before the server has looked at the client's certificate. The server's first bytes
+/// In TLS 1.3 the client is done before the server has verified the client's certificate. The server's first bytes
 /// (HTTP/2 settings) say that it was accepted, an alert in their place says why not.
 async fn await_acceptance(stream: &mut TlsStream<Box<dyn Socket>>) -> io::Result<()> {
     if stream.fill_buf().await?.is_empty() {

@@ -1,5 +1,5 @@
-//! Whose certificates this process refuses, at either end of a connection. Coordinators take it from the replicated state,
-//! agents from the leader.
+//! The identities whose certificates this process refuses, at either end of a connection. Coordinators take it from the
+//! replicated state, agents from the leader.
 
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -1,5 +1,5 @@
-//! The names under which a client asks for a server. They are neither sent nor in any certificate: they tell the verifier
-//! whom the client wants, and keep the TLS sessions of different servers apart.
+//! The names under which a client asks for a server. They are neither sent nor in any certificate: they name the wanted
+//! server for the verifier, and keep the TLS sessions of different servers apart.
 
 use rustls::pki_types::ServerName;
 

@@ -39,7 +39,7 @@ impl fmt::Debug for Request {
     }
 }
 
-/// `token`: stands for an idempotency token that the input does not have.
+/// `token` is the idempotency token to use if the input has none.
 pub(super) fn request(service: &Service, operation: &Operation, input: &Value, token: &str) -> Result<Request, String> {
     let input = complete(service, operation, input, token).map_err(|error| format!("{}: {error}", operation.name))?;
     let mut request = match service.protocol {

@@ -1,4 +1,4 @@
-//! Is the table here active, and in one global table with the region that is left?
+//! Is the table here active, and in one global table with the old region?
 
 use std::collections::BTreeMap;
 

@@ -42,7 +42,10 @@ impl Rebuild {
         let how = match rewind {
             Ok(()) => "pg_rewind",
             Err(refused) => {
-                tracing::warn!(reason = refused, "pg_rewind refused, so the data directory is rebuilt from a base backup");
+                tracing::warn!(
+                    reason = refused,
+                    "pg_rewind refused, so the data directory is rebuilt from a base backup"
+                );
                 self.base_backup(&directory).await.map_err(|error| format!("{refused}; then {error}"))?;
                 "base backup"
             }

@@ -1,4 +1,4 @@
-//! What else answers for a name, or writes its records: other zones, other record types, other controllers.
+//! Finds what else answers for a name or writes its records: other zones, other record types, other controllers.
 
 use mesh_core::manifest::{Manifest, TrafficRecord};
 use mesh_core::survey::{Finding, Zone};

@@ -80,7 +80,8 @@ pub(super) async fn look(
 }
 
 fn judge(subject: &str, check: &str, is_active: bool, reports: &[String]) -> Finding {
-    let open = "open the agents' port for Route 53's health checkers (docs/operations.md), and check that the agents run";
+    let open =
+        "open the agents' port for Route 53's health checkers (docs/operations.md), and check that the agents run";
     match (checkers(reports), is_active) {
         (Checkers::Pass, true) => Finding::ok(subject, format!("{check} passes: traffic goes there")),
         (Checkers::Refused, false) => Finding::ok(subject, format!("{check} gets 503: traffic goes elsewhere")),
