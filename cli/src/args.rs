@@ -65,13 +65,13 @@ pub enum Command {
     /// Draft a manifest from what exists: databases, tables, clusters, topics and records of two regions.
     ///
     /// Or from a runbook, with `--runbook FILE.md`: its regions, resources and records, and its other commands as steps.
-    /// What cannot be known is left as a marked blank, at which `meshctl validate` points.
+    /// What cannot be known is left as a marked blank, which `meshctl validate` reports.
     Import(first_hour::Import),
     /// Check a manifest file without a mesh; lists every error with line, column and a hint.
     Validate(ManifestFile),
     /// Find mistakes in the `aws`, `kubectl`, `terraform` and `curl` commands of a runbook, without a mesh.
     ///
-    /// Contacts nothing. Exit code 1 if a command would fail or do something else than intended; 0 with warnings alone.
+    /// Contacts nothing. Exit code 1 if a command would fail or not do what is intended; 0 if there are only warnings.
     LintRunbook(runbook::LintRunbook),
     /// Print the JSON Schema of manifests, for editors.
     Schema,
@@ -110,7 +110,7 @@ pub enum Command {
     /// Move services away from a region that is lost: shows the plan, asks, carries it out with live progress.
     ///
     /// While the old region is healthy, `switchover` moves them without loss. Without a SERVICE, every service that can
-    /// move there moves, in waves and in dependency order. The same command again shows the run that is going. Ctrl-C
+    /// move there moves, in waves and in dependency order. The same command again shows the run in progress. Ctrl-C
     /// stops watching, not the run.
     Failover(Failover),
     /// Move services to another region without loss, while the old one is healthy.
@@ -155,7 +155,7 @@ pub enum Command {
     /// Run one of a service's procedures: a runbook of commands, waits and approvals that its manifest has.
     ///
     /// Shows the commands and asks. The procedure continues even if this command ends, also for days. A failover of the
-    /// service holds it. The same command again shows the run that is going.
+    /// service holds it. The same command again shows the run in progress.
     Run(Run),
     /// Check S3 buckets and DynamoDB tables against the manifest's `infrastructure`: each problem with the command that
     /// fixes it.
@@ -213,7 +213,7 @@ pub enum Command {
         /// For how long: `90s`, `30m`, `2h`, `1d`.
         #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
         lasting: Duration,
-        /// The reason, for the audit and for everyone who meets the freeze.
+        /// The reason, for the audit and for everyone whom the freeze blocks.
         #[arg(long)]
         reason: String,
         /// Accepted for scripts: this command asks nothing.
@@ -238,7 +238,7 @@ pub enum Command {
     /// Show what people were notified of, through which channel, and what failed and why.
     #[command(args_conflicts_with_subcommands = true)]
     Notices {
-        /// Only of this service.
+        /// Only this service.
         service: Option<ServiceId>,
         #[command(subcommand)]
         command: Option<NoticesCommand>,
@@ -363,7 +363,7 @@ pub enum Command {
         /// Also show the link as a QR code, for a phone.
         #[arg(long)]
         qr: bool,
-        /// Let the browser approve, pause and freeze for one hour, as far as your role allows. Default: it only looks.
+        /// Let the browser approve, pause and freeze for one hour, as far as your role allows. Default: read-only.
         #[arg(long)]
         act: bool,
     },
@@ -411,7 +411,7 @@ pub enum PlanCommand {
 pub enum EventsCommand {
     /// Print the `aws` commands that make the EventBridge rule and the SQS queue of each region. `--apply` runs them.
     ///
-    /// Needs no mesh. The commands need your own AWS credentials; the mesh has none that could.
+    /// Needs no mesh. The commands need your own AWS credentials; the mesh has no permission to run them.
     Setup(EventsSetup),
 }
 
@@ -514,7 +514,7 @@ pub struct Failover {
     /// Start although the service is frozen. The reason is kept in the audit. A new freeze stops the run.
     #[arg(long, value_name = "REASON", conflicts_with = "dry_run")]
     pub despite_freeze: Option<String>,
-    /// An approval that sets a safety rule aside for this plan. Each rule needs two, from different people.
+    /// An approval that overrides a safety rule for this plan. Each rule needs two, from different people.
     #[arg(long = "approval", value_name = "FILE", requires = "plan")]
     pub approvals: Vec<PathBuf>,
 }

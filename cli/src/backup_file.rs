@@ -44,7 +44,7 @@ pub struct Contents {
 pub fn verify(path: &Path) -> Result<Contents, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
     let length = file.metadata().map_err(|error| error.to_string())?.len();
-    let body = length.checked_sub(CHECKSUM_BYTES).ok_or("it is cut short")?;
+    let body = length.checked_sub(CHECKSUM_BYTES).ok_or("it is truncated")?;
     let mut reader = BufReader::with_capacity(BLOCK_BYTES, file);
     let checksum = checksum(&mut reader, body)?;
     reader.seek(SeekFrom::Start(0)).map_err(|error| error.to_string())?;
@@ -64,7 +64,7 @@ pub fn verify(path: &Path) -> Result<Contents, String> {
     let mut state_hash = Vec::new();
     let mut counted = 0;
     while let Some(record) = next::<v1::SnapshotRecord>(&mut records)? {
-        let record = record.record.ok_or("a record is of a kind unknown here")?;
+        let record = record.record.ok_or("a record has an unknown kind")?;
         // A run that left the state belongs to the audit record before it.
         counted += u64::from(!matches!(record, Record::Retired(_)));
         count(&mut contents, record, &mut state_hash)?;
@@ -73,7 +73,7 @@ pub fn verify(path: &Path) -> Result<Contents, String> {
     match ends && (contents.head.records == 0 || state_hash == header.state_hash) {
         true if counted == header.records => Ok(contents),
         true => Err(format!("it holds {counted} records, and its header says {}", header.records)),
-        false => Err(format!("its audit ends at record {}, elsewhere than its header says", contents.head.index)),
+        false => Err(format!("its audit ends at record {}, which does not match its header", contents.head.index)),
     }
 }
 
@@ -100,7 +100,7 @@ fn described(header: &v1::SnapshotHeader) -> Result<Contents, String> {
         return Err("its header names a place in the log without a term".to_owned());
     }
     if [&header.state_hash, &header.audit_head].iter().any(|hash| hash.len() != GENESIS.0.len()) {
-        return Err("a hash in its header has not 32 bytes".to_owned());
+        return Err("a hash in its header is not 32 bytes long".to_owned());
     }
     let nodes = meta.membership.unwrap_or_default().nodes;
     Ok(Contents {
@@ -140,7 +140,7 @@ fn count(contents: &mut Contents, record: Record, state_hash: &mut Vec<u8>) -> R
             Run::try_from(retired.run.unwrap_or_default()).map_err(text)?;
             contents.retired += 1;
         }
-        Record::Retired(retired) => return Err(format!("a run retired at {} stands elsewhere", retired.index)),
+        Record::Retired(retired) => return Err(format!("a run retired at {} is in the wrong position", retired.index)),
     }
     Ok(())
 }

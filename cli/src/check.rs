@@ -117,7 +117,7 @@ impl Named<'_> {
             }
             Ok(Missing { looked_at, .. }) => Finding::warning(
                 self.subject(what),
-                format!("the first {looked_at} are in {replica}; the others were not looked at"),
+                format!("the first {looked_at} are in {replica}; the others were not checked"),
                 format!("meshctl copy verify bucket {} {replica}", self.name),
             ),
         }
@@ -193,7 +193,7 @@ pub fn unknown(subject: impl Into<String>, error: &CallError) -> Finding {
     let mend = match error.missing_permission() {
         Some(permission) => format!("your credentials need the permission {permission}"),
         None if error.is_of_credentials() => "AWS does not accept your credentials: are they expired?".to_owned(),
-        None => "give the command again".to_owned(),
+        None => "run the command again".to_owned(),
     };
     Finding::unknown(subject, error.to_string(), mend)
 }

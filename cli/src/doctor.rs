@@ -100,7 +100,7 @@ impl Report {
         };
         let counts: Vec<String> = [
             count(Level::Problem, "problem", "problems"),
-            count(Level::Unknown, "thing that could not be looked at", "things that could not be looked at"),
+            count(Level::Unknown, "thing that could not be checked", "things that could not be checked"),
             count(Level::Warning, "warning", "warnings"),
         ]
         .into_iter()
@@ -150,11 +150,11 @@ pub fn of_survey(answers: Vec<Surveyed>) -> Vec<Finding> {
             Ok(Answer::Findings(found)) => findings.extend(found),
             Ok(Answer::Inventory(_)) => findings.push(Finding::unknown(
                 subject,
-                "answered another question than was asked",
+                "sent an answer that does not match the request",
                 "use agents of the same version as the coordinators",
             )),
             Err(reason) => {
-                findings.push(Finding::unknown(subject, reason, "look at the agent's log, and start it if it is down"));
+                findings.push(Finding::unknown(subject, reason, "check the agent's log, and start it if it is down"));
             }
         }
     }

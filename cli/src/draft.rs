@@ -76,15 +76,15 @@ struct Pair<'a> {
 fn head(pair: &Pair<'_>, writer: &str) -> String {
     let Pair { service, primary, standby, .. } = pair;
     format!(
-        "# Drafted by `meshctl import` from what the agents saw. Fill in whatever stands in <angle brackets>: the comment\n\
-         # above it says with what, and `meshctl validate -f FILE` points at what is left. Then look at the rest.\n\
+        "# Drafted by `meshctl import` from what the agents saw. Fill in each value in <angle brackets>: the comment\n\
+         # above it explains how, and `meshctl validate -f FILE` lists the remaining blanks. Then review the rest.\n\
          apiVersion: mesh/v1\n\
          service: {service}\n\
          description: {}\n\
          {writer}\
          regions:\n  {primary}: primary # serves now\n  {standby}: standby\n\
          objectives:\n  \
-         # Yours to decide: how long an outage may last, and how much of what was written last may be lost.\n  \
+         # Yours to decide: how long an outage may last, and how much recent data may be lost.\n  \
          rto: {RTO}\n  rpo: {RPO}\n",
         text::quoted(&format!("{service}, active in {primary}, standby in {standby}")),
     )

@@ -48,13 +48,13 @@ impl Exit {
     pub const fn meaning(self) -> &'static str {
         match self {
             Self::Ok => "done",
-            Self::Failed => "the run ended other than done, or a check failed",
+            Self::Failed => "the run ended without success, or a check failed",
             Self::Usage => "wrong usage; nothing was sent",
             Self::Refused => "refused by a rule or by the present state; nothing changed",
             Self::NotAllowed => "not allowed: certificate, role or signature",
             Self::Unreachable => "the mesh is not reachable, or has no quorum",
             Self::Held => "held: a human decision is needed",
-            Self::Interrupted => "interrupted while watching; the run goes on",
+            Self::Interrupted => "interrupted while watching; the run continues",
         }
     }
 }

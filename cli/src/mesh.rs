@@ -576,7 +576,7 @@ impl AuditStream {
 fn planned(planned: v1::PlannedService) -> Result<Planned, Failure> {
     let plan: Plan = present(planned.plan, "plan")?;
     let hash = <[u8; 32]>::try_from(planned.plan_hash.as_slice()).map(Hash32);
-    let hash = hash.map_err(|_| Failure::answer("plan_hash is no SHA-256"))?;
+    let hash = hash.map_err(|_| Failure::answer("plan_hash is not a SHA-256 hash"))?;
     // The operator confirms the plan that is shown, so the hash must belong to exactly this plan.
     if mesh_proto::plan_hash(&plan) != hash {
         return Err(Failure::answer("the plan does not have the hash it came with"));

@@ -35,7 +35,7 @@ pub fn load(path: &Path, to: Option<&RegionId>, services: &[ServiceId]) -> Resul
     let wire = v1::Plan::decode(bytes.as_slice()).map_err(|error| no_plan(error.to_string()))?;
     let plan = Plan::try_from(wire).map_err(|error| no_plan(error.to_string()))?;
     if to.is_some_and(|to| plan.to != *to) || services.iter().any(|service| *service != plan.service) {
-        return Err(Failure::usage(format!("{} is of {} to {}", path.display(), plan.service, plan.to)));
+        return Err(Failure::usage(format!("{} is a plan to move {} to {}", path.display(), plan.service, plan.to)));
     }
     let hash = plan_hash(&plan);
     Ok(Plans { planned: vec![Planned { plan, hash, wave: 0, existing_run: None }], skipped: Vec::new() })

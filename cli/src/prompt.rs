@@ -26,7 +26,7 @@ pub fn confirm(question: &str, accepted: &[&str], yes: bool, what: &str) -> Resu
 pub fn ask(question: &str, option: &str) -> Result<String, Failure> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
-        return Err(Failure::usage(format!("{question} standard input is no terminal to ask on")).hint(option));
+        return Err(Failure::usage(format!("{question} standard input is not a terminal")).hint(option));
     }
     let mut stderr = std::io::stderr();
     let _ = write!(stderr, "{question} ");
@@ -35,8 +35,8 @@ pub fn ask(question: &str, option: &str) -> Result<String, Failure> {
 }
 
 fn no_terminal(what: &str) -> Failure {
-    Failure::usage(format!("refusing to {what}: standard input is no terminal to ask on"))
-        .hint("look at the plan first, then give the command with --yes")
+    Failure::usage(format!("refusing to {what}: standard input is not a terminal"))
+        .hint("review the plan first, then run the command with --yes")
 }
 
 fn decide(input: &mut dyn BufRead, accepted: &[&str]) -> Result<(), Failure> {

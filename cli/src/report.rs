@@ -106,7 +106,7 @@ impl Report {
         decisions.extend(run.overrides.iter().map(|rule| Decision {
             at: run.started_at,
             who: "two people".to_owned(),
-            what: format!("set the safety rule {rule} aside"),
+            what: format!("overrode the safety rule {rule}"),
             reason: String::new(),
         }));
         decisions.extend(run.approvals.iter().map(|approval| Decision {

@@ -19,5 +19,5 @@ pub(crate) fn read_length(reader: &mut impl Read) -> Result<Option<u64>, String>
             return Ok(Some(length));
         }
     }
-    Err("its length is no varint".to_owned())
+    Err("its length is not a varint".to_owned())
 }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Makes a Debian package of the built programs, with their units and the user `mesh`. Needs dpkg-deb and python3.
 #   deploy/debian/build.sh [DIRECTORY OF THE PROGRAMS [DIRECTORY FOR THE PACKAGE]]
-# Nothing starts by itself: write /etc/mesh/agent.toml or coordinator.toml, then `systemctl enable --now mesh-agent`.
+# Nothing starts automatically: write /etc/mesh/agent.toml or coordinator.toml, then `systemctl enable --now mesh-agent`.
 set -eu
 programs=$(realpath "${1:-target/release}")
 out=$(realpath "${2:-.}")
@@ -40,7 +40,7 @@ if [ "$1" = configure ]; then
   install -d -o mesh -g mesh -m 700 /etc/mesh
   if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
-    # Only what runs; one host after the other. The package is installed whether they start or not: systemd goes on trying.
+    # Only what runs; one host after the other. The package is installed whether they start or not: systemd keeps trying.
     systemctl try-restart mesh-coordinator.service mesh-agent.service ||
       echo "mesh: a program does not start: journalctl -u mesh-coordinator -u mesh-agent" >&2
   fi

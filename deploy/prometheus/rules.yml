@@ -79,13 +79,13 @@ groups:
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }} and was not renewed"
-          description: "Its log says why. After the end it cannot talk to the mesh: `meshctl pki issue` makes a new one."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and was not renewed"
+          description: "Its log says why. Once it has expired, the program cannot talk to the mesh: `meshctl pki issue` makes a new one."
 
       - alert: MeshAuthorityExpires
         expr: min by (mesh) (mesh_certificate_expiry_timestamp_seconds{certificate="authority"}) - time() < 30 * 86400
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The issuing authority of mesh {{ $labels.mesh }} ends in {{ $value | humanizeDuration }}"
+          summary: "The issuing authority of mesh {{ $labels.mesh }} expires in {{ $value | humanizeDuration }}"
           description: "`meshctl pki renew`: docs/operations.md, Once a year."

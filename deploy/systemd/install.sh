@@ -15,7 +15,7 @@ for file in config/*; do
   # An update needs no `config/`.
   [ -e "$file" ] || continue
   name=$(basename "$file")
-  # What is there may have been renewed since.
+  # Existing certificates may have been renewed since.
   case $name in *.pem | *.key) [ ! -e "$root/etc/mesh/$name" ] || continue ;; esac
   install -o mesh -g mesh -m 600 "$file" "$root/etc/mesh/$name"
 done

@@ -78,7 +78,7 @@ variable "service_policies" {
 }
 
 variable "may_act" {
-  description = "Attach `service_policies`, and deploy/iam/agent-act.json for `service`. Needed before `meshctl arm`; until then the agents can only look."
+  description = "Attach `service_policies`, and deploy/iam/agent-act.json for `service`. Needed before `meshctl arm`; until then the agents can only observe."
   type        = bool
   default     = false
   validation {

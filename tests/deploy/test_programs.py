@@ -87,7 +87,7 @@ def test_a_certificate_of_another_authority_is_replaced_however_long_it_lasts(pr
 def test_nothing_is_written_outside_the_directory(program, tmp_path):
     container = Container(program, tmp_path / "disk")
     for name in ("../agent.toml", "/tmp/agent.toml", "", ".", "..", "a/b", "a/"):
-        assert "no name of a file" in container.unpack({name: ""}, code=2)
+        assert "is not a file name" in container.unpack({name: ""}, code=2)
     assert not container.disk.exists()
 
 

@@ -78,7 +78,7 @@ pub enum AuditCommand {
     Export {
         #[arg(short, long, value_name = "FILE")]
         output: PathBuf,
-        /// First index wanted.
+        /// The first index to export.
         #[arg(long, default_value_t = 0)]
         from: u64,
     },
@@ -174,7 +174,7 @@ pub enum CoordinatorCommand {
         #[arg(short, long, value_name = "FILE")]
         output: PathBuf,
     },
-    /// Check a backup without the mesh: its checksum, its records, its audit chain. Exit code 1 if it is not whole.
+    /// Check a backup without the mesh: its checksum, its records, its audit chain. Exit code 1 if it is incomplete or damaged.
     VerifyBackup {
         #[arg(value_name = "FILE")]
         file: PathBuf,

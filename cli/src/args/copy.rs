@@ -93,7 +93,7 @@ pub struct Bucket {
     /// Skip keys that match this pattern, with `*` and `?`; can be given several times.
     #[arg(long, value_name = "PATTERN")]
     pub exclude: Vec<String>,
-    /// The region that is asked where the buckets are.
+    /// The region in which to look up the location of the buckets.
     #[arg(long, value_name = "REGION", env = "AWS_REGION", default_value = "us-east-1")]
     pub region: RegionId,
     /// Where the copy saves its progress and what it has copied. Default: below ~/.local/state/mesh-copy.

@@ -12,7 +12,7 @@ pub struct Doctor {
     /// Check this manifest, before it is applied.
     #[arg(short, long, value_name = "FILE", conflicts_with = "service")]
     pub file: Option<PathBuf>,
-    /// Also show what is right.
+    /// Also show the checks that passed.
     #[arg(short, long)]
     pub verbose: bool,
 }

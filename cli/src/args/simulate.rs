@@ -20,7 +20,7 @@ pub struct Simulate {
     /// List the scenarios for the regions of the manifest, and play none.
     #[arg(long)]
     pub list_scenarios: bool,
-    /// How often it is played (1 to 1000000).
+    /// How many times to simulate it (1 to 1000000).
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=RUNS_MAX))]
     pub runs: u64,
     /// Seed of the first run. The same seed gives the same output.

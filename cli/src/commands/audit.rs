@@ -73,7 +73,7 @@ async fn export(context: &Context, path: &Path, from: u64) -> Outcome {
     let value = json!({ "file": path, "records": records, "head_index": index, "head_hash": hash });
     context.output.either(&value, || {
         format!(
-            "{records} records, head {index} {hash}\nKeep the head elsewhere: `meshctl audit verify --head HASH` proves later that nothing was cut off."
+            "{records} records, head {index} {hash}\nKeep the head elsewhere: `meshctl audit verify --head HASH` proves later that nothing was removed."
         )
     })?;
     Ok(Exit::Ok)
@@ -81,7 +81,7 @@ async fn export(context: &Context, path: &Path, from: u64) -> Outcome {
 
 async fn erase(context: &Context, records: BTreeSet<u64>, approvals: &[PathBuf], yes: bool) -> Outcome {
     let subject = erase_subject(&records);
-    let question = format!("Type yes to remove what {} audit records say, for good:", records.len());
+    let question = format!("Type yes to remove the content of {} audit records permanently:", records.len());
     confirm(&question, &["yes"], yes, "erase records")?;
     let approvals = load_approvals(approvals, &subject)?;
     let runs =

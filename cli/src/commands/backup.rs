@@ -35,7 +35,7 @@ pub async fn make(context: &Context, path: &Path) -> Outcome {
     }
     file.sync_all().map_err(refuse)?;
     let contents = backup_file::verify(&part)
-        .map_err(|reason| Failure::failed(format!("the backup that arrived is not whole: {reason}")))?;
+        .map_err(|reason| Failure::failed(format!("the received backup is incomplete or damaged: {reason}")))?;
     std::fs::rename(&part, path).map_err(refuse)?;
     let mut value = shape(&contents);
     if let Some(fields) = value.as_object_mut() {

@@ -158,7 +158,7 @@ fn without_quorum(report: &mut Report, chosen: &[&Service], draft: Option<Draft<
         report.add(format!("Service {}", service.manifest.service), findings);
     }
     report.add("Manifest", draft.map(|(path, read)| alone(path, read)).unwrap_or_default());
-    report.add("Not looked at", vec![unasked()]);
+    report.add("Not checked", vec![unasked()]);
 }
 
 /// Has agents examine a stored service.

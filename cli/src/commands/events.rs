@@ -15,7 +15,7 @@ use crate::failure::{Failure, Outcome};
 pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
     let regions = &args.regions;
     if regions.len() < 2 {
-        return Err(Failure::usage("one region alone does not hear of its own loss")
+        return Err(Failure::usage("a single region cannot report its own loss")
             .hint("name two: meshctl events setup us-east-1 us-west-2"));
     }
     let script = script(regions, &args.queue, args.table.as_deref());

@@ -192,7 +192,7 @@ fn note_later(context: &Context, later: &[ServiceId]) {
     if !later.is_empty() {
         let names: Vec<&str> = later.iter().map(ServiceId::as_str).collect();
         context.output.note(&format!(
-            "Later waves are not started: {}. Give the same command again once this wave is done.",
+            "Later waves are not started: {}. Run the same command again once this wave is done.",
             names.join(", ")
         ));
     }

@@ -170,7 +170,7 @@ fn in_one_wave(later: &[ServiceId]) -> Result<(), Failure> {
     let names: Vec<&str> = later.iter().map(ServiceId::as_str).collect();
     let names = names.join(", ");
     Err(Failure::refused(format!("these services may only move after others, in a later wave: {names}"))
-        .hint("schedule each wave at its own time: give the command with only its services"))
+        .hint("schedule each wave at its own time: run the command with only its services"))
 }
 
 /// Cancels scheduled switchovers to `to`; all of them if `services` is empty.

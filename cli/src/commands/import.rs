@@ -24,7 +24,7 @@ pub async fn import(context: &Context, args: &Import) -> Outcome {
     let mesh = context.mesh()?;
     if mesh.find_service(service).await?.is_some() {
         context.output.note(&format!(
-            "note: {service} is stored already; `meshctl apply` of this draft would make it its next version"
+            "note: {service} is already stored; `meshctl apply` of this draft would make it its next version"
         ));
     }
     let (mut inventories, silent) = found(mesh.discover(&[], service).await?);
@@ -57,7 +57,7 @@ fn found(answers: Vec<Surveyed>) -> (BTreeMap<RegionId, Inventory>, Vec<String>)
                 inventories.insert(region, *inventory);
             }
             (Err(reason), _) => silent.push(format!("{region}: {reason}")),
-            (Ok(_), _) => silent.push(format!("{region}: {agent} answered another question")),
+            (Ok(_), _) => silent.push(format!("{region}: {agent} sent an answer that does not match the request")),
         }
     }
     (inventories, silent)

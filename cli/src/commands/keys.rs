@@ -40,7 +40,7 @@ pub async fn keys(context: &Context, command: KeysCommand) -> Outcome {
         KeysCommand::Enroll { public, approvals, yes } => enroll(context, &public, &approvals.approvals, yes).await,
         KeysCommand::Revoke { key, approvals, yes } => {
             let subject = revoke_subject(&key);
-            let question = format!("Type yes to revoke {key}; its signatures count no longer:");
+            let question = format!("Type yes to revoke {key}; its signatures will no longer be valid:");
             confirm(&question, &["yes", key.as_str()], yes, "revoke a key")?;
             let approvals = load_approvals(&approvals.approvals, &subject)?;
             context.mesh()?.revoke(&key, &approvals).await.map_err(|failure| needs_approval(failure, &subject))?;
@@ -120,7 +120,7 @@ pub fn needs_approval(failure: Failure, subject: &str) -> Failure {
     }
     failure.hint(format!(
         "if approvals are missing, two people sign:  meshctl approval sign --subject {subject:?} --key FILE -o APPROVAL\n      \
-         then give this command again with both files as --approval"
+         then run this command again with both files as --approval"
     ))
 }
 
@@ -214,7 +214,7 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
     let afterwards = if let Action::Route53Replace { record, .. } | Action::DnsReplace { record, .. } = &step.action {
         format!("Clients of {record} stay where they are until you run: meshctl traffic repair {}", run.plan.service)
     } else {
-        "Nobody else does what this step would have done.".to_owned()
+        "Nothing else does the work of this step.".to_owned()
     };
     Ok(format!(
         "You are about to skip a step: the run continues as if it were done.\n  run            {}\n  service        \

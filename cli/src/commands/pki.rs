@@ -93,7 +93,7 @@ async fn deny(context: &Context, holder: &Holder, reason: &str, yes: bool) -> Ou
     let mesh = context.mesh()?;
     let name = holder.name.as_str();
     context.output.note(&format!(
-        "Every certificate of {holder} is refused from now on, also one that is issued later. This cannot be taken back."
+        "Every certificate of {holder} is refused from now on, also one that is issued later. This cannot be undone."
     ));
     confirm(&format!("Type {name} to deny it:"), &[name], yes, "deny a certificate")?;
     let keys = mesh.deny(holder, reason).await?;
@@ -135,7 +135,7 @@ pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
     })?;
     // Certificates expire with their root, so nothing can be renewed under an expired root.
     if root.not_after() <= unix_now() {
-        return Err(Failure::refused(format!("the root of mesh {} has ended, too", root.mesh())).hint(
+        return Err(Failure::refused(format!("the root of mesh {} has expired, too", root.mesh())).hint(
             "all programs trust only this root: create a new one with `meshctl pki init` in another directory, and \
              give every program the new ca.pem and a new certificate",
         ));

@@ -26,7 +26,7 @@ pub async fn remove(context: &Context, args: &Disarm) -> Outcome {
 fn consequences(service: &Service) -> String {
     let id = &service.manifest.service;
     format!(
-        "{id} will no longer be probed, fenced or moved. Nothing outside is changed: it goes on in {}, and its history stays.",
+        "{id} will no longer be probed, fenced or moved. Nothing outside is changed: it keeps running in {}, and its history stays.",
         service.active
     )
 }

@@ -39,15 +39,19 @@ fn run(mut lines: impl BufRead, path: &Path, changed: Option<&Manifest>) -> Resu
         };
         let new = changed.unwrap_or(&known.manifest);
         if new.service != known.manifest.service {
-            let text = format!("{} is of {}, the manifest of {}", path.display(), known.manifest.service, new.service);
+            let text = format!(
+                "{} is a recording of {}, but the manifest is for {}",
+                path.display(),
+                known.manifest.service,
+                new.service
+            );
             return Err(Failure::refused(text));
         }
         if replayed.moments == 0 {
             replayed.from = moment.at;
         }
         if let Some(run) = &known.run {
-            let text =
-                format!("run {run} began in the recording: what was seen from then on is of a world that it changes");
+            let text = format!("run {run} began in the recording: it affects all later observations");
             replayed.ends = Some(text);
             break;
         }
@@ -118,7 +122,7 @@ fn next(lines: &mut impl BufRead, path: &Path, number: &mut usize) -> Result<Opt
     }
     let wrong = |what: String| Failure::refused(format!("{}, line {number}: {what}", path.display()));
     let moment: Moment = serde_json::from_str(&line).map_err(|error| {
-        wrong(format!("no moment of a recording: {error}")).hint("`meshctl record` writes recordings")
+        wrong(format!("not a valid line of a recording: {error}")).hint("`meshctl record` writes recordings")
     })?;
     if moment.format != FORMAT {
         return Err(wrong(format!("its format is {:?}, not {FORMAT:?}", moment.format)));

@@ -26,9 +26,9 @@ pub async fn shift(context: &Context, args: &Shift) -> Outcome {
     let ended = run_plans(context, &mesh, &plans, &format!("shift its traffic to {shares}"), &how).await?;
     if ended == Exit::Ok {
         let id = &args.service;
-        context
-            .output
-            .note(&format!("In ten minutes `meshctl shift {id}` shows which part of the requests arrives where."));
+        context.output.note(&format!(
+            "In ten minutes `meshctl shift {id}` shows the share of requests that each destination gets."
+        ));
     }
     Ok(ended)
 }

@@ -55,7 +55,7 @@ fn given(manifest: Manifest, args: &Simulate, assumed: Assumed) -> Result<Arc<Gi
 fn find(given: &Given, name: &str) -> Result<Scenario, Failure> {
     Scenario::find(given, name).map_err(|near| {
         Failure::usage(format!(
-            "there is no scenario {name:?} for {}; near it are {}",
+            "there is no scenario {name:?} for {}; similar names: {}",
             given.service(),
             near.join(", ")
         ))
@@ -103,13 +103,13 @@ fn read(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
         return Err(Failure::usage(format!("{} is larger than {ASSUMPTIONS_BYTES_MAX} bytes", path.display())));
     }
     let text = std::fs::read_to_string(path).map_err(refuse)?;
-    let wrong = |what: &str| Failure::usage(format!("{} is no list of `name = \"value\"`: {what}", path.display()));
+    let wrong = |what: &str| Failure::usage(format!("{} is not a list of `name = \"value\"`: {what}", path.display()));
     let table: toml::Table = toml::from_str(&text).map_err(|error| wrong(error.message()))?;
     let values = table.into_iter().map(|(name, value)| {
         if let toml::Value::String(value) = value {
             Ok((name, value))
         } else {
-            Err(wrong(&format!("{name} has no text in quotes")))
+            Err(wrong(&format!("{name} needs a value in quotes")))
         }
     });
     values.collect()
@@ -149,7 +149,7 @@ fn second(given: &Given, args: &Simulate, scenario: &Scenario) -> Result<Option<
         Some(name) if any.iter().any(|known| known == name) => Ok(Some((vec![name.to_owned()], args.runs))),
         Some(name) => {
             let near = named::nearest(name, any.iter().map(String::as_str), 3).join(", ");
-            Err(Failure::usage(format!("nothing called {name:?} can fail second; near it are {near}"))
+            Err(Failure::usage(format!("nothing called {name:?} can be the second fault; similar names: {near}"))
                 .hint("`any`, `none`, or a name from `meshctl simulate -f FILE --list-scenarios`"))
         }
     }

@@ -22,7 +22,7 @@ pub async fn ui(context: &Context, qr: bool, acts: bool) -> Outcome {
         let may = if acts {
             "to act in your name for one hour. Do not pass it on"
         } else {
-            "to look and not to change. With --act it can also approve, pause and freeze"
+            "with read-only access. With --act it can also approve, pause and freeze"
         };
         context.output.note(&format!("Open it within {valid}. It signs one browser in, {may}."));
     }

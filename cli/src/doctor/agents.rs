@@ -58,7 +58,7 @@ fn gone(agent: &v1::AgentStatus) -> Finding {
     Finding::warning(
         format!("{} agent {}", agent.region, agent.agent),
         format!("is not connected; {since}"),
-        "start it (systemctl start mesh-agent) and look at its log",
+        "start it (systemctl start mesh-agent) and check its log",
     )
 }
 
@@ -78,7 +78,7 @@ fn certificate(agent: &v1::AgentStatus) -> Option<Finding> {
     let until = Timestamp::from_millis(agent.overdue_certificate_until?);
     Some(Finding::warning(
         format!("{} agent {}", agent.region, agent.agent),
-        format!("its certificate ends at {} and was not renewed", mesh_view::text::time(until)),
+        format!("its certificate expires at {} and was not renewed", mesh_view::text::time(until)),
         "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
          meshctl pki issue --role agent",
     ))
@@ -113,7 +113,7 @@ fn versions(status: &v1::GetStatusResponse) -> Option<Finding> {
         .chain(Some(env!("CARGO_PKG_VERSION")))
         .collect();
     (versions.len() > 1).then(|| {
-        let text = format!("several run: {} (this meshctl is {})", join(&versions), env!("CARGO_PKG_VERSION"));
+        let text = format!("several versions run: {} (this meshctl is {})", join(&versions), env!("CARGO_PKG_VERSION"));
         Finding::warning("versions", text, "upgrade all to the newest version, agents last")
     })
 }

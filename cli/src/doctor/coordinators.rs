@@ -73,7 +73,7 @@ fn clock(subject: &str, seen: &Seen, status: &v1::GetStatusResponse) -> Option<F
 fn certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding> {
     let until = Timestamp::from_millis(status.certificate_until);
     status.certificate_overdue.then(|| {
-        let text = format!("its certificate ends at {} and was not renewed", text::time(until));
+        let text = format!("its certificate expires at {} and was not renewed", text::time(until));
         let mend = "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new \
                     certificate: meshctl pki issue --role coordinator";
         Finding::warning(subject, text, mend)
@@ -94,7 +94,7 @@ pub fn authority(subject: &str, now: Timestamp, status: &v1::GetStatusResponse) 
         return None;
     }
     let text = format!(
-        "the authority that issues the mesh's certificates ends at {}: a day later no program of the mesh can talk to another",
+        "the authority that issues the mesh's certificates expires at {}: a day later no program of the mesh can talk to another",
         text::time(until)
     );
     let mend = "where ca.key is kept: meshctl pki renew --dir DIR; then copy issuing.pem and issuing.key to every coordinator \
@@ -129,8 +129,7 @@ pub fn together(seen: &[Seen], together: &Result<v1::GetStatusResponse, Failure>
             let mend = match failure.exit {
                 Exit::NotAllowed => failure.hint.clone().unwrap_or_default(),
                 _ if up * 2 > seen.len() => {
-                    "wait for the election of a leader, then ask again; if it does not end, look at their logs"
-                        .to_owned()
+                    "wait for the election of a leader, then ask again; if it does not end, check their logs".to_owned()
                 }
                 Exit::Ok
                 | Exit::Failed

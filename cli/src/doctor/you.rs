@@ -19,7 +19,7 @@ pub fn without_profile(path: &Path, failure: &Failure) -> Finding {
         "correct it; docs/cli.md shows its three entries"
     } else {
         "write it: name of the mesh, its coordinators, [tls] with certificate, key and authorities (docs/cli.md); \
-         a new mesh starts with: meshctl pki init --dir DIR --mesh NAME; to look around without a cloud: mesh-demo up"
+         a new mesh starts with: meshctl pki init --dir DIR --mesh NAME; to try it without a cloud: mesh-demo up"
     };
     Finding::problem(format!("profile {}", path.display()), failure.message.clone(), mend)
 }
@@ -68,7 +68,7 @@ fn role(identity: &Identity) -> Finding {
         Role::Admin => "may apply, arm, move services and change the mesh",
         Role::Operator => "may move services; applying a manifest needs an admin",
         Role::Approver => "may approve; moving a service needs an operator",
-        Role::Viewer => "may look; moving a service needs an operator, applying a manifest an admin",
+        Role::Viewer => "may only read; moving a service needs an operator, applying a manifest an admin",
         Role::Agent | Role::Coordinator => {
             return Finding::problem(
                 subject,

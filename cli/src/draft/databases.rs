@@ -57,7 +57,7 @@ impl<'a> Databases<'a> {
         // A failover fences and promotes what a manifest names, so nothing doubtful is drafted.
         if !possible.is_empty() {
             found.doubts.push(format!(
-                "{} may be of {} or of another service, so left out: import again with `--resource NAME` for each that is its own",
+                "{} may belong to {} or to another service, so it is left out: import again with `--resource NAME` for each one that belongs to the service",
                 text::some(&possible),
                 pair.service
             ));

@@ -58,8 +58,8 @@ impl<'a> Found<'a> {
                 others.push(thing.name.as_str());
                 if is_possible && resource.is_promoted() {
                     found.doubts.push(format!(
-                        "{kind} {} may be of {} or of another service, so left out: import again with `--resource {}` if it is \
-                         its own",
+                        "{kind} {} may belong to {} or to another service, so it is left out: import again with `--resource {}` if it belongs \
+                         to the service",
                         thing.name, pair.service, thing.name
                     ));
                 }
@@ -97,7 +97,9 @@ impl<'a> Found<'a> {
                         Some((_, several)) => {
                             format!("{kind} {name}: which of these belongs to it? {}", several.join(", "))
                         }
-                        None => format!("{kind} {name}: not one partner in {} is clear by its name", pair.standby),
+                        None => {
+                            format!("{kind} {name}: no counterpart in {} can be identified by its name", pair.standby)
+                        }
                     };
                     self.notes.push_str(&text::comment(2, &note));
                     if resource.is_promoted() {

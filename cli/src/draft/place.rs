@@ -17,7 +17,7 @@ pub struct Place {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceError {
-    #[error("what exists does not tell which region serves and which stands by")]
+    #[error("the existing resources do not show which region is the primary and which the standby")]
     Nothing,
     #[error("several pairs of regions are possible: {0}")]
     Several(String),

@@ -110,7 +110,7 @@ fn writer(databases: &Databases<'_>, declared: &Found<'_>) -> String {
     if !doubts.is_empty() {
         let why = format!(
             "`single`: one region may write, and a failover promotes the databases under `resources`. `multi`: every region \
-             may write, and a failover moves traffic only. Clear up before you choose: {}.",
+             may write, and a failover moves traffic only. Resolve this before you choose: {}.",
             doubts.join("; ")
         );
         return format!("{}writer: {}\n", text::comment(0, &why), text::blank("single or multi"));
@@ -134,7 +134,7 @@ fn left_out(pair: &Pair<'_>, others: &Others<'_>) -> String {
     text::comment(
         0,
         &format!(
-            "Left out, since neither name nor tags say that it is of {}: {}. If some of it is: meshctl import --service {} \
+            "Left out, since neither name nor tags say that it belongs to {}: {}. If some of it does: meshctl import --service {} \
              --resource NAME",
             pair.service,
             listed.join("; "),
@@ -196,7 +196,7 @@ fn database(pair: &Pair<'_>, names: &mut Names, Entry { primary, replica, why }:
 fn checks(pair: &Pair<'_>, databases: &[Entry<'_>]) -> String {
     let mut out = text::comment(
         0,
-        "Ask the application of each region for itself, past the public name: an http check with the URL of each \
+        "Check the application of each region directly, not via the public name: an http check with the URL of each \
          region's load balancer says more than these ports do (docs/manifest.md).",
     );
     let both = databases.iter().zip(1..).filter_map(|(Entry { primary, replica, .. }, nth)| {
@@ -395,7 +395,7 @@ pub fn notices(pair: &Pair<'_>) -> String {
     };
     let (why, here, there) = match chosen {
         Some((here, there)) => (
-            "Who hears of a failover: the one topic of the service that both regions have. The region moved to sends it.".to_owned(),
+            "Who is notified of a failover: the one topic of the service that both regions have. The target region sends the notice.".to_owned(),
             text::scalar(here),
             text::scalar(there),
         ),
@@ -409,8 +409,8 @@ pub fn notices(pair: &Pair<'_>) -> String {
             };
             (
                 format!(
-                    "Who hears of a failover: an SNS topic in each region, best a FIFO one. Found: {known}. Drop `notices` if \
-                     nobody should."
+                    "Who is notified of a failover: an SNS topic in each region, preferably FIFO. Found: {known}. Delete `notices` to \
+                     notify nobody."
                 ),
                 text::blank(&format!("ARN of the topic in {}", pair.primary)),
                 text::blank(&format!("ARN of the topic in {}", pair.standby)),

@@ -72,8 +72,8 @@ fn head(given: &Given<'_>, pair: &Pair) -> String {
     let mut out = text::comment(
         0,
         &format!(
-            "Drafted by `meshctl import --runbook` from {}. \"line 12\" is line 12 there. Fill in whatever stands in <angle brackets>, \
-             the same text everywhere alike; `meshctl validate -f FILE` points at what is left. Then look at the rest: AWS was not asked.",
+            "Drafted by `meshctl import --runbook` from {}. \"line 12\" is line 12 there. Fill in each value in <angle brackets>; blanks with \
+             the same text get the same value. `meshctl validate -f FILE` lists the remaining blanks. Then review the rest: nothing was checked against AWS.",
             given.file
         ),
     );
@@ -100,7 +100,7 @@ fn head(given: &Given<'_>, pair: &Pair) -> String {
     } else {
         out.push_str(&text::comment(
             0,
-            "The document is no failover. To fail this service over, add its `resources` and `traffic` (docs/manifest.md).",
+            "The document does not describe a failover. To fail this service over, add its `resources` and `traffic` (docs/manifest.md).",
         ));
         out.push_str("writer: multi\n");
     }

@@ -373,7 +373,7 @@ fn a_draft_never_contains_a_database_that_may_be_another_service_s() {
         let draft = drafted(&world, "maip");
         assert!(!draft.yaml.contains(&format!("instance: {instance}")), "{}", draft.yaml);
         assert!(draft.yaml.contains("instance: maip-prod-postgres\n"), "its own is there: {}", draft.yaml);
-        assert!(words(&draft.yaml).contains(&format!("{instance} may be of maip")), "{}", draft.yaml);
+        assert!(words(&draft.yaml).contains(&format!("{instance} may belong to maip")), "{}", draft.yaml);
         assert!(draft.yaml.contains("writer: \"<single or multi>\""), "a person decides first: {}", draft.yaml);
         assert_eq!(open(&draft.yaml).0, open(&draft.yaml).1, "{}", draft.yaml);
     }

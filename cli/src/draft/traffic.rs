@@ -64,7 +64,7 @@ pub fn traffic(pair: &Pair<'_>, sights: &[&Sight<Vec<Zone>>]) -> Traffic {
     let others: Vec<&str> = others.iter().map(|found| found.name.record.as_str()).collect();
     if !sayable.is_empty() && !others.is_empty() {
         let note = format!(
-            "Left out, since they may be another service's: {}. If some are of {}: meshctl import --service {} --resource NAME",
+            "Left out, since they may be another service's: {}. If some belong to {}: meshctl import --service {} --resource NAME",
             text::some(&others),
             pair.service,
             pair.service
@@ -114,7 +114,7 @@ fn without_names(
     let others = match others.is_empty() {
         true => String::new(),
         false => format!(
-            " Others point there: {}. If some are its own, import again with `--resource NAME`.",
+            " Others point there: {}. If some belong to the service, import again with `--resource NAME`.",
             text::some(&others)
         ),
     };
@@ -330,7 +330,7 @@ fn verify(found: Option<&Found<'_>>) -> String {
     let Some(found) = found else { return String::new() };
     let mut out = text::comment(
         0,
-        "After traffic has moved, ask what clients get. {region} stands for the region moved to; without a path that says \
+        "After traffic has moved, check what clients get. {region} stands for the target region; without a path that says \
          which region answers, only the status proves it.",
     );
     let host = found.name.record.replacen('*', "any", 1);

@@ -25,7 +25,7 @@ pub fn way(service: &Service, to: &RegionId) -> String {
 pub fn stage(drill: &Drill) -> String {
     let Drill { home, away, .. } = drill;
     match drill.stage {
-        Stage::Look => format!("agents look whether a failover to {away} could run"),
+        Stage::Look => format!("agents check whether a failover to {away} could run"),
         Stage::Out => format!("out to {away}"),
         Stage::FollowAway => format!("the databases of {home} are made to follow {away}"),
         Stage::Home => format!("back home to {home}"),

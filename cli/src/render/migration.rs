@@ -109,7 +109,7 @@ impl Standing<'_> {
                 return format!("{name} has moved from {from} to {to}. The migration ended at {ended} ({id}).");
             }
             RunState::Compensated => {
-                return format!("{name} is in {from} as before: the migration was taken back at {ended} ({id}).");
+                return format!("{name} is in {from} as before: the migration was rolled back at {ended} ({id}).");
             }
             RunState::Refused { reason } => {
                 return format!("The migration of {name} ended at {ended} ({id}): {}", text::clip(reason, REASON_MAX));

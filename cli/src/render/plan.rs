@@ -155,7 +155,7 @@ pub fn action(action: &Action) -> String {
         }
         Action::Route53Check { zone_id, record, .. } => {
             format!(
-                "see that Route 53 answers and would take the change of {record} in zone {zone_id}; changes nothing"
+                "check that Route 53 answers and would accept the change of {record} in zone {zone_id}; changes nothing"
             )
         }
         Action::Route53CreateToken { zone_id, record } => format!("create TXT _mesh.{record} in zone {zone_id}"),
@@ -167,10 +167,10 @@ pub fn action(action: &Action) -> String {
             format!("{record} in zone {zone_id} becomes {}, each with its region's health check", sets.join("; "))
         }
         Action::DnsCheck { zone, record, .. } => {
-            format!("see that the server of zone {zone} would take the change of {record}; changes nothing")
+            format!("check that the server of zone {zone} would accept the change of {record}; changes nothing")
         }
         Action::MeshDnsCheck { zone, record, .. } => {
-            format!("see that the name servers of {zone} answer {record}; changes nothing")
+            format!("check that the name servers of {zone} answer {record}; changes nothing")
         }
         Action::DnsReplace { zone, record, sets } | Action::MeshDnsAnswer { zone, record, sets } => {
             let sets: Vec<String> = sets.iter().map(record_set).collect();
@@ -178,7 +178,7 @@ pub fn action(action: &Action) -> String {
         }
         Action::DnsCreateToken { zone, record } => format!("create TXT _mesh.{record} in zone {zone}"),
         Action::SteerCheck { record, .. } => {
-            format!("see that this region's agents answer the health checks of {record}; changes nothing")
+            format!("check that this region's agents answer the health checks of {record}; changes nothing")
         }
         Action::SteerMove { record, .. } => {
             format!(
@@ -236,8 +236,8 @@ fn own_command(program: &Program) -> String {
     match (program.run.is_empty(), program.check.is_empty()) {
         (true, _) => format!("wait until {done}"),
         (false, true) => format!("run `{run}`"),
-        (false, false) if program.undoes => format!("run `{run}`, until it is no longer so that {done}"),
-        (false, false) => format!("run `{run}`, unless it is so already, until {done}"),
+        (false, false) if program.undoes => format!("run `{run}`, until this no longer holds: {done}"),
+        (false, false) => format!("run `{run}`, unless already done, until {done}"),
     }
 }
 

@@ -36,7 +36,7 @@ fn target_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String
     let former = &before.filter(|run| run.plan.to != now.plan.to)?.plan.to;
     let reason = text::clip(now.former_targets.get(former)?, REASON_LEN_MAX);
     let to = &now.plan.to;
-    Some(format!("  {former} cannot take over ({reason}): {}", paint.yellow(&format!("the run goes on to {to}"))))
+    Some(format!("  {former} cannot take over ({reason}): {}", paint.yellow(&format!("the run continues with {to}"))))
 }
 
 fn step_changes(
@@ -127,7 +127,7 @@ fn pause_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String>
     let was = before.is_some_and(|run| run.paused.is_some());
     match (&now.paused, was) {
         (Some(pause), false) => Some(format!(
-            "  {} by {}; `meshctl resume {}` goes on",
+            "  {} by {}; `meshctl resume {}` continues it",
             paint.yellow("paused"),
             text::person(&pause.by),
             now.id

@@ -103,7 +103,7 @@ pub fn render(of: &Plan, checks: &[StepCheck], verbose: bool, paint: Paint) -> S
             out.push_str(&format!("      {}: {warning}\n", paint.yellow("WARNING")));
         }
     }
-    out.push_str(&format!("  {}\n", paint.dim("(✓ ready, = done already, ✗ blocked, ? could not be looked at)")));
+    out.push_str(&format!("  {}\n", paint.dim("(✓ ready, = done already, ✗ blocked, ? could not be checked)")));
     out
 }
 

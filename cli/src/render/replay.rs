@@ -64,7 +64,7 @@ fn in_words(decision: &Decision) -> String {
     match decision {
         Decision::Nothing => "nothing to do".to_owned(),
         Decision::Blocked(rules) => format!("does not act: {}", rules.join(", ")),
-        Decision::Notify(to) => format!("tells a person to move it to {to}"),
+        Decision::Notify(to) => format!("asks a person to move it to {to}"),
         Decision::Act(to) => format!("moves it to {to}"),
     }
 }

@@ -17,7 +17,7 @@ pub fn planned(service: &Service, spec: &RolloutSpec) -> String {
         out.push_str(&format!("  {}. {} %, for {}\n", nth + 1, stage.percent, text::duration(stage.soak)));
     }
     let listed = |checks: &[String]| if checks.is_empty() { "none".to_owned() } else { checks.join(", ") };
-    out.push_str(&format!("  goes on while these pass: {}\n", listed(&spec.gates)));
+    out.push_str(&format!("  continues while these pass: {}\n", listed(&spec.gates)));
     out.push_str(&format!(
         "  goes back to {} if one of these fails: {}\n",
         service.shares_now(),
@@ -49,7 +49,7 @@ pub fn gates(service: &Service, signals: &[&Signal]) -> BTreeMap<String, String>
             Reading::Passing { .. } => "passes".to_owned(),
             Reading::Failing { reason, .. } => format!("FAILS: {}", text::clip(reason, 100)),
             Reading::Unknown { reason } => format!("unknown: {}", text::clip(reason, 100)),
-            Reading::ReplicaLag { .. } | Reading::Items { .. } => "no answer to a health question".to_owned(),
+            Reading::ReplicaLag { .. } | Reading::Items { .. } => "no answer to a health check".to_owned(),
         });
         (name.clone(), said.unwrap_or_else(|| "not asked yet".to_owned()))
     };

@@ -163,7 +163,7 @@ fn outcome(answer: &Answer<'_>, paint: Paint) -> String {
     };
     line(summary.done, &paint.green(&format!("it moves to {to}, and every step is done")));
     line(summary.held, &paint.yellow("a run begins, and is held for a person"));
-    line(summary.blocked, &paint.yellow("it counts as down, but a rule keeps the mesh from acting"));
+    line(summary.blocked, &paint.yellow("the region counts as down, but a rule blocks the failover"));
     line(summary.nothing, "the mesh sees no reason to act");
     line(summary.no_leader, &paint.red("no quorum is left: nothing can be decided"));
     line(summary.unfinished, &paint.red("it had not ended after an hour and a half"));
@@ -306,7 +306,7 @@ fn losses(answer: &Answer<'_>, paint: Paint) -> String {
 fn stopped(summary: &Summary, paint: Paint) -> String {
     let mut out = String::new();
     if !summary.rules.is_empty() {
-        out.push_str("\nRules in the way, where nothing was begun\n");
+        out.push_str("\nRules that blocked the failover\n");
         for (rule, tally) in &summary.rules {
             let runs = percent(tally.runs, summary.runs);
             out.push_str(&format!("{runs:>6}  {}  {}\n", paint.bold(rule), text::clip(&tally.text, TEXT_MAX)));
@@ -348,7 +348,8 @@ fn second(seconds: &BySecond, paint: Paint) -> String {
     }
     let left = worst.len().saturating_sub(SECONDS_SHOWN);
     table.row(second_row("all", &seconds.all));
-    let more = if left > 0 { format!("{left} others end as well or better: --json\n") } else { String::new() };
+    let more =
+        if left > 0 { format!("{left} others have the same or a better result: --json\n") } else { String::new() };
     let broken: String = seconds
         .all
         .violations

@@ -77,8 +77,8 @@ impl Shown for View {
                 lines.insert(format!("{id} verdict"), why::headline(judged));
             }
             let run = service.current_run.as_ref().map_or_else(
-                || format!("active in {}, no run is going", service.active),
-                |run| format!("active in {}, run {run} is going: meshctl watch {run}", service.active),
+                || format!("active in {}, no run in progress", service.active),
+                |run| format!("active in {}, run {run} is in progress: meshctl watch {run}", service.active),
             );
             lines.insert(format!("{id} run"), format!("{id}: {run}"));
             if let Some(freeze) = service.freeze.as_ref().filter(|freeze| freeze.until > self.now) {
@@ -229,7 +229,7 @@ fn restraints(service: &Service, now: Timestamp) -> Vec<String> {
     }));
     notes.extend(service.drill().map(|drill| {
         let stage = super::drill::stage(drill);
-        format!("a drill is going: {stage} (meshctl drill {id} follows it, --end REASON ends it)")
+        format!("a drill is in progress: {stage} (meshctl drill {id} follows it, --end REASON ends it)")
     }));
     if service.unconfirmed {
         let because = match &service.newer {
@@ -335,7 +335,7 @@ pub fn coordinators(membership: &v1::Membership, paint: Paint) -> String {
     let leader = if membership.leader == 0 { "NO LEADER: nothing changes until a majority agrees\n" } else { "" };
     let differing = membership.members.iter().filter(|member| member.state_differs).map(|member| {
         let what = match member.state_unclear {
-            false => "the majority: it takes theirs when it starts again",
+            false => "the majority: it adopts their state when it restarts",
             true => "the leader, and no majority agrees: start the coordinators that are down (`meshctl doctor`)",
         };
         format!("  node {} HAS A DIFFERENT STATE than {what}\n", member.id)

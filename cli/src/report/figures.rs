@@ -192,7 +192,7 @@ pub fn summary(report: &Report) -> String {
         RunState::Done => format!("The {what} of {service} {way} was done in {took}."),
         RunState::Running => {
             let paused = if run.paused.is_some() { " (paused)" } else { "" };
-            format!("The {what} of {service} {way} is still going{paused}: {steps} have ended after {took}.")
+            format!("The {what} of {service} {way} is still in progress{paused}: {steps} have ended after {took}.")
         }
         RunState::Held { .. } => {
             format!("The {what} of {service} {way} is held until a person decides: {steps} have ended after {took}.")

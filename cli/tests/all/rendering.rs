@@ -430,7 +430,7 @@ fn an_objective_counts_as_met_only_if_the_whole_outage_was_seen() {
     let mut report = sample_report();
     report.run = waiting(run);
     assert_eq!(outage(&report.run).expect("a failover").ended, None);
-    assert!(summary(&report).contains("is still going: 0 of 18 steps"), "{}", summary(&report));
+    assert!(summary(&report).contains("is still in progress: 0 of 18 steps"), "{}", summary(&report));
 }
 
 #[test]
@@ -586,7 +586,7 @@ fn progress_says_that_the_run_goes_on_to_another_region() {
     now.former_targets.insert(before.plan.to.clone(), "us-west-2 is down".to_owned());
     now.plan.to = RegionId::new("eu-central-1").expect("a region");
     let lines = progress::run_changes(Some(&before), &now, Paint::PLAIN);
-    assert_eq!(lines, ["  us-west-2 cannot take over (us-west-2 is down): the run goes on to eu-central-1"]);
+    assert_eq!(lines, ["  us-west-2 cannot take over (us-west-2 is down): the run continues with eu-central-1"]);
 }
 
 #[test]

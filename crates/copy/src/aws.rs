@@ -260,7 +260,7 @@ impl Service {
         };
         match timeout(outgoing.within, exchange).await {
             Ok(answered) => answered.map_err(unanswered),
-            Err(_) => Err(unanswered(format!("nothing came within {} s", outgoing.within.as_secs()))),
+            Err(_) => Err(unanswered(format!("timed out after {} s", outgoing.within.as_secs()))),
         }
     }
 

@@ -191,8 +191,10 @@ impl State {
         if self.format == FORMAT && self.source == *source && self.target == *target && self.prefix == *prefix {
             return Ok(());
         }
-        let reason =
-            format!("the notes here are of a copy from {} to {}, prefix {:?}", self.source, self.target, self.prefix);
+        let reason = format!(
+            "the saved progress belongs to a copy from {} to {}, prefix {:?}",
+            self.source, self.target, self.prefix
+        );
         Err(CopyError::refused(reason).hint("choose another directory with --state"))
     }
 

@@ -70,7 +70,7 @@ pub(crate) async fn enter(
             return Ok(Entered::Home(home));
         }
         if follow {
-            return Err(CopyError::refused("another process makes this copy already")
+            return Err(CopyError::refused("another process is already running this copy")
                 .hint("without --follow this command waits until the target is in sync"));
         }
         if let Some(progress) = notes()? {
@@ -88,7 +88,7 @@ pub(crate) fn load<T: DeserializeOwned>(dir: &Path) -> Result<Option<T>, CopyErr
     let path = dir.join(STATE);
     match std::fs::read(&path) {
         Ok(text) => serde_json::from_slice(&text).map(Some).map_err(|error| {
-            CopyError::refused(format!("{} is not of this version of meshctl: {error}", path.display()))
+            CopyError::refused(format!("{} was not written by this version of meshctl: {error}", path.display()))
                 .hint("use the version that began the copy, or begin it again in another directory")
         }),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),

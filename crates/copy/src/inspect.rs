@@ -312,7 +312,8 @@ impl Table {
         let key = Value::Object(key);
         self.0.put(&key, None).await?;
         let found = self.0.get(&key).await;
-        let left = self.0.delete(&key, None).await.err().map(|error| format!("the item {key} is left: {error}"));
+        let left =
+            self.0.delete(&key, None).await.err().map(|error| format!("the item {key} could not be deleted: {error}"));
         let missing = || CallError::Unreadable {
             action: "dynamodb:GetItem",
             reason: "the item that was written is not there".to_owned(),

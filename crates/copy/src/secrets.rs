@@ -242,7 +242,7 @@ impl<'a> Run<'a> {
             }
         }
         Err(CopyError::refused(format!("AWS still replicates {name} to {}", self.options.to))
-            .hint("give the command again"))
+            .hint("run the command again"))
     }
 }
 

@@ -203,7 +203,7 @@ fn check_kept(state: &State, clock: Clock) -> Result<(), CopyError> {
     if !state.is_too_late(clock.now_ms()) {
         return Ok(());
     }
-    let error = "the copy is more than a day behind, and DynamoDB has forgotten changes that it has not made";
+    let error = "the copy is more than a day behind, and DynamoDB has discarded changes that were not copied yet";
     Err(CopyError::refused(error).hint(format!("{AGAIN}. If it was too slow: with a higher --share")))
 }
 

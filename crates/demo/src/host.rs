@@ -195,7 +195,7 @@ impl Host {
         self.known(one)?;
         self.known(other)?;
         if one == other {
-            return Err(Failure::refused(format!("{one} cannot be parted from itself")));
+            return Err(Failure::refused(format!("{one} cannot be cut off from itself")));
         }
         self.parted.insert((one.min(other).to_owned(), one.max(other).to_owned()));
         self.set_links().await

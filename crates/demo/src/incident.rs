@@ -236,7 +236,7 @@ async fn move_service(stand: &Stand, story: &Story<'_>, killed: u64, seen: &mut 
             Some(_) | None => {}
         }
         if Instant::now() >= deadline {
-            let reason = text_of(&now, "reason").or(text_of(&now, "state")).unwrap_or("nothing is known of it");
+            let reason = text_of(&now, "reason").or(text_of(&now, "state")).unwrap_or("its state is unknown");
             return Err(Failure::failed(format!("{run} did not end within {} s: {reason}", MOVED_WITHIN.as_secs())));
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -277,7 +277,10 @@ async fn until(
         tokio::time::sleep(LOOK_EVERY).await;
     }
     let seconds = within.as_secs();
-    Err(Failure::failed(format!("`meshctl {}` did not come to it within {seconds} s: {last}", args.join(" "))))
+    Err(Failure::failed(format!(
+        "`meshctl {}` did not show the expected state within {seconds} s: {last}",
+        args.join(" ")
+    )))
 }
 
 /// The JSON that a command prints.

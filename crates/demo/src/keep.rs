@@ -100,7 +100,7 @@ pub async fn up(context: &Context, up: &Up) -> Outcome {
 fn make_room(dir: &Path) -> Result<(), Failure> {
     let filled = std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if filled && !MARKS.iter().all(|mark| dir.join(mark).exists()) {
-        return Err(Failure::usage(format!("{} holds files of something else than a demo", dir.display()))
+        return Err(Failure::usage(format!("{} holds files that do not belong to a demo", dir.display()))
             .hint("give --dir with an empty or new directory"));
     }
     if filled {

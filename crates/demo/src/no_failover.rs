@@ -60,7 +60,7 @@ const CUTS: [Cut; 3] = [
     },
     Cut {
         name: "asymmetric-link",
-        said: "nothing gets from the standby's region to the primary's; the other way is well",
+        said: "nothing gets from the standby's region to the primary's; the other direction works",
         links: &[(NEW, OLD)],
         pattern: Some(Pattern::Asymmetric),
     },
@@ -116,7 +116,7 @@ async fn play(output: &Output, dir: &Path, programs: Programs, verdict: &mut NoF
     warm_up(&writers, OLD).await?;
     until_well(&mesh, &service).await?;
     story.tell(&format!(
-        "clients write in {OLD}, every observer sees every region well, and the mesh may act by itself"
+        "clients write in {OLD}, every observer sees every region as healthy, and the mesh may act automatically"
     ));
     for cut in &CUTS {
         let before = writers.accepted_in(OLD);
@@ -130,7 +130,7 @@ async fn play(output: &Output, dir: &Path, programs: Programs, verdict: &mut NoF
         let writes = writers.accepted_in(OLD).saturating_sub(before);
         verdict.cuts.push(seen(cut, &judged, lost, writes)?);
         until_well(&mesh, &service).await?;
-        story.tell("the network is whole again, and every observer sees every region well");
+        story.tell("the network is repaired, and every observer sees every region as healthy");
     }
     writers.stop().await;
     let failover = mesh_core::plan::PlanKind::Failover.to_string();
@@ -187,7 +187,7 @@ fn seen(cut: &Cut, judged: &JudgementRecord, lost: u64, writes: usize) -> Result
         pattern: region.pattern,
         conclusion: match &judged.conclusion {
             Conclusion::Nothing { text } | Conclusion::Blocked { text } => text.clone(),
-            Conclusion::Notify { to, text } => format!("a person is told to move it to {to}: {text}"),
+            Conclusion::Notify { to, text } => format!("a person is asked to move it to {to}: {text}"),
             Conclusion::Act { to, .. } => format!("it moves to {to}"),
         },
         blocked_by: blocking.map(|rule| (rule.rule.clone(), rule.text.clone())).collect(),
@@ -204,7 +204,7 @@ impl Judged for NoFailover {
     fn conclude(&mut self) -> bool {
         for cut in &CUTS {
             let Some(seen) = self.cuts.iter().find(|seen| seen.cut == cut.name) else {
-                self.failures.push(format!("{} was not seen to its end", cut.name));
+                self.failures.push(format!("{} was not observed to its end", cut.name));
                 continue;
             };
             let mut expect = |holds: bool, what: String| {

@@ -39,7 +39,7 @@ use crate::writers::{Accepted, Writers, list};
 pub const LOST: &str = "eu-west-1";
 /// Node of the coordinator in it.
 const LEADER: u64 = 1;
-/// Until every observer sees every region well.
+/// Until every observer sees every region as healthy.
 const WELL_WITHIN: Duration = Duration::from_secs(60);
 const STARTS_WITHIN: Duration = Duration::from_secs(180);
 const ENDS_WITHIN: Duration = Duration::from_secs(300);
@@ -167,7 +167,7 @@ async fn play(output: &Output, dir: &Path, programs: Programs, seen: &mut Loss) 
     let service = ServiceId::new(SERVICE).map_err(|error| Failure::failed(error.to_string()))?;
     until_well(&mesh, &service).await?;
     lead_from_there(&mesh).await?;
-    story.tell(&format!("the coordinator in {lost_region} leads; every observer sees every region well"));
+    story.tell(&format!("the coordinator in {lost_region} leads; every observer sees every region as healthy"));
     story.tell("$ meshctl status");
     ask(output, &stand, &["status"], COMMAND_WITHIN).await?;
 
@@ -275,7 +275,7 @@ pub async fn until_well(mesh: &Mesh, service: &ServiceId) -> Result<(), Failure>
         };
         let Some(ill) = ill else { return Ok(()) };
         if Instant::now() >= deadline {
-            return Err(Failure::failed(format!("not every region is seen well: {ill}")));
+            return Err(Failure::failed(format!("not every region is seen as healthy: {ill}")));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -101,7 +101,7 @@ impl Verdict {
             self.api_region.as_deref() == Some(new),
             format!("the public name is answered by {}, not {new}", self.api_region.as_deref().unwrap_or("nobody")),
         );
-        expect(!self.checklist.is_empty(), "the runbook's checklist was not gone through".to_owned());
+        expect(!self.checklist.is_empty(), "the runbook's checklist was not evaluated".to_owned());
         for tick in self.checklist.iter().filter(|tick| !tick.held) {
             expect(false, format!("checklist: {}: {}", tick.step, tick.seen));
         }

@@ -223,7 +223,7 @@ pub async fn list(address: &str) -> Result<BTreeSet<String>, String> {
         }
         Err(std::io::Error::other("more ids than a demo can have written"))
     };
-    let listed = timeout(LIST_TIMEOUT, all).await.map_err(|_| format!("{address}: no whole list in time"))?;
+    let listed = timeout(LIST_TIMEOUT, all).await.map_err(|_| format!("{address}: no complete list in time"))?;
     listed.map_err(|error: std::io::Error| format!("{address}: {error}"))
 }
 

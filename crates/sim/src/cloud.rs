@@ -309,7 +309,7 @@ impl World {
     fn observe_rejoin(&self, region: usize, source: &PostgresInstance) -> Observation {
         let (of, server) = (&self.cloud.servers[host(&source.host)], &self.cloud.servers[region]);
         if !of.primary || of.timeline < server.timeline {
-            return Observation::Blocked { reason: "the source is no primary, or an older one".to_owned() };
+            return Observation::Blocked { reason: "the source is not a primary, or is an older one".to_owned() };
         }
         match !server.primary && server.timeline == of.timeline {
             true => Observation::Satisfied { read_back: "{}".to_owned() },

@@ -44,7 +44,7 @@ fn mistake(args: &[String]) -> Option<String> {
         }
         let value = args.get(at + 1).map_or("", String::as_str);
         let number = value.parse::<u64>().ok().filter(|number| *number > 0 || option == "--planted");
-        number.is_none().then(|| format!("{option} wants a number above 0, not `{value}`"))
+        number.is_none().then(|| format!("{option} needs a number above 0, not `{value}`"))
     };
     options.filter_map(mistaken).next()
 }
@@ -100,7 +100,7 @@ fn profile(args: &[String]) -> Profile {
 }
 
 fn usage() -> ExitCode {
-    eprintln!("mesh-sim wants one of these; a seed is a number:");
+    eprintln!("mesh-sim needs one of these; a seed is a number:");
     eprintln!("{USAGE}");
     ExitCode::from(2)
 }

@@ -44,10 +44,10 @@ macro_rules! bugs {
                 match self {
                     Self::StaleGoesOn => Some(
                         "harmless: an intent is called under only while a leader offers it, and nothing newer begins before \
-                         its agent has told the outcome or has been silent for longer than a permission lasts",
+                         its agent has reported the outcome or has been silent for longer than a permission lasts",
                     ),
                     Self::FloorToldEarly => Some(
-                        "not found: whoever forgot a floor takes its acknowledgement back with its first word; a region would have \
+                        "not found: an agent that forgot a floor withdraws its acknowledgement with its first message; a region would have \
                          to be proven closed, and be promised something again, in the second between",
                     ),
                     Self::ListsAreKept => Some(

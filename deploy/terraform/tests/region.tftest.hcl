@@ -7,7 +7,7 @@ mock_provider "aws" {
   mock_data "aws_iam_policy_document" {
     defaults = { json = "{}" }
   }
-  # Known while planning, so that what is made of it can be looked at.
+  # Known while planning, so that values derived from it can be checked.
   mock_resource "aws_secretsmanager_secret" {
     override_during = plan
     defaults        = { arn = "arn:aws:secretsmanager:us-east-1:123456789012:secret:files" }

@@ -23,7 +23,7 @@ pub fn pack(context: &Context, paths: &[PathBuf]) -> Outcome {
     let mut packed = Files::new();
     for path in paths {
         let read = files::read_small(path).map_err(|error| Failure::file(path, "read", &error))?;
-        let text = String::from_utf8(read).map_err(|_| Failure::usage(format!("{} is no text", path.display())))?;
+        let text = String::from_utf8(read).map_err(|_| Failure::usage(format!("{} is not text", path.display())))?;
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         if packed.insert(name.clone(), text).is_some() {
             return Err(Failure::usage(format!("two of these files are called {name}")));
@@ -43,7 +43,7 @@ pub fn unpack(context: &Context, variable: &str, out: &Path) -> Outcome {
             .hint("give the container the output of `meshctl pki pack` in it")
     })?;
     let packed: Files = serde_json::from_str(&text)
-        .map_err(|error| Failure::usage(format!("{variable} is no output of `meshctl pki pack`: {error}")))?;
+        .map_err(|error| Failure::usage(format!("{variable} is not the output of `meshctl pki pack`: {error}")))?;
     let (written, kept) = write(&packed, out)?;
     let value = json!({ "written": written, "kept": kept });
     context.output.either(&value, || {
@@ -56,7 +56,7 @@ pub fn unpack(context: &Context, variable: &str, out: &Path) -> Outcome {
 /// The names of what was written, and of the certificates that were kept.
 fn write(packed: &Files, out: &Path) -> Result<(Vec<String>, Vec<String>), Failure> {
     if let Some(wrong) = packed.keys().find(|name| !is_plain(name)) {
-        return Err(Failure::usage(format!("{wrong:?} is no name of a file")));
+        return Err(Failure::usage(format!("{wrong:?} is not a file name")));
     }
     files::private_dir(out).map_err(|error| Failure::file(out, "create", &error))?;
     let same_authority = packed.get(AUTHORITY).is_none_or(|packed| read(out, AUTHORITY).as_ref() == Some(packed));

@@ -145,7 +145,8 @@ fn task_services(found: &BTreeMap<String, TaskService>, pair: &Pair) -> Option<S
 pub fn notices(import: &Import, pair: &Pair) -> String {
     let found = &import.inventory;
     let line = import.told.map_or(String::new(), |line| format!(" (line {line})"));
-    let note = format!("Who hears of a failover{line}: an SNS topic in each region. Drop `notices` if nobody should.");
+    let note =
+        format!("Who is notified of a failover{line}: an SNS topic in each region. Delete `notices` to notify nobody.");
     let topic =
         |region: &String| format!("      {region}: {}\n", named(found.topics.get(region), "ARN of the topic", region));
     format!(

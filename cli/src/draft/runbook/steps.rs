@@ -133,7 +133,7 @@ fn commands(run: &Run, indent: usize, key: &mut dyn FnMut(&str, &str)) {
     if let Some(check) = &run.check {
         key("check", &line(check));
     } else if !run.is_repeatable {
-        key("check", &text::blank("command that ends with 0 once this is done"));
+        key("check", &text::blank("command that exits with 0 once this is done"));
     }
     if let Some(expect) = &run.expect {
         key("expect", &text::quoted(expect));

@@ -146,7 +146,7 @@ pub fn checks(import: &Import, pair: &Pair) -> Vec<String> {
         )),
     };
     let note = format!(
-        "Line {} asks the public name, which says nothing of the other region: this asks each one for itself.",
+        "Line {} checks the public name, which does not test the other region: this checks each one directly.",
         page.url.line
     );
     vec![format!(

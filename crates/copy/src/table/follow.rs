@@ -247,7 +247,7 @@ impl Run<'_> {
         let (table, region) = (&self.target.name, self.target.region());
         let reason = format!("somebody else writes to {table} in {region}: {} items, as {named}", keys.len());
         CopyError::refused(reason).hint(
-            "they were left as they are. To have the source's again, delete them in the target and repeat the command",
+            "they were left as they are. To restore the source's items, delete them in the target and repeat the command",
         )
     }
 }

@@ -101,7 +101,7 @@ impl State {
         }
         let Side { region, table, .. } = &self.source;
         let error =
-            format!("the notes of this copy are of {table} in {region}, or of a table that was made again since");
+            format!("the saved progress belongs to {table} in {region}, or to a table that has been recreated since");
         Err(CopyError::refused(error).hint("choose another directory with --state"))
     }
 

@@ -167,10 +167,10 @@ pub fn of_step(step: &Step) -> Act {
         return Act::Nothing(None);
     }
     if reads_secret(step) || step.is("ecr", "get-login-password") || step.is("rds", "generate-db-auth-token") {
-        return Act::Hand("a secret must not stand in a manifest or in a run's record");
+        return Act::Hand("a secret must not appear in a manifest or in a run's record");
     }
     if secret(step).is_some() || (program == "curl" && (step.has("-u") || step.has("--user"))) {
-        return Act::Hand("a secret must not stand in a manifest or in a run's record");
+        return Act::Hand("a secret must not appear in a manifest or in a run's record");
     }
     if to_file {
         return Act::Hand("its output goes to a file, and a step has none");
@@ -213,7 +213,7 @@ fn of_aws(step: &Step, aws: &Aws) -> Act {
         ("cloudwatch", "get-metric-statistics" | "describe-alarms") => return Act::Watch,
         ("logs", "tail") => return Act::Hand("a person reads these logs"),
         ("secretsmanager", "get-secret-value" | "put-secret-value" | "update-secret" | "create-secret") => {
-            return Act::Hand("a secret must not stand in a manifest or in a run's record");
+            return Act::Hand("a secret must not appear in a manifest or in a run's record");
         }
         ("lambda", "invoke") => return Act::Change(if is_test(step) { Proof::Again } else { Proof::Unknown }),
         ("route53", "change-resource-record-sets") => return Act::Change(Proof::Again),

@@ -260,7 +260,7 @@ impl<'a> Commands<'a> {
         let run = Run { words, is_repeatable: true, ..Run::default() };
         let name = format!("compare {} {}", shown(left, &self.saved), shown(right, &self.saved));
         let mut made = self.made(step, &of_text(&name), Work::Run(run));
-        made.notes.push("the run is held unless this is so".to_owned());
+        made.notes.push("the run is held unless this is true".to_owned());
         Some(made)
     }
 
@@ -330,7 +330,7 @@ impl<'a> Commands<'a> {
             let command = self.terraform.command(step);
             // The options of a plan file are those of its `plan`.
             if command.words.iter().any(acts::sets_secret) {
-                return self.by_hand(step, "a secret must not stand in a manifest or in a run's record");
+                return self.by_hand(step, "a secret must not appear in a manifest or in a run's record");
             }
             words = command.words;
             plan = command.plan;
@@ -378,7 +378,7 @@ impl<'a> Commands<'a> {
                 text.push_str(&format!(": {shown}"));
             }
             let mut look = self.made(step, PLAN, Work::Approve(text));
-            look.notes.push("a step has no plan file: Terraform plans anew when it applies".to_owned());
+            look.notes.push("a step has no plan file: Terraform plans again when it applies".to_owned());
             steps.push(look);
         }
         if let Some((show, name)) = workspace {
@@ -444,7 +444,7 @@ impl<'a> Commands<'a> {
         let words = vec![spell::blank(&format!("command that prints {name}"))];
         let run = Run { words, is_repeatable: true, save: Some(name), ..Run::default() };
         let mut made = self.made(step, "", Work::Run(run));
-        made.notes.push("the step before may run only once, and so it cannot hand its output on".to_owned());
+        made.notes.push("the step before may run only once, and so it cannot pass its output on".to_owned());
         made
     }
 

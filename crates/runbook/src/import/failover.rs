@@ -147,8 +147,8 @@ fn to_be_written(mut test: Made, line: usize) -> Made {
         Work::Approve(told) => told,
         Work::Run(_) | Work::Wait(_) => String::new(),
     };
-    let what = if test.name == PLAN { "Terraform may apply the plan of" } else { "the commands may go on behind" };
-    let command = spell::blank(&format!("command that ends with 0 if {what} line {line}"));
+    let what = if test.name == PLAN { "Terraform may apply the plan of" } else { "the commands may continue after" };
+    let command = spell::blank(&format!("command that exits with 0 if {what} line {line}"));
     test.work = Work::Run(Run { check: Some(vec![command]), ..Run::default() });
     test.name = format!("test-of-line-{line}");
     test.notes = vec![told, "leave this step out if the mesh's plan makes sure of the same".to_owned()];

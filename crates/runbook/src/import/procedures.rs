@@ -78,15 +78,16 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
         }
     }
     for more in import.procedures.split_off(import.procedures.len().min(PROCEDURES_MAX)) {
-        import
-            .left
-            .push(Said::new(format!("\"{}\": a manifest has no more procedures", more.title.text), more.title.line));
+        import.left.push(Said::new(
+            format!("\"{}\": a manifest cannot hold more procedures", more.title.text),
+            more.title.line,
+        ));
     }
     import.left.extend(left.said());
     let trouble = chapters.trouble().into_iter();
     import
         .left
-        .extend(trouble.map(|said| Said::new(format!("\"{}\" is no part of the procedure", said.text), said.line)));
+        .extend(trouble.map(|said| Said::new(format!("\"{}\" is not part of the procedure", said.text), said.line)));
 }
 
 /// Reasons, each with all of its lines.

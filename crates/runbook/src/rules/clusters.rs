@@ -54,7 +54,7 @@ pub fn scale_all(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |step: &Step| {
         let count = replicas(step).filter(|count| *count > 0)?;
         let problem = format!("every deployment gets {count} replicas, whatever it has");
-        let consequence = "those with more are scaled down, those that are meant to have none are started, and nobody knows what was there";
+        let consequence = "those with more are scaled down, those that are meant to have none are started, and the previous numbers are lost";
         let instead =
             "one `kubectl scale deployment/NAME --replicas=N` for each, with the number that it needs".to_owned();
         Some(step.finding(Rule::ScaleAll, problem, consequence, instead))

@@ -100,7 +100,7 @@ pub fn broken_lines(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for step in &runbook.steps {
         if let Some(line) = step.call.broken_line.filter(|_| PROGRAMS.contains(&step.program())) {
-            let problem = "a space stands after the backslash at the end of the line".to_owned();
+            let problem = "a space follows the backslash at the end of the line".to_owned();
             let consequence = "the command ends there, without the options of the next lines";
             let found = step.finding(
                 Rule::BrokenLine,
@@ -115,7 +115,7 @@ pub fn broken_lines(runbook: &Runbook<'_>) -> Vec<Finding> {
         let Some(before) = before.filter(|before| PROGRAMS.contains(&before.program())) else { continue };
         if is_lost(step) && step.call.section == before.call.section {
             let problem =
-                format!("`{name}` stands on a line of its own; the command in line {} has ended", before.call.line);
+                format!("`{name}` is on a line of its own; the command in line {} has ended", before.call.line);
             let consequence =
                 "the command runs without this option, and the shell then looks for a program of this name";
             let instead = "a backslash at the end of each line but the last, and no comment between them".to_owned();

@@ -53,7 +53,7 @@ fn throttle(step: &Step) -> Option<Finding> {
         return Some(step.finding(
             Rule::ThrottlePath,
             problem,
-            "API Gateway refuses the change, and requests go on",
+            "API Gateway refuses the change, and requests still pass",
             instead,
         ));
     }

@@ -125,7 +125,7 @@ pub fn traffic_before_promotion(runbook: &Runbook<'_>) -> Vec<Finding> {
 pub fn traffic_before_capacity(runbook: &Runbook<'_>) -> Vec<Finding> {
     let describe = |(step, later): (&Step, &Step)| {
         let problem = format!("traffic moves here, and the new region is scaled up in line {}", later.call.line);
-        let consequence = "all requests meet the few instances of a standby, which can fail under them";
+        let consequence = "all requests reach the few instances of a standby, which can fail under them";
         let instead = format!("this command after the one in line {}, when the new capacity is ready", later.call.line);
         step.finding(Rule::TrafficBeforeCapacity, problem, consequence, instead)
     };

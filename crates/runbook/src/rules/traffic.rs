@@ -115,7 +115,7 @@ fn no_json(step: &Step) -> Option<Finding> {
         given.trim_start().starts_with('{') && crate::session::is_known(given.trim().trim_matches(['{', '}']));
     let error =
         serde_json::from_str::<serde_json::Value>(given).err().filter(|_| is_whole && records::batch(aws).is_none())?;
-    let problem = format!("the batch is no valid JSON: {error}");
+    let problem = format!("the batch is not valid JSON: {error}");
     Some(step.finding(
         Rule::RecordSet,
         problem,

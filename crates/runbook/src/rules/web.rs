@@ -30,8 +30,8 @@ fn hides_errors(step: &Step) -> Option<Finding> {
     if !is_check || has_short(step, 'f') || has_any(step, &["--fail", "--fail-with-body", "--fail-early"]) {
         return None;
     }
-    let problem = "the exit code decides here, and curl ends with 0 also after an answer like 503".to_owned();
-    let consequence = "the runbook goes on although the service is down";
+    let problem = "the exit code decides here, and curl exits with 0 even after an answer like 503".to_owned();
+    let consequence = "the runbook continues although the service is down";
     Some(step.finding(Rule::CurlHidesErrors, problem, consequence, "curl --fail …".to_owned()))
 }
 
@@ -42,6 +42,6 @@ fn from_anywhere(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
     let moved = runbook.before(step).find(|before| names(before)).filter(|_| is_silent)?;
     let problem = format!("the status does not say which region answered after the move of line {}", moved.call.line);
     let consequence = "the old region, if it lives or is cached, passes the check as well";
-    let instead = "a GET of a page that names its region, and a look at the name".to_owned();
+    let instead = "a GET of a page that names its region, and a check of that name".to_owned();
     Some(step.finding(Rule::AnswerFromAnywhere, problem, consequence, instead))
 }

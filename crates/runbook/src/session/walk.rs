@@ -92,7 +92,7 @@ impl Walk {
             self.script(&function.body, &function.spot, Place { is_detached: true, ..Place::default() });
         }
         if self.steps > STEPS_MAX {
-            self.session.unread.push((1, "the document has more commands than are looked at"));
+            self.session.unread.push((1, "the document has more commands than can be checked"));
         }
         self.session
     }

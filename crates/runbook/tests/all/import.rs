@@ -218,7 +218,7 @@ fn a_failover_does_nothing_unchecked_that_the_document_checks_first() {
     for (test, check) in [
         (
             "[ -f /tmp/backup ] || exit 1".to_owned(),
-            "<command that ends with 0 if the commands may go on behind line 5>",
+            "<command that exits with 0 if the commands may continue after line 5>",
         ),
         (format!("while [ \"$({domain})\" != False ]; do sleep 10; done"), "aws opensearch describe-domain"),
     ] {

@@ -12,7 +12,7 @@ impl World {
     pub fn judge_sight(&mut self, before: usize, sight: Sight) {
         let Sight { index, digest, stale } = sight;
         if index > self.judge.committed.len() {
-            self.violated("Linearizable", format!("told of entry {index}, which nobody has committed"));
+            self.violated("Linearizable", format!("answered with entry {index}, which nobody has committed"));
             return;
         }
         if stale {
@@ -20,12 +20,15 @@ impl World {
                 self.reached("a stale answer was stale");
             }
         } else if index < before {
-            self.violated("Linearizable", format!("told of entry {index} after others were told of {before}"));
+            self.violated(
+                "Linearizable",
+                format!("answered with entry {index} after others were answered with {before}"),
+            );
         } else {
             self.reached("a default answer");
         }
         if digest != 0 && self.judge.results.digest(index).is_some_and(|known| known != 0 && known != digest) {
-            self.violated("Linearizable", format!("told of another state than that of entry {index}"));
+            self.violated("Linearizable", format!("answered with a different state than that of entry {index}"));
         }
     }
 }

@@ -93,7 +93,9 @@ impl World {
         let saw = self.saw_it_fail(from);
         let regions: BTreeSet<usize> = saw.iter().map(|agent| self.agents[*agent].region).collect();
         if saw.len() < 2 || regions.len() < 2 {
-            return Some(format!("moved away from {from}, which {saw:?} of regions {regions:?} saw fail for so long"));
+            return Some(format!(
+                "moved away from {from}, which {saw:?} of regions {regions:?} saw fail for long enough"
+            ));
         }
         let well = (0..self.agents.len()).filter(|agent| self.sees_it_well(*agent, from) && !saw.contains(agent));
         let well: Vec<usize> = well.collect();

@@ -29,7 +29,7 @@ impl World {
     pub fn judge_guarded(&mut self, call: &Call, name: &str) {
         let unguarded = !matches!(self.zone.names[name].mark, Mark::One(_));
         if unguarded && !call.job.retried_by_person && !self.accepted_by_person(call, name) {
-            self.violated("RepairsAny", format!("{name} has no token, and was changed without a person's word"));
+            self.violated("RepairsAny", format!("{name} has no token, and was changed without a person's approval"));
         }
         if unguarded {
             self.reached("a person had an unguarded name taken over");

@@ -63,7 +63,8 @@ impl World {
         let sure: BTreeSet<usize> = saw.iter().filter(|agent| !doubtful.contains(agent)).copied().collect();
         let regions: BTreeSet<usize> = sure.iter().map(|agent| agent / AGENTS_PER_REGION).collect();
         if regions.len() < 2 {
-            let text = format!("moved away from {from} by the word of {saw:?}, of whom {doubtful:?} doubt themselves");
+            let text =
+                format!("moved away from {from} on the reports of {saw:?}, of whom {doubtful:?} doubt themselves");
             self.violated("SelfDoubt", text);
         }
     }

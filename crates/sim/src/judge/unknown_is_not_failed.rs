@@ -22,7 +22,7 @@ impl World {
         let applied = effect.is_some_and(|generation| !superseded(Token { generation, intent: seq }));
         match outcome.result {
             OutcomeResult::Refused { .. } if applied => {
-                self.violated("UnknownIsNotFailed", format!("{run}/{step}: told as refused, and it was applied"));
+                self.violated("UnknownIsNotFailed", format!("{run}/{step}: reported as refused, and it was applied"));
             }
             OutcomeResult::Unknown => self.reached("an intent was closed as unknown"),
             // An outcome may be told again, when others have gone on since.
@@ -37,7 +37,7 @@ impl World {
     /// A call is carried out.
     pub fn judge_not_refused(&mut self, call: &Call) {
         if self.judge.refused.contains(&call.job.token.intent) {
-            let text = format!("{} is carried out, and was told as refused", call.job.key);
+            let text = format!("{} is carried out, and was reported as refused", call.job.key);
             self.violated("UnknownIsNotFailed", text);
         }
     }

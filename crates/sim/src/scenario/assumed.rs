@@ -23,7 +23,7 @@ impl Range {
 /// Name, default, what it is.
 pub const TIMES: &[(&str, &str, &str)] = &[
     ("round-trip", "70ms", "between two regions, there and back"),
-    ("replication-lag", "50ms..1s", "a write is at the replicas so much later; drawn once a run"),
+    ("replication-lag", "50ms..1s", "until a write reaches the replicas; drawn once per run"),
     ("cloudwatch-late", "60s..120s", "until RDS's measured lag is known, which is dated by its minute"),
     ("provider-call", "50ms..200ms", "one call of a provider's API"),
     ("postgresql-promotion", "300ms..4s", "pg_promote, until the server takes writes"),
@@ -41,7 +41,7 @@ pub const TIMES: &[(&str, &str, &str)] = &[
     ("ecs-tasks", "30s..2m", "a service, until its new tasks run"),
     ("route53-insync", "5s..60s", "a change of records, until Route 53 says INSYNC"),
     ("health-checks", "20s..40s", "agents' answers to Route 53's health checks, until its name servers follow them"),
-    ("verification", "100ms..2s", "one question of `verify`"),
+    ("verification", "100ms..2s", "one request of `verify`"),
     ("hook", "100ms..5s", "a command of the operator's own"),
     ("disk-sync", "2ms", "fsync of a coordinator's or an agent's disk"),
     ("fault-lasts", "24h", "until the scenario's fault is over; by default it does not end"),
@@ -89,10 +89,11 @@ impl Assumed {
         let Some((known, _, _)) = TIMES.iter().find(|(known, _, _)| *known == name) else {
             let names = TIMES.iter().map(|(known, _, _)| *known).chain([WITNESS, ROUTE53]);
             let near = super::named::nearest(name, names, 1).join("");
-            return Err(format!("nothing is assumed under the name {name:?}; near it is {near}"));
+            return Err(format!("there is no assumption {name:?}; the closest is {near}"));
         };
         let given = range(value).filter(|range| range.to <= TIME_MAX);
-        let given = given.ok_or_else(|| format!("{name}: {value:?} is no time up to 24h, like 70ms or 5m..10m"))?;
+        let given =
+            given.ok_or_else(|| format!("{name}: {value:?} is not a time of up to 24h, like 70ms or 5m..10m"))?;
         self.times.insert(known, given);
         Ok(())
     }

@@ -162,8 +162,8 @@ fn keep_one_check(manifest: &mut Manifest, not: &mut Vec<String>) -> Option<Chec
     let decides = critical.or_else(|| checks.iter().filter(counts).max_by_key(quickness)).cloned();
     for check in checks.iter().filter(|check| decides.as_ref().is_none_or(|it| it.name != check.name)) {
         let why = match &decides {
-            Some(_) if check.probe.is_requester_side() => "it tells of requests, and none are simulated".to_owned(),
-            Some(_) if check.observe_only => "it counts for nothing".to_owned(),
+            Some(_) if check.probe.is_requester_side() => "it measures requests, and none are simulated".to_owned(),
+            Some(_) if check.observe_only => "it is ignored".to_owned(),
             Some(decides) => format!("{} decides when the region's workload fails as a whole", decides.name),
             None => "it cannot make a region down".to_owned(),
         };

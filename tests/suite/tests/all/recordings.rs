@@ -91,7 +91,7 @@ async fn what_another_policy_would_have_done_is_told_from_a_recording() {
     assert!(at(&sooner) < at(&later), "{sooner} {later}");
 
     let other = replayed_refused(&rig, &recording).await;
-    assert!(other.contains("is of"), "{other}");
+    assert!(other.contains("is a recording of"), "{other}");
 }
 
 /// The demo's own service is another one.
