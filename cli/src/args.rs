@@ -26,7 +26,7 @@ pub mod terraform;
 use habits::{ManifestFile, Services};
 
 const ABOUT: &str = "Moves services to another region when theirs is lost, and shows what the mesh knows and did.";
-/// For somebody who uses it for the first time, in an outage.
+/// Help for a first-time user during an outage.
 const FIRST: &str = "\
 In an incident:
   meshctl status                           what is wrong, and what to do

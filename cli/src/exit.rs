@@ -5,7 +5,7 @@ use std::process::ExitCode;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exit {
     Ok,
-    /// The run ended other than done, or a check failed.
+    /// The run ended without success, or a check failed.
     Failed,
     Usage,
     /// A rule or the present state forbids it.
@@ -16,7 +16,7 @@ pub enum Exit {
     Unreachable,
     /// A human decision is needed.
     Held,
-    /// Interrupted while watching; the run goes on.
+    /// Interrupted while watching; the run continues.
     Interrupted,
 }
 

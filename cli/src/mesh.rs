@@ -473,14 +473,14 @@ impl Mesh {
         Ok(answer.await?.runs)
     }
 
-    /// Begins to arrive once the leader has written all of it to its own disk.
+    /// The backup begins to arrive once the leader has written all of it to its own disk.
     pub async fn backup(&self) -> Result<BackupStream, Failure> {
         let call = |mut client: Client| async move { client.backup(v1::BackupRequest {}).await };
         Ok(BackupStream(self.with_limits(SLOW).call(call).await?))
     }
 
-    /// A link to the web page of a coordinator that serves one, and how long it is good. With `acts`, the link gives the
-    /// caller's role.
+    /// A link to the web page of a coordinator that serves one, and how long it is valid. With `acts`, the link gives
+    /// the caller's role.
     pub async fn web_link(&self, acts: bool) -> Result<(String, Duration), Failure> {
         let mut tried: Vec<String> = Vec::new();
         loop {
@@ -552,7 +552,7 @@ fn seen(answer: v1::GetRunResponse) -> Result<Seen, Failure> {
     })
 }
 
-/// Each of a list, checked.
+/// Validates each element of a list.
 pub(crate) fn all<W, C>(messages: Vec<W>) -> Result<Vec<C>, Failure>
 where
     C: TryFrom<W>,
@@ -622,7 +622,7 @@ pub fn call_failure(error: CallError) -> Failure {
     }
 }
 
-/// Some coordinators answer, and nobody leads them.
+/// Some coordinators answer, but there is no leader.
 fn without_quorum(answering: usize, attempts: &[Attempt]) -> Failure {
     let (verb, they) = if answering == 1 { ("answers", "it knows") } else { ("answer", "each knows") };
     let leaderless = if answering * 2 > attempts.len() { ", but no leader is elected" } else { "" };

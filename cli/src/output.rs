@@ -10,7 +10,7 @@ use crate::fold::fold;
 
 /// The width if there is no terminal.
 const WIDTH_DEFAULT: usize = 80;
-/// Nothing is laid out for less.
+/// The minimum width of the layout.
 const WIDTH_MIN: usize = 30;
 /// The exit status that a shell reports for a program ended by SIGPIPE (128 + 13).
 const CLOSED_PIPE: i32 = 141;
@@ -127,7 +127,8 @@ impl Output {
     }
 }
 
-/// Writes whole lines. When nobody reads any more (`| head`), this program ends as others do; a run goes on without it.
+/// Writes whole lines. When nobody reads any more (`| head`), this program exits as other tools do; a run continues
+/// without it.
 fn put(stream: &mut dyn Write, text: &str) {
     let end = if text.ends_with('\n') { "" } else { "\n" };
     let written = write!(stream, "{text}{end}").and_then(|()| stream.flush());

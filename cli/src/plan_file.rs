@@ -14,7 +14,7 @@ use crate::mesh::{Planned, Plans};
 /// Larger than any plan that a message can carry.
 const PLAN_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// Keeps the one plan there is.
+/// Saves the plan. There must be exactly one.
 pub fn save(path: &Path, plans: &Plans) -> Result<(), Failure> {
     let [planned] = plans.planned.as_slice() else {
         return Err(Failure::usage(format!("{} services would move: name one with --service", plans.planned.len())));

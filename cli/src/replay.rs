@@ -9,7 +9,7 @@ use crate::recording::Moment;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     Nothing,
-    /// The rules in the way.
+    /// The rules that block a failover.
     Blocked(Vec<String>),
     Notify(String),
     Act(String),

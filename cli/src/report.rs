@@ -59,7 +59,7 @@ pub struct Bar<'a> {
     pub region: &'a str,
     pub work: &'a Work,
     pub began: Timestamp,
-    /// For work that goes on: now.
+    /// The current time if the work is still in progress.
     pub ended: Timestamp,
 }
 
@@ -163,7 +163,7 @@ pub fn state_of(work: &Work) -> String {
     }
 }
 
-/// Why the run stands still, or never began.
+/// Why the run is stopped, or never began.
 pub fn stands_because(run: &Run) -> Option<&str> {
     match &run.state {
         RunState::Held { reason, .. } | RunState::Refused { reason } => Some(reason),

@@ -275,7 +275,7 @@ impl Ended {
     }
 }
 
-/// Terraform draws a frame around what it complains of.
+/// Terraform draws a frame around its error messages.
 fn is_frame(letter: char) -> bool {
     letter.is_whitespace() || matches!(letter, '╷' | '│' | '╵')
 }

@@ -1,4 +1,4 @@
-//! What a new user gives first.
+//! Arguments of the commands that a new user runs first.
 
 use std::path::PathBuf;
 

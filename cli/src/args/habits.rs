@@ -67,7 +67,7 @@ pub fn command() -> clap::Command {
     with_format(Cli::command())
 }
 
-/// Would the words ask for JSON, if they were right?
+/// Whether an invalid command line asks for JSON.
 pub fn want_json(words: &[OsString]) -> bool {
     let follows = |pair: &[OsString]| matches!(pair, [option, value] if option == "-o" && value == "json");
     words.iter().any(|word| word == "--json" || word == "-ojson" || word == "-o=json") || words.windows(2).any(follows)

@@ -1,4 +1,4 @@
-//! What a runbook is looked at with.
+//! Arguments of `lint-runbook`.
 
 use std::path::PathBuf;
 

@@ -7,7 +7,7 @@ use mesh_core::manifest::AutomaticMode;
 
 use super::habits::ManifestFile;
 
-/// Millions are for `make simulate`.
+/// Use `make simulate` for millions of runs.
 const RUNS_MAX: u64 = 1_000_000;
 
 #[derive(Debug, Args)]

@@ -67,7 +67,7 @@ pub struct Place {
     pub program: PathBuf,
 }
 
-/// What of the configuration, and with which values.
+/// Selects resources of the configuration, and sets variables.
 #[derive(Debug, Default, Args)]
 pub struct Part {
     /// Only this resource or module, with its dependencies; can be given several times.

@@ -1,4 +1,5 @@
-//! `emergency plan`, `sign`, `run`: a failover that two people order of an agent, while no coordinator answers.
+//! `emergency plan`, `sign`, `run`: a failover that two people order and an agent carries out, while no coordinator
+//! answers.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -38,7 +39,7 @@ const ORDER_BYTES_MAX: u64 = 8 * 1024 * 1024;
 const FILE_MODE: u32 = 0o600;
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// An agent that restarts is back within this time; the run goes on then.
+/// An agent that restarts is back within this time; the run then continues.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// A plan, who has signed it, and the file's own form.

@@ -70,8 +70,8 @@ fn cost(regions: usize, has_table: bool) -> f64 {
     (millionths / 10_000.0).ceil() / 100.0
 }
 
-/// Where AWS sends the public events of a region, too (AWS Health user guide, "Creating EventBridge rules for AWS Region coverage").
-/// None: the guide names no such region.
+/// The backup region to which AWS also sends a region's public events (AWS Health user guide, "Creating EventBridge
+/// rules for AWS Region coverage"). None: the guide names no such region.
 fn backup_of(region: &str) -> Option<&'static str> {
     match (partition::of_region(region).id, region) {
         ("aws", "us-west-2") => Some("us-east-1"),

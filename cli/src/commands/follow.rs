@@ -25,7 +25,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(300);
 /// Maximum number of earlier runs from which the usual durations of steps are computed.
 const FORMER_MAX: usize = 8;
 const RUNS_LOOKED_AT: u32 = 50;
-/// A failover whose target cannot take over goes on to another standby within this time, if one is ready.
+/// A failover whose target cannot take over continues with another standby within this time, if one is ready.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
 const RECONNECT_MIN: Duration = Duration::from_millis(200);
 const RECONNECT_MAX: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ pub fn is_settled(run: &Run) -> bool {
     run.state.is_terminal() || (held && gives_back::due(run, run.started_at).is_none())
 }
 
-/// Could the mesh go on to another standby without a person? The run does not show whether one is ready.
+/// Could the mesh continue with another standby without a person? The run does not show whether one is ready.
 pub fn may_change_target(run: &Run) -> bool {
     let RunState::Held { need: Need::Decision { step }, .. } = &run.state else { return false };
     let is_about_target = |step: &Step| {
@@ -68,7 +68,7 @@ pub async fn follow(mesh: &Mesh, output: &Output, runs: &[RunId]) -> Result<Foll
     follow_until(mesh, output, runs, is_settled).await
 }
 
-/// Does not wait for clients: the next wave of services, or a script, goes on when the service has moved.
+/// Does not wait for clients: the next wave of services, or a script, continues when the service has moved.
 pub async fn follow_move(mesh: &Mesh, output: &Output, runs: &[RunId]) -> Result<Followed, Failure> {
     follow_until(mesh, output, runs, |run| is_settled(run) || run.has_moved()).await
 }
@@ -147,7 +147,7 @@ async fn follow_one(
 ) -> Result<Run, Failure> {
     let mut heard = Instant::now();
     let mut pause = RECONNECT_MIN;
-    // The run, and until when it may still go on.
+    // The run, and the deadline until which it may still continue.
     let mut held: Option<(Run, tokio::time::Instant)> = None;
     loop {
         let lost = match mesh.watch(id).await {

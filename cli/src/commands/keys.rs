@@ -113,7 +113,7 @@ pub fn load_approvals(paths: &[PathBuf], subject: &str) -> Result<Vec<Approval>,
     paths.iter().map(load).collect()
 }
 
-/// How to get past a refusal, when it is approvals that are missing.
+/// The hint for a request that was refused for lack of approvals.
 pub fn needs_approval(failure: Failure, subject: &str) -> Failure {
     if failure.exit != Exit::Refused || failure.hint.is_some() {
         return failure;

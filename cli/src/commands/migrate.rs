@@ -23,7 +23,7 @@ use crate::mesh::{Mesh, Order, Plans, Seen};
 use crate::prompt::confirm;
 use crate::render::{json as shapes, migration as render};
 
-/// Ended runs among which the last migration is looked for.
+/// The number of ended runs that are searched for the last migration.
 const RUNS_LOOKED_AT: u32 = 100;
 /// The leader starts the cutover's own run within seconds after the last signature.
 const STARTS_WITHIN: Duration = Duration::from_secs(20);
@@ -71,7 +71,7 @@ async fn status(context: &Context, id: &ServiceId) -> Outcome {
     Ok(if seen.run.state.is_terminal() { exit_of(&[seen.run]) } else { Exit::Ok })
 }
 
-/// The migration that is going, else the last one.
+/// The migration in progress, or else the last one.
 async fn find(mesh: &Mesh, id: &ServiceId) -> Result<(Service, Seen), Failure> {
     let service = mesh.find_service(id).await?;
     let service = service.ok_or_else(|| Failure::refused(format!("no service {id}: see `meshctl status`")))?;

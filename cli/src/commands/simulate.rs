@@ -170,7 +170,7 @@ fn with_second(
     BySecond::of(within, &played)
 }
 
-/// On standard error: a line that is written over on a terminal, else one now and then.
+/// Progress on standard error: one line that is overwritten on a terminal, otherwise a new line periodically.
 struct Progress {
     what: String,
     runs: usize,

@@ -20,7 +20,7 @@ pub async fn terraform(context: &Context, command: TerraformCommand) -> Outcome 
                 let answer = tokio::task::spawn_blocking(move || confirm(&question, &["yes"], yes, "apply a plan"));
                 tokio::select! {
                     answer = answer => answer.unwrap_or_else(|_| Err(unconfirmed())),
-                    // While Terraform ran, Ctrl-C was its alone, and does not end this program any more.
+                    // Ctrl-C was left to Terraform while it ran, and no longer ends this program.
                     Ok(()) = tokio::signal::ctrl_c() => Err(unconfirmed()),
                 }
             };

@@ -52,7 +52,7 @@ pub async fn top(context: &Context, once: bool) -> Outcome {
 /// What the screen shows.
 enum Screen<'a> {
     Mesh,
-    /// A call is on its way, and the next screen comes of it. The person can still leave.
+    /// A call is in flight, and its result decides the next screen. The person can still leave.
     Waiting(LocalBoxFuture<'a, Screen<'a>>),
     Asking(Question),
     Result(String),

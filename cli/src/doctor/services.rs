@@ -22,7 +22,7 @@ pub fn none() -> Finding {
 /// The finding for an item that needs a person, with its first remedy.
 pub fn attention(item: &Item) -> Finding {
     let mend = item.remedies.first().map(|remedy| remedy.command.clone()).unwrap_or_default();
-    // The service works all the same.
+    // The service still works.
     if item.kind == Kind::Drill {
         return Finding::warning("drill", item.text.clone(), mend);
     }

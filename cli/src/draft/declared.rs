@@ -122,7 +122,7 @@ impl<'a> Found<'a> {
     }
 }
 
-/// The keys of two regions' things in one, for these two regions. The standby gets the sizes that the primary has now.
+/// Merges the keys of two regions' resources into one entry. The standby gets the sizes that the primary has now.
 fn both(pair: &Pair<'_>, kind: &str, here: &Keys, there: &Keys) -> Keys {
     let is_of_pair = |region: &str| [pair.primary, pair.standby].contains(&region);
     let lists_regions = |key: &str| {

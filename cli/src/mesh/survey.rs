@@ -13,7 +13,7 @@ use v1::survey_request::About;
 use super::Mesh;
 use crate::failure::Failure;
 
-/// An agent may look for 40 s, and its leader waits a little longer.
+/// An agent may search for up to 40 s, and its leader waits a little longer.
 const SURVEY: CallLimits = CallLimits { per_try: Duration::from_secs(60), total: Duration::from_secs(90) };
 /// Short, because a person waits for this as part of another command.
 const MEASURE: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: Duration::from_secs(20) };

@@ -102,7 +102,7 @@ impl Mesh {
         answer.await.map(drop)
     }
 
-    /// A person has looked: the cool-down of the service is over.
+    /// Acknowledges an automatic failover, which ends the service's cool-down.
     pub async fn acknowledge(&self, service: &ServiceId) -> Result<(), Failure> {
         let request = v1::AcknowledgeRequest { service: service.to_string() };
         let answer = self.call(|mut client| {

@@ -38,7 +38,7 @@ pub fn going(id: &ServiceId, drill: &Drill) -> String {
     format!("a drill of {id} is already running, so no other one starts: {}", stage(drill))
 }
 
-/// The run that goes on though its drill has ended.
+/// The run that continues although its drill has ended.
 pub fn outlasting(service: &Service) -> Option<&RunId> {
     let run = service.drills.last()?.runs.last()?;
     service.current_run.as_ref().filter(|current| *current == run)

@@ -1,4 +1,4 @@
-//! A run that is going, as it looks on a terminal now: one line for each step that is being carried out, with the time that
+//! A run in progress, as a terminal shows it now: one line for each step that is being carried out, with the time that
 //! it has taken, and below them why steps wait. Pure: `commands::follow` draws it again and again.
 
 use mesh_core::attention::Wait;

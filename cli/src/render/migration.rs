@@ -213,7 +213,7 @@ impl Standing<'_> {
         table
     }
 
-    /// The command that takes it back, as long as there is a way.
+    /// The rollback command, while a rollback is still possible.
     fn back(&self) -> Option<String> {
         let run = self.run;
         let can = !run.state.is_terminal() && run.unwind.is_none() && !migration::is_final(run);

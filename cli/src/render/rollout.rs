@@ -56,7 +56,7 @@ pub fn gates(service: &Service, signals: &[&Signal]) -> BTreeMap<String, String>
     spec.gates.iter().chain(&spec.rollback).map(answer).collect()
 }
 
-/// `kind`: what the service's run does, if one is going and that is known.
+/// `kind`: what the service's run does, if one is in progress and its kind is known.
 pub fn status(service: &Service, kind: Option<PlanKind>, signals: &[&Signal], now: Timestamp) -> String {
     let id = &service.manifest.service;
     let Some(rollout) = &service.rollout else {

@@ -402,7 +402,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
     out
 }
 
-/// May the mesh act for it, or only look?
+/// Whether the service is armed or only observed.
 const fn mode(service: &Service) -> &'static str {
     if service.armed { "armed" } else { "observing" }
 }

@@ -84,7 +84,7 @@ fn widths(rows: &[&Vec<String>], columns: usize, room: usize) -> Option<Vec<usiz
     Some(widths)
 }
 
-/// One row; a cell that is wider than its column goes on in the lines below.
+/// One row; a cell that is wider than its column continues on the lines below.
 fn columns(row: &[String], widths: &[usize], indent: &str) -> String {
     let cells: Vec<Vec<String>> = row.iter().zip(widths).map(|(cell, width)| broken(cell, *width)).collect();
     let height = cells.iter().map(Vec::len).max().unwrap_or(0);

@@ -31,7 +31,7 @@ const TOO_SMALL: &str = "Enlarge the terminal to read all of this.  Esc back";
 
 pub struct Shown {
     pub view: View,
-    /// The runs that are going.
+    /// The runs in progress.
     pub going: Vec<Going>,
     /// Why the data shown is out of date.
     pub lost: Option<String>,

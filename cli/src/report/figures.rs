@@ -102,7 +102,7 @@ pub fn outage(run: &Run) -> Option<Outage> {
 fn first_seen(run: &Run) -> Option<Timestamp> {
     match &run.cause {
         Cause::Automatic { judgement } => judgement.regions.get(&run.plan.from)?.since,
-        // The loss is counted from the outage. Where the old region was well, it is counted from the start of the run.
+        // The loss is counted from the outage. If the old region was healthy, it is counted from the start of the run.
         Cause::Asked | Cause::DespiteFreeze { .. } => {
             run.loss.counted_to().filter(|at| run.started_at.since(*at) > START_TAKES)
         }

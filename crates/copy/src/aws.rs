@@ -47,14 +47,15 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// DynamoDB answers with 16 MB at most.
 const BODY_MAX: usize = 32 * 1024 * 1024;
-/// With the pauses below that is five minutes: long enough for a broken network, short enough to tell a person.
+/// With the pauses below that is five minutes: long enough for a broken network, short enough for a person who waits
+/// for the error.
 const ATTEMPTS_MAX: u32 = 18;
 const IMPATIENT_ATTEMPTS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A request that got no answer, or whose sender was killed, arrives within this time or never.
 pub(crate) const SETTLED_AFTER: Duration = Duration::from_secs(2);
-/// Credentials are asked for again this long after the last time, and this long before they end.
+/// Credentials are refreshed at this interval, and this long before they expire.
 const CREDENTIALS_KEPT: Duration = Duration::from_secs(300);
 const AGENT: &str = concat!("meshctl/", env!("CARGO_PKG_VERSION"));
 
@@ -214,8 +215,8 @@ impl Service {
         self.tried(outgoing).await.0
     }
 
-    /// Repeats what may pass, with growing pauses. Also says whether an attempt before the last one may have had its effect. None
-    /// of them has it after this returns: a late insert would bring back an item that was deleted meanwhile.
+    /// Retries transient errors with growing pauses, and reports whether an earlier attempt may have taken effect. No
+    /// attempt takes effect after this returns: a late insert would restore an item that was deleted meanwhile.
     pub async fn tried(&self, outgoing: &Outgoing) -> (Result<Answer, CallError>, bool) {
         let (mut is_doubtful, mut attempt, mut unanswered) = (false, 0, None::<Instant>);
         let answered = loop {
@@ -300,7 +301,7 @@ impl Service {
     }
 }
 
-/// Trusts whom the system trusts.
+/// Uses the system's CA certificates.
 fn tls() -> Result<ClientConfig, CallError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -314,7 +315,8 @@ fn tls() -> Result<ClientConfig, CallError> {
         .with_no_client_auth())
 }
 
-/// Each twice the one before, and by chance up to half shorter, so that what failed together does not return together.
+/// Each pause doubles, and is randomly shortened by up to half, so that requests that failed together do not retry
+/// together.
 pub(crate) fn pause(attempt: u32) -> Duration {
     let whole = PAUSE_MIN.saturating_mul(1 << attempt.min(16)).min(PAUSE_MAX);
     whole.mul_f64(rand::rng().random_range(0.5..1.0))

@@ -47,7 +47,7 @@ pub struct Options {
     pub keep_existing: bool,
     /// Both buckets are equal when the copy begins, also where their ETags differ.
     pub only_changes: bool,
-    /// Goes on until it is stopped, with so long between two passes.
+    /// Continues until it is stopped, with this pause between two passes.
     pub follow: Option<Duration>,
     pub home: PathBuf,
 }
@@ -71,7 +71,7 @@ pub struct Left {
     pub reason: String,
 }
 
-/// What a copy notes of itself, beside the list of the objects that it has copied.
+/// The saved state of a copy, apart from the list of the objects that it has copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
     format: u32,
@@ -83,9 +83,9 @@ struct State {
     first_ms: Option<u64>,
     /// The pass that is under way.
     pass: Option<Under>,
-    /// Everything that was written before this time is in the target, but for what S3 does not copy.
+    /// Everything that was written before this time is in the target, except objects that S3 cannot copy.
     through_ms: Option<u64>,
-    /// What that is, as the last whole pass found it.
+    /// The objects that S3 cannot copy, as of the last complete pass.
     #[serde(default)]
     failed: Vec<Left>,
     /// Objects in the source, as the last whole pass found them.
@@ -95,7 +95,7 @@ struct State {
     deleted: u64,
     /// Copies in parts that have not ended.
     uploads: Vec<Upload>,
-    /// It has not ended in order: requests may still be on their way.
+    /// The last run did not end cleanly, so its requests may still be in flight.
     is_running: bool,
 }
 
@@ -104,9 +104,9 @@ struct Under {
     began_ms: u64,
     /// Everything up to this key is done and noted.
     after: String,
-    /// So much of the new list counts.
+    /// The valid length of the new list.
     list_bytes: u64,
-    /// What may be under way of the keys after it, since this time.
+    /// The later keys that may be in progress, since this time.
     begun: BTreeMap<String, Begun>,
     begun_ms: u64,
     objects: u64,
@@ -128,7 +128,8 @@ struct Run<'a> {
     outcome: Mutex<Outcome>,
 }
 
-/// Copies until the target has everything that was written before this call, or goes on.
+/// Copies until the target has everything that was written before this call, or continues if it is to follow the
+/// source.
 pub async fn copy(options: &Options, report: &Report) -> Result<Outcome, CopyError> {
     let aws = Aws::load(&options.asked).await?;
     let (source, now_ms) = Bucket::find(&aws, &options.source, &options.asked).await?;
@@ -258,7 +259,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// How many objects there are, for the first pass alone. Never ends well.
+    /// Counts the objects, for the first pass only. Returns only on an error.
     async fn count_ahead(&self) -> Result<(), CopyError> {
         let (mut after, mut is_last) = (String::new(), self.state().objects > 0);
         let mut objects = 0;
@@ -305,7 +306,7 @@ fn note(list: &mut Vec<Left>, key: &str, reason: &str) {
     }
 }
 
-/// Nothing here panics while it holds one.
+/// No code here panics while it holds a lock.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,10 @@
-//! AWS's time: its answers carry it, and from then on ours goes with it.
+//! AWS's time: taken from its answers, and advanced with the local clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// AWS tells whole seconds, rounded down.
+/// AWS reports whole seconds, rounded down.
 const SECOND_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
@@ -21,19 +21,19 @@ impl Clock {
         Self { at_start_ms: now_ms.unwrap_or_else(own), started: since_boot() }
     }
 
-    /// It is not earlier.
+    /// A lower bound of AWS's time.
     pub fn now_ms(&self) -> u64 {
         let elapsed = since_boot().saturating_sub(self.started);
         self.at_start_ms + u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// It is not later.
+    /// An upper bound of AWS's time.
     pub fn latest_ms(&self) -> u64 {
         self.now_ms() + SECOND_MS
     }
 }
 
-/// Goes on while the machine sleeps, as a laptop does in the middle of a copy.
+/// Keeps running while the machine sleeps, as a laptop does in the middle of a copy.
 fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     let (seconds, nanos) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));

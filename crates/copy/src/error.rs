@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 
 use crate::aws::CallError;
 
-/// Why a copy ended. What it has done stays, and the same command goes on from there.
+/// Why a copy ended. What it has done stays, and the same command continues from there.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
     #[error(transparent)]

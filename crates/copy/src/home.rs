@@ -35,7 +35,7 @@ impl Home {
         }
     }
 
-    /// Whole or not at all, whenever the process ends.
+    /// Writes atomically, even if the process is killed.
     pub fn save(&self, state: &impl Serialize) -> Result<(), CopyError> {
         let (path, beside) = (self.dir.join(STATE), self.dir.join("state.writing"));
         let cannot = CopyError::file("write", &path);

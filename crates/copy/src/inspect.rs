@@ -1,5 +1,5 @@
-//! Are buckets and tables as they should be, and do they work? Each question is one call or a few, with the person's own
-//! credentials or as a role, and each answer is a plain value or the reason why nobody knows.
+//! Are buckets and tables as they should be, and do they work? Each question is one call or a few, with the person's
+//! own credentials or as a role, and each answer is a plain value or the reason why it is unknown.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ pub enum Arrival {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
     pub looked_at: usize,
-    /// Were those all?
+    /// Whether all objects were checked.
     pub is_whole: bool,
     pub missing: usize,
     /// The first few of them.
@@ -178,7 +178,7 @@ impl Bucket {
         })
     }
 
-    /// `AES256` or `aws:kms`, if new objects are encrypted unasked.
+    /// `AES256` or `aws:kms`, if new objects are encrypted by default.
     pub async fn encryption(&self) -> Result<Option<String>, CallError> {
         let missing = "ServerSideEncryptionConfigurationNotFoundError";
         let found = self.bucket.setting("s3:GetEncryptionConfiguration", "encryption", Some(missing)).await?;
@@ -237,7 +237,7 @@ impl Bucket {
         }
     }
 
-    /// Which of the objects with this prefix does the replica lack? Looks at about so many.
+    /// Which of the objects with this prefix does the replica lack? Checks about the given number of objects.
     pub async fn missing_in(&self, replica: &Self, prefix: &str, most: usize) -> Result<Missing, CallError> {
         let (mut after, mut found) = (String::new(), Missing::default());
         loop {

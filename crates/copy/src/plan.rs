@@ -1,4 +1,4 @@
-//! What the copy decides, without effects: time, answers and listings come in, the next deed comes out.
+//! What the copy decides, without effects: time, answers and listings come in, the next action comes out.
 //!
 //! A table is copied in two ways at once. The scan inserts items that the target does not have, and never replaces one.
 //! The stream's records bring changes, each written only if the target still holds what the source held before. So nothing

@@ -9,7 +9,7 @@ use crate::plan::speed::Speed;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Progress {
-    /// Items or objects of the source that were looked at.
+    /// Items or objects of the source that were processed.
     pub seen: u64,
     /// About how many there are, where that is known.
     pub about: Option<u64>,
@@ -20,7 +20,7 @@ pub struct Progress {
     pub deleted: u64,
     /// The target has everything that was written before: Unix milliseconds, by AWS's clock.
     pub in_sync_until_ms: Option<u64>,
-    /// How many are looked at in a second now.
+    /// The current rate, per second.
     pub a_second: Option<f64>,
     pub remaining_s: Option<u64>,
 }

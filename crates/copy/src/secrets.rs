@@ -1,4 +1,5 @@
-//! Secrets, copied without a note on disk: each copy has the version id of its source, which tells whether there is anything to do.
+//! Secrets, copied without a note on disk: each copy has the version id of its source, which shows whether there is
+//! anything to do.
 //!
 //! A secret that the copy creates gets a tag with the source's region and the copied version. Only such a secret is ever deleted,
 //! and only while it has that version.
@@ -48,7 +49,7 @@ pub enum Fate {
     Missing,
     /// The source has no value.
     Empty,
-    /// Another service's, as a password that RDS manages: only that makes it.
+    /// Owned by another service, such as a password that RDS manages. Only that service can create it.
     Managed,
     /// In the target it waits for its deletion, and takes no value.
     Deleted,

@@ -28,7 +28,8 @@ use state::{Side, State};
 const SAVE_EVERY: Duration = Duration::from_millis(500);
 /// Auto scaling changes the capacity.
 const DESCRIBE_EVERY: Duration = Duration::from_secs(60);
-/// Changes are read from this long before the copy: a record is dated by another clock than the answer that tells the time.
+/// Changes are read from this long before the copy: a record is dated by another clock than the answer that gave us the
+/// time.
 const MARGIN_MS: u64 = 10_000;
 const IMAGES: &str = "NEW_AND_OLD_IMAGES";
 const AGAIN: &str = "delete the items of the target, and begin again with another --state";
@@ -53,7 +54,7 @@ pub struct Options {
     /// The part of both tables' capacity that the copy may use.
     pub share: f64,
     pub changes: Changes,
-    /// Goes on until it is stopped.
+    /// Continues until it is stopped.
     pub follow: bool,
     /// The target may have items, which stay as they are.
     pub keep_existing: bool,
@@ -84,7 +85,8 @@ struct Run<'a> {
     goal_ms: Mutex<Option<u64>>,
 }
 
-/// Copies until the target has everything that was written before this call, or goes on.
+/// Copies until the target has everything that was written before this call, or continues if it is to follow the
+/// source.
 pub async fn copy(options: &Options, report: &Report) -> Result<Progress, CopyError> {
     let aws = Aws::load(&options.from).await?;
     let source = Table::new(&aws, &options.from, &options.name);
@@ -183,7 +185,7 @@ async fn resume(
 ) -> Result<State, CopyError> {
     state.check(sides)?;
     if stream.is_none() && state.is_scanned() && !state.is_running {
-        // Somebody who tries the copy out before the cutover gives the same command then.
+        // Someone who tries the copy before the cutover runs the same command again at the cutover.
         return Err(CopyError::refused("this copy has ended: what was written since is not in the target").hint(AGAIN));
     }
     if let Some(stream) = stream
@@ -221,7 +223,7 @@ impl Run<'_> {
         Ok(self.report.progress())
     }
 
-    /// Never ends well.
+    /// Returns only on an error.
     async fn keep_notes(&self) -> Result<(), CopyError> {
         loop {
             sleep(SAVE_EVERY).await;
@@ -256,7 +258,7 @@ impl Run<'_> {
     }
 }
 
-/// Nothing here panics while it holds one.
+/// No code here panics while it holds a lock.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! The boxes of the runbook's checklist, ticked from what stands outside the mesh after the run.
+//! The boxes of the runbook's checklist, ticked from what is observed outside the mesh after the run.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use crate::maip::resources::{NAMESPACE, NODES_DESIRED, REPLICAS, TASKS};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Tick {
     pub step: &'static str,
-    /// What was seen that says so, or says otherwise.
+    /// The evidence for or against it.
     pub seen: String,
     pub held: bool,
 }
@@ -26,7 +26,7 @@ pub struct Outside<'a> {
     pub api_region: Option<&'a str>,
 }
 
-/// `state` is the double's own account of everything in it.
+/// `state` is the double's complete state.
 pub fn checklist(state: &Value, outside: Outside<'_>, old: &str, new: &str) -> Vec<Tick> {
     vec![
         primary(state, outside, old),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use meshctl::failure::{Failure, Outcome};
 use rustix::process::{Pid, Signal, kill_process_group, set_parent_process_death_signal};
 
-/// How long a process gets to end by itself after SIGTERM.
+/// How long a process gets to exit after SIGTERM.
 const TERM_GRACE: Duration = Duration::from_secs(5);
 const WAIT_STEP: Duration = Duration::from_millis(20);
 /// Tail of a log that an error shows.
@@ -143,7 +143,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Starts an ended process again as it was started first; its log goes on.
+    /// Starts an ended process again as it was started first; its log is continued.
     pub fn restart(&mut self, name: &str) -> Result<(), Failure> {
         let process = self.named(name)?;
         let (program, args, log) = (process.program.clone(), process.args.clone(), process.log.clone());
@@ -163,7 +163,7 @@ impl Processes {
         self.all.get(at)
     }
 
-    /// They go on without us.
+    /// Lets the processes outlive this one.
     pub fn let_go(mut self) -> Vec<(String, u32)> {
         let left = std::mem::take(&mut self.all);
         left.iter().map(|process| (process.name.clone(), process.pid())).collect()

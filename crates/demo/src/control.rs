@@ -1,5 +1,5 @@
-//! What `mesh-demo kill` and its like ask of the process that keeps a demo alive: a line of JSON each way, over a socket
-//! in the demo's directory.
+//! What `mesh-demo kill` and similar commands ask of the process that keeps a demo alive: a line of JSON each way, over
+//! a socket in the demo's directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -73,7 +73,7 @@ impl From<Failure> for Refusal {
     }
 }
 
-/// The path of a socket may have 107 bytes, that of a directory any number: so the socket is named by way of the open
+/// The path of a socket may have 107 bytes, that of a directory any number: so the socket is named via the open
 /// directory.
 struct Place {
     _dir: File,

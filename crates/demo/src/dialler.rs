@@ -1,5 +1,5 @@
 //! Who opened a connection to us: found by the inode of its socket among the open files of processes we started. So one
-//! address can behave otherwise for each of them, as a network does.
+//! address can behave differently for each of them, as a network does.
 //!
 //! The kernel is asked for the one socket. Its table of all of them (/proc/net/tcp) takes tens of milliseconds to read.
 

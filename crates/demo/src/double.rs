@@ -84,7 +84,7 @@ impl Double {
         self.get("activities").await
     }
 
-    /// Its own account of everything in it.
+    /// The double's complete state.
     pub async fn state(&self) -> Result<Value, String> {
         self.get("state").await
     }

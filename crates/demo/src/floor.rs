@@ -1,6 +1,6 @@
-//! The provider's own time in a run, along its critical path: the chain of steps that its end waited for. Of each step
-//! counts the time from the end of the step before it to its own in which the provider was busy with what the step acts
-//! on. What the provider did meanwhile for steps beside the path hides nothing of ours.
+//! The provider's own time in a run, along its critical path: the chain of steps that its end waited for. For each
+//! step, between the end of the previous step and its own end, only the time counts in which the provider was busy with
+//! the step's resources. Provider work for steps off the path is not counted, so it cannot hide the mesh's own time.
 
 use std::collections::BTreeSet;
 

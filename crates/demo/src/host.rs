@@ -123,7 +123,7 @@ impl Host {
                 return self.end(&mut stream).await;
             }
             let answer: Answer = self.carry_out(request).await.map_err(Refusal::from).map(|()| self.state());
-            // Whoever does not wait for the answer can ask for the state.
+            // A client that does not wait for the answer can ask for the state.
             let _ = control::write(&mut stream, &answer).await;
         }
     }
@@ -166,7 +166,7 @@ impl Host {
         }
         self.double.unreachable(if refuse { "reset" } else { "silent" }).await.map_err(Failure::failed)?;
         self.dead.push((region.to_owned(), death));
-        // First the links: nobody hears the last words of a region that is gone.
+        // Cut the links first, so that no last message leaves the dying region.
         self.set_links().await?;
         match death {
             Death::AwsOnly => self.double.region(region, "down").await.map_err(Failure::failed),
@@ -201,7 +201,7 @@ impl Host {
         self.set_links().await
     }
 
-    /// Tells network and double which regions hear each other.
+    /// Configures which regions can reach each other, in the network and in the double.
     async fn set_links(&self) -> Result<(), Failure> {
         let both = |one: &str, other: &str| [(one.to_owned(), other.to_owned()), (other.to_owned(), one.to_owned())];
         let mut cut: BTreeSet<Link> = self.parted.iter().flat_map(|(one, other)| both(one, other)).collect();

@@ -38,7 +38,7 @@ const MOVED_WITHIN: Duration = Duration::from_secs(240);
 const FENCED_WITHIN: Duration = Duration::from_secs(60);
 const COMMAND_WITHIN: Duration = Duration::from_secs(90);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Clients try many times a second: a database that accepted nothing for so long accepts nothing.
+/// Clients try many times a second: a database that accepted nothing for this long counts as closed.
 const QUIET: Duration = Duration::from_secs(2);
 /// What every view says of a region whose writer is not proven closed.
 const WARNING: &str = "may still accept writes";
@@ -247,7 +247,7 @@ async fn move_service(stand: &Stand, story: &Story<'_>, killed: u64, seen: &mut 
     Ok(())
 }
 
-/// Waits until `status` warns of a second writer, or no longer does; false if it never came to that.
+/// Waits until `status` warns of a second writer, or no longer does; returns false if that never happened.
 async fn until_warning(stand: &Stand, wanted: bool) -> bool {
     let deadline = Instant::now() + SEEN_WITHIN / 6;
     while Instant::now() < deadline {

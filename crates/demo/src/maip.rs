@@ -30,7 +30,7 @@ pub const SERVICE: &str = "maip";
 pub const OLD: &str = "us-east-1";
 pub const NEW: &str = "us-west-2";
 pub const WITNESS: &str = "eu-central-1";
-/// One may die with work in hand, and the other goes on.
+/// If one dies during its work, the other continues.
 pub const AGENTS_PER_REGION: usize = 2;
 /// Where an application says that it runs. It does so in an idle standby, too, whose `/actuator/health` fails because its
 /// database takes no writes.

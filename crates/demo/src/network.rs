@@ -21,11 +21,11 @@ use crate::dialler::Diallers;
 const BUFFER_BYTES: usize = 16 * 1024;
 /// Connections under way at one relay: agents that probe every second, each with a connection that may be stuck.
 const CONNECTIONS_MAX: usize = 1024;
-/// What is behind a relay may be dead and silent. Whoever dials has given up by then.
+/// What is behind a relay may be dead and silent. The caller has given up by then.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// Longer than anybody here waits for an answer. Without an end, what waits at a cut of many minutes would fill the relays.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
-/// Where everybody is who is no process of the mesh: people with their commands, clients.
+/// The location of callers that are not processes of the mesh: people with their commands, clients.
 pub const INTERNET: &str = "";
 
 /// From one region to another.
@@ -149,7 +149,7 @@ impl Relay {
         let connected = timeout(CONNECT_WITHIN, TcpStream::connect(&self.behind)).await;
         let between = Between { relay: &self, from, there: OnceCell::new() };
         let Ok(Ok(listening)) = connected else {
-            // Whoever is cut off does not learn that nobody listens.
+            // A caller that is cut off does not learn that nobody listens.
             let _ = between.passes(Way::Out).await;
             return;
         };
@@ -200,7 +200,7 @@ impl Between<'_> {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             let read = input.read(&mut buffer).await;
-            // The end of a connection is news, too.
+            // The close of a connection must not cross a cut either.
             self.passes(way).await?;
             let length = read?;
             if length == 0 {

@@ -29,7 +29,7 @@ use crate::writers::Writers;
 /// What the manifest says.
 const SUSTAINED: Duration = Duration::from_secs(3);
 const POLICY: &str = "policy:\n  automatic: full\n  sustained: 3s\n  cool-down: 10m\n";
-/// A cut is looked at for so many times as long as an outage has to last before the mesh acts.
+/// A cut is observed for this multiple of the time that an outage must last before the mesh acts.
 const SUSTAINED_TIMES: u32 = 3;
 const SEEN_WITHIN: Duration = Duration::from_secs(90);
 const COMMAND_WITHIN: Duration = Duration::from_secs(60);
@@ -73,7 +73,7 @@ pub struct Seen {
     pub verdict: Verdict,
     pub pattern: Pattern,
     pub conclusion: String,
-    /// The rules that were in the way, with what they said.
+    /// The rules that blocked a failover, with their reasons.
     pub blocked_by: BTreeMap<String, String>,
     /// How often the broken links lost something.
     pub lost: u64,

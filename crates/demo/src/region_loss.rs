@@ -1,8 +1,8 @@
 //! A region dies with everything in it: its application, its database, its control plane, its agents and its coordinator,
 //! which leads. Nobody gives a command. Judged from outside.
 //!
-//! Scenario `control-plane-loss` is the same with us-east-1: the control plane of Route 53 dies with it. No record can be
-//! changed, and the name has to follow all the same.
+//! Scenario `control-plane-loss` is the same with us-east-1: the control plane of Route 53 dies with it. No record can
+//! be changed, and the name must still follow.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -51,9 +51,9 @@ const NAME_EVERY: Duration = Duration::from_millis(50);
 /// The leader may be gone: ask the next one soon.
 const ASK: CallLimits = CallLimits { per_try: Duration::from_secs(1), total: Duration::from_secs(3) };
 
-/// A probe a second, three seconds of failure. Nobody can prove that a database in a lost region takes no writes, unless
-/// whoever writes there asks the lease endpoint, as these clients do: its yes is at most half a second old, and a write
-/// that got no reply within two is given up.
+/// A probe a second, three seconds of failure. Nobody can prove that a database in a lost region takes no writes,
+/// unless every writer there asks the lease endpoint, as these clients do: its yes is at most half a second old, and a
+/// write that got no reply within two is given up.
 pub const POLICY: &str = "fence:\n  - lease-endpoint: { reaction: 3s }\nlease: { length: 5s, margin: 2s }\npolicy:\n  \
                           automatic: full\n  sustained: 3s\n  cool-down: 10m\n";
 
@@ -281,7 +281,7 @@ pub async fn until_well(mesh: &Mesh, service: &ServiceId) -> Result<(), Failure>
     }
 }
 
-/// By everyone's word: that of an observer that doubts itself, too.
+/// According to every observer, including those that doubt themselves.
 fn is_well(region: &RegionVerdict) -> bool {
     region.verdict == Verdict::Healthy && region.views.iter().all(|view| view.sees == Sees::Passing)
 }
@@ -298,7 +298,7 @@ async fn lead_from_there(mesh: &Mesh) -> Result<(), Failure> {
     }
 }
 
-/// Waits for a run that nobody asked for; tells meanwhile what the leader makes of it.
+/// Waits for a run that nobody asked for; prints the leader's judgement meanwhile.
 async fn until_moving(mesh: &Mesh, service: &ServiceId, story: &Story<'_>) -> Result<RunId, Failure> {
     let mesh = mesh.with_limits(ASK);
     let deadline = Instant::now() + STARTS_WITHIN;

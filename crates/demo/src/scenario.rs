@@ -27,7 +27,7 @@ use crate::writers::{Writers, list};
 
 const DOCTOR_WITHIN: Duration = Duration::from_secs(60);
 const FAILOVER_WITHIN: Duration = Duration::from_secs(300);
-/// How long clients go on after the end: a second writer would show itself.
+/// How long clients keep writing after the end, to detect a second writer.
 const AFTERWARDS: Duration = Duration::from_secs(1);
 const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(10);
 

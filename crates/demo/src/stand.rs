@@ -26,13 +26,13 @@ const LEADER_WITHIN: Duration = Duration::from_secs(60);
 const AGENTS_WITHIN: Duration = Duration::from_secs(60);
 const FOUNDED_WITHIN: CallLimits = CallLimits { per_try: Duration::from_secs(15), total: LEADER_WITHIN };
 const COMMAND_WITHIN: Duration = Duration::from_secs(120);
-/// For so long a command looks for a coordinator that can answer: what is set up here is new, and the machine may be busy.
+/// How long a command looks for a coordinator that can answer: the mesh has just started, and the machine may be busy.
 const COMMAND_LOOKS_SECONDS: &str = "90";
 const POLL: Duration = Duration::from_millis(100);
 /// Someone else may take a port between our picking it and the coordinator's binding it.
 const PORT_TRIES: u32 = 3;
 const COORDINATORS: usize = 3;
-/// A terminal that nobody has made wider; the time stands in the first of them.
+/// The columns of a default terminal. The first ones hold the time.
 const COLUMNS: usize = 80;
 const TIME_COLUMNS: usize = 9;
 const ASK: CallLimits = CallLimits { per_try: Duration::from_secs(1), total: Duration::from_secs(2) };
@@ -53,7 +53,7 @@ pub struct Stand {
     pub steered: bool,
 }
 
-/// Tells the story: when, and what happened.
+/// Prints each event with its time.
 pub struct Story<'a> {
     pub output: &'a Output,
     pub began: Instant,
@@ -68,7 +68,7 @@ impl Story<'_> {
     }
 }
 
-/// Lines of at most so many characters, unless a single word is longer.
+/// Wraps text to the given width, unless a single word is longer.
 fn wrapped(text: &str, columns: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
@@ -277,7 +277,7 @@ impl Stand {
         Ok(())
     }
 
-    /// The region is back: databases go on as they were, and the processes of the mesh start again with their disks.
+    /// The region is back: databases resume as they were, and the processes of the mesh start again with their disks.
     pub async fn revive(&mut self, double: &Double, region: &str) -> Result<(), Failure> {
         double.region(region, "up").await.map_err(Failure::failed)?;
         for name in self.processes_in(region) {

@@ -1,6 +1,6 @@
-//! Clients that know nothing of the mesh: each keeps one session open to one database and writes without pause. Where the
-//! manifest declares a lease endpoint as the fence, they do what that asks of whoever writes: no write without its yes.
-//! The application is one more client. It knows only the writer's name, and looks it up for each session.
+//! Clients that know nothing of the mesh: each keeps one session open to one database and writes without pause. Where
+//! the manifest declares a lease endpoint as the fence, they ask it before each write, as every writer must. The
+//! application is one more client. It knows only the writer's name, and looks it up for each session.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

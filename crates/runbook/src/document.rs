@@ -6,11 +6,11 @@ use crate::shell;
 
 /// Code blocks with these languages hold commands.
 const SHELLS: [&str; 9] = ["bash", "console", "ksh", "sh", "shell", "shell-session", "shellsession", "terminal", "zsh"];
-/// Of a block without a language it is said that it holds commands if a line begins with one of these.
+/// A block without a language is assumed to hold commands if a line begins with one of these.
 const PROGRAMS: [&str; 4] = ["aws ", "curl ", "kubectl ", "terraform "];
 /// What a transcript puts before a command.
 const PROMPTS: [&str; 2] = ["$ ", "% "];
-/// A longer command is none: output was taken for its end.
+/// Anything longer is not a command: output was mistaken for its continuation.
 const COMMAND_BYTES_MAX: usize = 10_000;
 /// A heading with one of these words begins another procedure: nobody carries it out after the one before it.
 const ASIDE: [&str; 14] = [
@@ -63,7 +63,7 @@ impl Block {
         self.lines.get(before).or(self.lines.last()).copied().unwrap_or(1)
     }
 
-    /// Does it name a program whose commands are looked at?
+    /// Does it name a program whose commands are checked?
     pub fn is_of_interest(&self) -> bool {
         PROGRAMS.iter().any(|program| self.text.contains(program))
     }
@@ -134,10 +134,10 @@ fn prompted(line: &str) -> Option<&str> {
     PROMPTS.iter().find_map(|prompt| line.trim_start().strip_prefix(prompt))
 }
 
-/// Of a transcript the commands alone, each on its line.
+/// Extracts the commands of a transcript, each on its original line.
 fn without_output(text: &str) -> String {
     let mut commands = String::new();
-    // The command that may go on in the next line.
+    // The command that may continue on the next line.
     let mut open = String::new();
     for line in text.lines() {
         let command = match prompted(line) {
@@ -165,7 +165,7 @@ fn goes_on(command: &str) -> bool {
     is_begun && (command.trim_end().ends_with('\\') || shell::read(command).is_err())
 }
 
-/// Says of each section to which procedure it belongs.
+/// Assigns each section to its procedure.
 fn number(sections: &mut [Section]) {
     let mut open: Vec<(usize, usize)> = Vec::new();
     for (number, section) in sections.iter_mut().enumerate() {

@@ -1,4 +1,4 @@
-//! What is wrong with a command, what comes of it, and how to write it.
+//! What is wrong with a command, the consequence, and how to write it.
 
 use serde::Serialize;
 

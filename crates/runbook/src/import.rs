@@ -63,7 +63,7 @@ pub struct Import {
     pub watches: Vec<Watch>,
     pub steps: Vec<Step>,
     pub procedures: Vec<Procedure>,
-    /// The line that tells a person to tell others.
+    /// The line that asks a person to notify others.
     pub told: Option<usize>,
     /// What the plan of a failover does in place of commands: the lines, and how.
     pub replaced: Vec<Said>,
@@ -104,11 +104,12 @@ pub enum Work {
     Approve(String),
 }
 
-/// The words of its commands are quoted as a POSIX shell wants them. Without any, the step only looks until its check passes.
+/// The words of its commands are quoted as a POSIX shell wants them. Without any, the step only waits until its check
+/// passes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Run {
     pub words: Vec<String>,
-    /// A command that ends with 0 once it is done, or prints what is expected.
+    /// A command that exits with 0 once it is done, or prints what is expected.
     pub check: Option<Vec<String>>,
     pub expect: Option<String>,
     pub is_repeatable: bool,

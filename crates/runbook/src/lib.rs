@@ -41,12 +41,12 @@ impl Report {
     }
 }
 
-/// Looks at a Markdown document.
+/// Checks a Markdown document.
 pub fn lint(text: &str) -> Report {
     let runbook = Runbook::read(text);
     let mut findings = rules::all(&runbook);
     findings.sort_by(|one, other| (one.line, one.rule, &one.problem).cmp(&(other.line, other.rule, &other.problem)));
-    // A function that is called twice is looked at twice.
+    // A function that is called twice is checked twice.
     findings.dedup();
     Report { findings, unread: runbook.unread(), unchecked: runbook.unchecked(), commands: runbook.commands() }
 }

@@ -1,4 +1,4 @@
-//! What `aws route53 change-resource-record-sets` is told to do.
+//! What `aws route53 change-resource-record-sets` is asked to do.
 
 use serde_json::Value as Json;
 

@@ -1,5 +1,6 @@
-//! Goes through the scripts of a document in their order, as the shell of the person would who pastes them: with variables, functions
-//! and files that an earlier block has set. Nothing is executed; what only AWS or the person knows stays unknown.
+//! Goes through the scripts of a document in their order, as a shell would if a person pasted them: with variables,
+//! functions and files that an earlier block has set. Nothing is executed; what only AWS or the person knows stays
+//! unknown.
 
 mod value;
 mod walk;
@@ -92,7 +93,7 @@ pub fn follow(document: &Document<'_>, parts: Option<&dyn Fn(usize) -> usize>) -
         }
         match shell::read(&block.text) {
             Ok(script) => walk.block(block, &script),
-            // Of other programs nothing would have been said.
+            // Other programs would have caused no findings.
             Err(Unread { at, why }) if block.is_of_interest() => walk.session.unread.push((block.line(at), why)),
             Err(Unread { .. }) => {}
         }

@@ -66,7 +66,7 @@ pub struct Command {
     pub assignments: Vec<(String, Word)>,
     pub words: Vec<Word>,
     pub redirects: Vec<Redirect>,
-    /// Where a backslash is followed by a space, so that the line does not go on.
+    /// Where a backslash is followed by a space, so that the line is not continued.
     pub broken_at: Option<usize>,
 }
 

@@ -31,11 +31,11 @@ use rest::Rest;
 
 const TICK: Micros = SECOND;
 const WELCOME_WITHIN: Micros = 3 * SECOND;
-/// Without a pong for so long another coordinator is tried.
+/// Another coordinator is tried after this long without a pong.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 const LOOK_EVERY: Micros = 250 * MILLI;
 const PROMISE_WITHIN: Micros = SECOND;
-/// A slip is told of for so long.
+/// How long a slip is reported.
 const SLIP_SLOTS: usize = 10;
 /// Redirections that are followed at once.
 const HINTS_MAX: u32 = 3;
@@ -106,7 +106,7 @@ pub struct Agent {
     halting: Vec<(u64, RunId)>,
     pub holder: Holder,
     looking: bool,
-    /// Of its last turn that changed nothing: its session, and how far its leader had applied the log.
+    /// As of its last turn that changed nothing: its session, and how far its leader had applied the log.
     calm: Option<(usize, usize)>,
     rest: Option<Rest>,
     pub disk: Disk,

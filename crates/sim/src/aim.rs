@@ -21,10 +21,10 @@ use crate::{MILLI, Micros, SECOND};
 const COLD: Micros = 180 * SECOND;
 /// After the last fault, before the power fails.
 const QUIET: Micros = 40 * SECOND;
-/// A leader and sessions of everybody are there so long after the last process is back.
+/// A leader and all sessions exist this long after the last process is back.
 const COLD_LOOK: Micros = 25 * SECOND;
 const FINALE: Micros = 240 * SECOND;
-/// Of the time to heal, so much is people's.
+/// The part of the healing time that is reserved for people.
 const LEFT_ALONE: Micros = 75 * SECOND;
 const ANN: usize = 0;
 

@@ -42,7 +42,7 @@ impl Clocks {
         }
     }
 
-    /// From now on it runs faster (or slower) by so much than it did.
+    /// From now on it runs faster (or slower) by this amount.
     pub fn drift(&mut self, now: Micros, more_ppm: i64) {
         let awake = now.saturating_sub(self.frozen);
         self.drifted = self.off(awake);

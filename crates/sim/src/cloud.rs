@@ -19,13 +19,13 @@ use crate::setting::AGENTS_PER_REGION;
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
-/// The proxy asks so often.
+/// The interval at which the proxy asks.
 const ASKED_EVERY: Micros = SECOND;
 pub const PROMOTION_MIN: u64 = 300;
 pub const PROMOTION_MAX: u64 = 4_000;
-/// Measurements of lag that are reckoned later are no older than so many writes.
+/// Measurements of lag that are computed later are at most this many writes old.
 const WRITES_MAX: usize = 128;
-/// The look at a server takes so long at least.
+/// The minimum duration of a check of a server.
 const LOOK: Micros = 5 * MILLI;
 
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ pub struct Server {
     pub clients: u32,
     /// Down as a whole.
     pub down: u32,
-    /// Of a thousand questions, so many fail.
+    /// Checks that fail, per thousand.
     pub sick: u64,
     /// Answers are late by up to this.
     pub late: Micros,
@@ -85,11 +85,11 @@ impl Server {
 
 pub struct Cloud {
     pub servers: Vec<Server>,
-    /// Of a thousand replies, so many are lost.
+    /// Replies that are lost, per thousand.
     pub replies_lost: u64,
-    /// Of a thousand calls, so many are late.
+    /// Calls that are late, per thousand.
     pub calls_late: u64,
-    /// Of a thousand calls and looks, so many end with an error of the provider.
+    /// Calls and reads that end with a provider error, per thousand.
     pub errors: u64,
     pub provider: Provider,
 }
@@ -148,7 +148,7 @@ impl Cloud {
     }
 }
 
-/// Of which region it is: `pg0.example.com`.
+/// The region of a host name such as `pg0.example.com`.
 fn host(name: &str) -> usize {
     name[2..3].parse().expect("the manifest numbers them")
 }
@@ -194,7 +194,7 @@ impl World {
         !(crowded && self.bug(Bug::EndpointWithoutBounds)) && self.says_yes(agent)
     }
 
-    /// It would, to whoever gets an answer.
+    /// It would say yes to any client that gets an answer.
     pub fn says_yes(&self, agent: usize) -> bool {
         let it = &self.agents[agent];
         let reached = self.net.is_joined(Self::agents_of(it.region), workload(it.region));
@@ -223,7 +223,7 @@ impl World {
         }
     }
 
-    /// What the provider shows, and how long the look takes.
+    /// What the provider shows, and how long the check takes.
     pub fn observe(&mut self, agent: usize, job: &Job, _accepted: bool) -> (Observation, Micros) {
         let region = self.names.region(&job.region);
         let from = Self::agents_of(self.agents[agent].region);

@@ -111,7 +111,7 @@ impl Node {
         (self.log.last().map_or(0, |entry| entry.term), self.log.len())
     }
 
-    /// The mesh's time, as `coordinator/src/clock.rs` tells it.
+    /// The mesh's time, as `coordinator/src/clock.rs` computes it.
     pub fn mesh_time(&mut self, now: Micros) -> Timestamp {
         let stamp = self.clocks.stamp(now);
         let wall = duration_micros(stamp.realtime);
@@ -248,7 +248,7 @@ impl World {
         it.alive && it.epoch == epoch && it.silence == silence && self.votes_for(node).len() >= self.quorum()
     }
 
-    /// Pre-vote: whoever hears a leader refuses.
+    /// Pre-vote: a node that hears a leader refuses.
     fn would_vote(&self, voter: usize, node: usize) -> bool {
         if voter == node {
             return true;
@@ -430,7 +430,7 @@ impl World {
         it.role == Role::Follower && it.term == term && it.leader == Some(leader)
     }
 
-    /// Can something be committed by this word of a follower, or is it taken up by it?
+    /// Can this reply of a follower commit an entry, or readmit the follower?
     pub fn may_commit(&self, leader: usize, follower: usize) -> bool {
         let it = &self.nodes[leader];
         it.role == Role::Leader && (it.commit < it.log.len() || !self.nodes[follower].voter)
@@ -455,7 +455,7 @@ impl World {
         }
     }
 
-    /// `told`: what it knows to be committed.
+    /// `announced`: what it knows to be committed.
     fn acknowledge(&mut self, node: usize, leader: usize, term: u64, len: usize, told: usize) {
         if !self.net.joined(coordinator(node), coordinator(leader)) {
             return;
@@ -619,7 +619,7 @@ impl World {
         self.reached("a disk was lost");
     }
 
-    /// Whoever could not be taken up when it had everything is tried again.
+    /// Retries nodes that had caught up but could not be readmitted.
     pub fn take_up_all(&mut self, leader: usize) {
         for node in (0..self.nodes.len()).filter(|node| *node != leader) {
             self.take_up(leader, node);

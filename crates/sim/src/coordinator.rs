@@ -1,5 +1,5 @@
-//! What a coordinator keeps in memory, and what it does while it leads: `coordinator/src/{driver,sessions}` in small.
-//! What is due is said by the core.
+//! What a coordinator keeps in memory, and what it does while it leads: `coordinator/src/{driver,sessions}` as a small
+//! model. The core decides what is due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -35,7 +35,7 @@ pub const AGENT_SILENCE: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Micros = SECOND;
 /// How late a call may be seen by the leader's own count.
 const LATE_LOOK: Duration = Duration::from_millis(200);
-/// Of the looks that could come to nothing, one in so many is taken all the same.
+/// One in this many checks is made even though it could be skipped.
 const LOOK_ANYWAY: u64 = 251;
 
 /// An agent's session, as the leader has it. Times are of its steady clock.
@@ -64,7 +64,7 @@ pub struct Office {
     desk: Vec<Option<Check>>,
     lags: Vec<Option<Held>>,
     reports: Vec<Option<SelfReport>>,
-    /// Up to which index of the log the state was looked at, and whether it asks for nothing by itself.
+    /// Up to which index of the log the state was looked at, and whether it needs no action.
     calm: (usize, bool),
     proposals: Proposals,
     /// The subjects of its own proposals, by the index at which they will be applied.
@@ -95,12 +95,12 @@ impl Office {
         self.sessions[agent].as_ref()
     }
 
-    /// The state that it has applied asks for nothing by itself, and it leads.
+    /// The state that it has applied needs no action, and it leads.
     pub fn is_calm(&self, applied: usize) -> bool {
         self.calm == (applied, true) && self.led_since.is_some()
     }
 
-    /// Did anybody tell last that the region fails?
+    /// Whether any agent's latest report says that the region fails.
     pub fn sees_fail(&self, region: usize) -> bool {
         self.desk.iter().skip(region).step_by(REGIONS_MAX).flatten().any(Check::fails)
     }
@@ -384,7 +384,7 @@ impl World {
         }
     }
 
-    // What it does of itself.
+    // The leader's own actions.
 
     pub fn round(&mut self, node: usize, epoch: u32) {
         let it = &self.nodes[node];
@@ -427,7 +427,7 @@ impl World {
         }
     }
 
-    /// Who rests was heard a moment ago by its leader.
+    /// A resting agent counts as just heard by its leader.
     fn heard(&self, node: usize, agent: usize, live: &Live, steady: Duration) -> Duration {
         let rests = self.agents[agent].rests() && self.conns[live.conn].node == node && !self.conns[live.conn].ended;
         if rests { steady } else { live.heard }
@@ -440,8 +440,8 @@ impl World {
         })
     }
 
-    /// No run, one ask list that has everybody, everybody was heard: engine and leases have nothing to do. One look of many
-    /// is taken all the same.
+    /// No run, one ask list that has everybody, everybody was heard: engine and leases have nothing to do. One check in
+    /// many is still made.
     fn asks_for_nothing(&mut self, node: usize, now: Timestamp) -> bool {
         let steady = self.steady(node);
         let it = &mut self.nodes[node];
@@ -660,7 +660,7 @@ fn is_calm(fleet: &Fleet, names: &Names) -> bool {
         members.len() == names.agents.len() && names.agents.iter().all(|agent| members.contains(agent))
     };
     let ending = |authority: &Authority| matches!(authority.state, AuthorityState::Ending { .. });
-    // One that waits for consent goes on by itself once its old region is heard.
+    // One that waits for consent continues automatically once its old region is heard.
     let waits = |run: &Run| match &run.state {
         RunState::Held { need: Need::Consent { .. }, .. } => false,
         // The mesh gives the service back to the old region, if it may.

@@ -50,7 +50,7 @@ pub enum Say {
     Outcome(Box<Report>),
 }
 
-/// The outcome of an intent, as it is told.
+/// The outcome of an intent, as it is reported.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub run: RunId,
@@ -113,7 +113,7 @@ pub struct Call {
     /// After this the provider does nothing with it.
     pub until: Micros,
     pub reply_lost: bool,
-    /// What the look before it saw.
+    /// What the preceding check saw.
     pub before: String,
 }
 

@@ -7,37 +7,37 @@ use crate::setting::AGENTS_PER_REGION;
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
-/// A fault that met nothing is tried again after so long.
+/// A fault that met nothing is tried again after this time.
 const AGAIN: Micros = 7 * SECOND;
-/// A run that somebody begins has called something within so long.
+/// A run that somebody begins makes a call within this time.
 const RUN_WITHIN: Micros = 40 * SECOND;
-/// In less there is nothing to meet.
+/// A shorter fault would hit nothing.
 const LEAST: Micros = 3 * SECOND;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     Cut(Vec<Direction>),
     Slow(Vec<Direction>, Micros),
-    /// Of a thousand packets, so many are lost.
+    /// Packets that are lost, per thousand.
     Lossy(Vec<Direction>, u64),
-    /// Of a thousand messages that no connection keeps in order, so many come twice, and so many are overtaken.
+    /// Unordered messages that are duplicated, and that are overtaken, per thousand.
     Doubled(Vec<Direction>, u64),
-    /// Cut for so long, whole for so long, and so on.
+    /// Alternates between cut and connected, for the given times.
     Flap(Vec<Direction>, Micros),
     /// A workload that is dead.
     Down(usize),
-    /// A workload that fails so many of a thousand questions.
+    /// A workload that fails this many checks per thousand.
     Sick(usize, u64),
     /// A workload that answers late by up to this.
     Late(usize, Micros),
-    /// A process that stands still while all clocks go on.
+    /// A process that stands still while all clocks continue.
     Pause(Who),
     /// A machine that is suspended: its monotonic clock stands.
     Suspend(Who),
     /// A machine of which every clock stands.
     Freeze(Who),
     Crash(Who),
-    /// An agent dies at this point of its work, and is back after so long.
+    /// An agent dies at this point of its work, and is back after the given time.
     CrashAt(Point, Micros),
     /// An agent's host goes for good. Another one takes its place, under another name and with an empty disk.
     Replaced(usize),
@@ -49,7 +49,7 @@ pub enum Fault {
     DiskLost(usize),
     /// The wall clock jumps, in milliseconds.
     Step(Who, i64),
-    /// All clocks of a machine run faster by so many parts in a million.
+    /// All clocks of a machine run faster by this many parts per million.
     Drift(Who, i64),
     NoNames(usize),
     SlowDisk(Who, Micros),
@@ -61,7 +61,7 @@ pub enum Fault {
 /// Between two of the things that an executor does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// The intent is in the journal, nothing was looked at.
+    /// The intent is in the journal, nothing was checked.
     Accepted,
     /// The call is in the journal, and was not sent.
     Journalled,
@@ -71,7 +71,7 @@ pub enum Point {
     Applied,
     /// The call's end is in the journal.
     Ended,
-    /// The outcome is in the journal, and was not told.
+    /// The outcome is in the journal, and was not reported.
     Finished,
 }
 
@@ -183,7 +183,7 @@ impl World {
             self.people_see_to_it();
         }
         if let (Fault::SlowDisk(Who::Agent(_), by), Some(leader)) = (fault, self.leader()) {
-            // Whoever leads writes whenever anything is decided.
+            // The leader writes whenever anything is decided.
             self.faults[nth].fault = Fault::SlowDisk(Who::Node(leader), by);
         }
         (self.faults[nth].from, self.faults[nth].until) = (begins, ends);
@@ -407,7 +407,7 @@ impl World {
     fn crash(&mut self, nth: usize, who: Who, begins: bool) {
         match (who, begins) {
             (Who::Agent(agent), true) if self.agents[agent].alive => self.crash_agent(agent),
-            // Whoever was dead before is not brought back by this.
+            // A process that was dead before is not brought back by this.
             (_, false) if !self.fired[nth] => return,
             (Who::Agent(agent), false) if !self.agents[agent].alive => self.start_agent(agent),
             (Who::Node(node), true) if self.nodes[node].alive => self.crash_node(node),

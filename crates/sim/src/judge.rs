@@ -68,7 +68,7 @@ pub struct Judge {
     pub violations: Vec<Violation>,
     /// The runs as they stood at the first of them.
     pub told: Vec<String>,
-    /// What was committed, by whoever said so first, and the state that it makes.
+    /// The committed entries, as first reported by any node, and the state that it makes.
     pub committed: Vec<Rc<Entry>>,
     pub fleet: Fleet,
     /// What each agent was really answered about each region, lately.
@@ -76,9 +76,9 @@ pub struct Judge {
     pub workloads: usize,
     /// Calls that a provider really carried out.
     pub effects: BTreeMap<IntentSeq, Generation>,
-    /// Intents of which it is committed that nothing was done.
+    /// Intents whose committed outcome is that nothing was done.
     pub refused: BTreeSet<IntentSeq>,
-    /// Intents of which it is committed that they are done.
+    /// Intents whose committed outcome is done.
     pub done: BTreeSet<IntentSeq>,
     /// Interesting situations that came about.
     pub sometimes: BTreeMap<&'static str, u64>,
@@ -200,7 +200,7 @@ impl World {
     }
 
     fn judge_command(&mut self, command: &Command, applied: &Applied, at: Timestamp) {
-        // Who asks for the same again begins nothing.
+        // A repeated request starts nothing.
         if !matches!(applied.reply, Reply::RunStarted { existing: true, .. }) {
             self.judge_two_person(command, at);
         }
@@ -249,7 +249,7 @@ impl World {
         }
     }
 
-    /// The mesh goes on with an older history: what followed it is nobody's any more.
+    /// The mesh continues from an older history: later entries are discarded.
     pub fn judge_restored(&mut self, log: &Log) {
         let founding = log.iter().take_while(|entry| entry.term == FOUNDING_TERM).count();
         let (mut fleet, mut canon) = (Fleet::default(), Audit::default());

@@ -1,6 +1,6 @@
-//! What a fleet goes through in months: hosts of agents are replaced and their former names retired, a journal is lost, a
-//! second process starts, people keep old plan files and change the length of leases, certificates are denied or stolen, and
-//! one day every coordinator is lost and the mesh goes on from a backup.
+//! What a fleet goes through in months: hosts of agents are replaced and their former names retired, a journal is lost,
+//! a second process starts, people keep old plan files and change the length of leases, certificates are denied or
+//! stolen, and one day every coordinator is lost and the mesh continues from a backup.
 //!
 //! All of it is drawn apart from the rest of a seed, which stays as it is.
 
@@ -57,7 +57,7 @@ pub struct Life {
     pub plan_files: bool,
     /// The database closes for everybody, too: some of its clients do not pass the proxy. Only an agent can do that.
     pub two_fences: bool,
-    /// A second fence closes by itself, later than the first.
+    /// A second fence closes automatically, later than the first.
     pub slow_fence: bool,
     /// The length of the lease changes again and again.
     pub terms: bool,
@@ -73,7 +73,7 @@ pub struct Life {
     pub planned: bool,
     /// Nobody ever retires the agents of the trial.
     pub forgotten: bool,
-    /// Whoever gave a region up begins to move the service once more, and thinks better of it.
+    /// The person who gave a region up begins to move the service once more, and thinks better of it.
     pub second_thoughts: bool,
 }
 
@@ -332,7 +332,7 @@ impl World {
         }
     }
 
-    /// Whoever is gone is retired, however long that takes: otherwise leases wait for it.
+    /// Every agent that is gone is retired, however long that takes: otherwise leases wait for it.
     fn retire(&mut self, former: AgentId) {
         if !self.judge.fleet.agents.contains_key(&former) {
             return;
@@ -432,7 +432,7 @@ impl World {
         self.judge.fleet.services[&self.names.service].unclosed().next().is_some()
     }
 
-    /// The host of an agent is another one from here on: whoever knew the former name knows it as one that is gone.
+    /// The host of an agent is another one from here on: its former name counts as gone from now on.
     pub fn rename_agent(&mut self, agent: usize) {
         let former = self.names.agents[agent].clone();
         // `us-east-1-a`, `us-east-1-a.1`, `us-east-1-a.2`: their order stays.

@@ -198,7 +198,7 @@ fn swarm(from: u64, seeds: u64, minutes: u64, life: bool, planted: u64, threads:
     passed(swarm.violating.is_empty() && planted.values().all(Option::is_some))
 }
 
-/// What this process has had of all cores, as proc(5) tells it: in hundredths of a second.
+/// What this process has had of all cores, as proc(5) reports it: in hundredths of a second.
 fn busy() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     let fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);

@@ -8,7 +8,7 @@ use crate::swarm::Drawn;
 /// Worlds that are played for one seed.
 const PLAYS_MAX: u32 = 300;
 
-/// The faults without any of which `rule` would hold.
+/// A minimal set of faults that breaks `rule`.
 pub fn minimised(drawn: &Drawn, plant: Option<Bug>, rule: &str) -> Vec<Planned> {
     let mut plays = 0;
     let mut breaks = |faults: &[Planned]| {

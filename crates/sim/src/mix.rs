@@ -18,7 +18,7 @@ pub struct Mix {
     pub asks_first: bool,
     /// A safety rule about the loss to expect.
     pub ruled: bool,
-    /// Of a thousand moments that matter (a start, an intent, a grant, a call), so many are met by a fault.
+    /// Critical moments (a start, an intent, a grant, a call) that a fault hits, per thousand.
     pub aims: u64,
     /// Somebody else edits what is published.
     pub meddled: bool,

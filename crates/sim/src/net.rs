@@ -29,7 +29,7 @@ struct Link {
     slower: Micros,
     /// Of a thousand packets.
     lost: u64,
-    /// Of a thousand packets, so many come twice, and late ones overtake.
+    /// Packets that are duplicated, per thousand. Packets can also be reordered.
     doubled: u64,
     /// What its faults met.
     met: u64,
@@ -48,7 +48,7 @@ pub struct Net {
 const NEAR: Micros = 400;
 /// A lost packet is sent again after this, then twice as late.
 const RESEND: Micros = 200 * MILLI;
-/// A second copy, or one that was overtaken, comes at most so much later.
+/// A second copy, or one that was overtaken, comes at most this much later.
 const TWIN_MAX: Micros = 3_000 * MILLI;
 
 impl Net {

@@ -28,9 +28,9 @@ pub mod deeds;
 
 pub use deeds::{ANN, DAN, VIC};
 
-/// A pause waits so long for the agents' word.
+/// How long a pause waits for the agents to confirm it.
 const HALT_WITHIN: Micros = 3 * SECOND;
-/// Who got no answer in so long asks no more.
+/// A person gives up after this long without an answer.
 const PATIENCE: Micros = 30 * SECOND;
 const APPLY: &str = "/mesh.v1.Operator/ApplyManifest";
 /// From a person to any coordinator, one way.
@@ -82,7 +82,7 @@ pub struct Asking {
     passed_on: bool,
 }
 
-/// What one who reads is told.
+/// The answer to a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sight {
     /// Entries that the answer reflects.
@@ -108,7 +108,7 @@ impl Step {
         }
     }
 
-    /// Who moves a service looks at what the agents have told; all else is between people and coordinators.
+    /// Moving a service reads the agents' reports; all other requests involve only people and coordinators.
     pub fn relies_on_agents(&self) -> bool {
         match self {
             Self::Confirmed { asking, .. } => !matches!(asking.deed, Deed::Read { .. } | Deed::Abuse),
@@ -140,10 +140,10 @@ struct Halting {
 #[derive(Default)]
 pub struct People {
     asked: u64,
-    /// Since when, and the newest entry that anyone had been told of before.
+    /// Since when, and the newest entry that any earlier answer reflected.
     waiting: BTreeMap<u64, (Micros, usize)>,
     halting: BTreeMap<u64, Halting>,
-    /// The newest entry that anyone was told of.
+    /// The newest entry that any answer reflected.
     told: usize,
     /// How many of those that were asked for were answered.
     pub answered: u64,
@@ -152,7 +152,7 @@ pub struct People {
 }
 
 impl People {
-    /// The mesh goes on with an older history: nobody was told of anything that follows it.
+    /// The mesh continues from an older history: answers about later entries no longer count.
     pub fn begin_anew(&mut self, entries: usize) {
         self.waiting.clear();
         self.halting.clear();
@@ -340,7 +340,7 @@ impl World {
             false => Vec::new(),
         };
         let plan_hash = mesh_proto::plan_hash(&plan);
-        // Whoever overrides a rule has seen this plan.
+        // A person who overrides a rule has seen this plan.
         let signed = |approval: Approval| {
             let subject = access::override_subject("fresh", service, &plan_hash);
             deeds::signed(approval.key.as_str(), subject, approval.expires_at, deeds::signer(&approval))

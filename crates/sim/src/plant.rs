@@ -126,7 +126,7 @@ enum Bias {
     Denials,
     /// Somebody has an agent's key.
     StolenKey,
-    /// Whoever reaches the lease endpoint, and viewers.
+    /// Any client of the lease endpoint, and viewers.
     NosyClients,
     /// All coordinators are restored from a backup that is older than the last move.
     Restored,
@@ -163,11 +163,11 @@ bugs! {
     CommitByOne: "DurableAck", WithTheJudges, Aimed;
     /// Calls start without permission.
     CallWithoutPermission: "OneWriter", WithTheJudges, Aimed;
-    /// A job of an older generation goes on.
+    /// A job of an older generation continues.
     StaleGoesOn: "FencedGeneration", WithTheJudges, Aimed;
     /// The call leaves before the journal has it.
     CallBeforeJournal: "IntentBeforeEffect", WithTheJudges, Lost;
-    /// A doubtful outcome is told as a refusal.
+    /// A doubtful outcome is reported as a refusal.
     UnknownIsFailed: "UnknownIsNotFailed", WithTheJudges, Aimed;
     /// `sustained` is not waited for.
     NotSustained: "ObserverQuorum", WithTheJudges, Any;
@@ -195,7 +195,7 @@ bugs! {
     PendingIsDone: "DoneMeansReadBack", WithTheJudges, Published;
     /// A pause is answered before anybody has stopped.
     PauseAnsweredAtOnce: "HumanWins", WithTheJudges, Paused;
-    /// Approvals are taken without a look at their signatures.
+    /// Approvals are taken without a check of their signatures.
     SignaturesUnchecked: "TwoPerson", WithTheJudges, Approved;
     /// A coordinator that does not lead answers what it has as if it were the newest.
     FollowerReads: "Linearizable", WithTheJudges, People;
@@ -203,7 +203,7 @@ bugs! {
     StaleReadSaysNothing: "Linearizable", WithTheJudges, People;
     /// A person is answered once the entry is proposed.
     AnsweredBeforeCommit: "Linearizable", WithTheJudges, People;
-    /// Whoever has a certificate may call anything.
+    /// Any holder of a certificate may call anything.
     NobodyAsksForRoles: "LeastPrivilege", WithTheJudges, People;
     /// Permission to call lasts for a minute after the leader was heard.
     PermitTooLong: "FailStatic", WithTheJudges, Aimed;
@@ -217,7 +217,7 @@ bugs! {
     RefusedUnaudited: "AuditChain", WithTheJudges, People;
     /// A replica applies an entry at its own time.
     OwnClock: "ReplicaAgreement", WithTheJudges, Any;
-    /// The leader looks at what it was told once a minute.
+    /// The leader checks the agents' reports once a minute.
     SlowLook: "FailoverDeadline", WithTheJudges, Finale;
     /// An agent that is sent away asks the next one at once.
     NoRest: "ColdStart", WithTheJudges, Cold;
@@ -225,9 +225,9 @@ bugs! {
     BlockedIsRetried: "RepairsAny", WithTheJudges, Meddled;
     /// Intents of agents that are gone stay open.
     LostIntentsKept: "Converges", WithTheJudges, Aimed;
-    /// Whoever verifies an audit does not ask for the head that was exported.
+    /// The verifier of an audit does not ask for the head that was exported.
     TruncationUnseen: "AuditChain", AfterTheFreeze, People;
-    /// Whoever verifies an audit trusts what a record says of itself.
+    /// The verifier of an audit trusts what a record says of itself.
     EditUnseen: "AuditChain", AfterTheFreeze, People;
     /// Dependencies among services are ignored.
     NoOrder: "BlastCap", AfterTheFreeze, Many;
@@ -247,7 +247,7 @@ bugs! {
     PauseUntold: "HumanWins", AfterTheFreeze, Paused;
     /// A follower says that it has an entry before it is on its disk.
     AckBeforeFsync: "DurableAck", AfterTheFreeze, Power;
-    /// Whoever has the shorter log may lead.
+    /// A node with a shorter log may lead.
     ShorterLogWins: "DurableAck", AfterTheFreeze, Aimed;
     /// After a restart the last entry is applied again.
     AppliedTwice: "ReplicaAgreement", AfterTheFreeze, Aimed;
@@ -257,7 +257,7 @@ bugs! {
     PromotingIsDone: "DoneMeansReadBack", AfterTheFreeze, Lost;
     /// A call that was accepted counts as done, and nothing is read back.
     AcceptedIsDone: "DoneMeansReadBack", AfterTheFreeze, Published;
-    /// A doubtful outcome is told as done.
+    /// A doubtful outcome is reported as done.
     UnknownIsDone: "DoneMeansReadBack", AfterTheFreeze, Aimed;
     /// An executor forgets that an earlier call of the same intent may have been applied.
     ForgetsDoubt: "UnknownIsNotFailed", AfterTheFreeze, Aimed;
@@ -265,7 +265,7 @@ bugs! {
     AbortsBlindly: "UnknownIsNotFailed", AfterTheFreeze, Paused;
     /// An agent acts on the server of another region.
     WrongServer: "LeastPrivilege", AfterTheFreeze, Lost;
-    /// An intent is offered to whatever agent is at hand.
+    /// An intent is offered to any available agent.
     OffersToAnyone: "IntentBeforeEffect", AfterTheFreeze, Lost;
     /// The sets that are to be published are lost on the way.
     EmptyAnswers: "NeverEmpty", AfterTheFreeze, Published;
@@ -287,11 +287,11 @@ bugs! {
     TokenForgotten: "RepairsAny", AfterTheFreeze, Meddled;
     /// What a follower missed is not sent again.
     NoResend: "Converges", AfterTheFreeze, Aimed;
-    /// An outcome is told once.
+    /// An outcome is reported once.
     OutcomeToldOnce: "Converges", AfterTheFreeze, Aimed;
     /// Consent closes the case: nobody fences the old region when it is back.
     ForgetsTheReturned: "FenceOnReturn", AfterTheFreeze, Returned;
-    /// A region counts as closed only with the word of every agent that it ever had.
+    /// A region counts as closed only with the confirmation of every agent that it ever had.
     GoneAreWaitedFor: "FailoverDeadline", AfterTheFreeze, Replaced;
     /// What a plan file says of the loss counts, however old it is.
     PlanFileKnowsTheLoss: "RpoGate", AfterTheFreeze, PlanFiles;
@@ -311,9 +311,9 @@ bugs! {
     ViewersProbe: "LeastPrivilege", AfterTheFreeze, NosyClients;
     /// A lease endpoint answers nobody while clients hold connections open.
     EndpointWithoutBounds: "LeastPrivilege", AfterTheFreeze, NosyClients;
-    /// Of two fences that close by themselves only the quicker is waited for.
+    /// Of two fences that close automatically only the quicker is waited for.
     QuickerFenceCounts: "OneWriter", AfterTheFreeze, SlowFence;
-    /// Whoever comes under an agent's name is taken for it, whatever its journal and process.
+    /// Any process that uses an agent's name is accepted as that agent, whatever its journal and process.
     AnybodyIsTheAgent: "DurableAck", AfterTheFreeze, Strangers;
     /// The journal has the last promise, though an earlier one lasts longer.
     LastPromiseIsKept: "DurableAck", AfterTheFreeze, Terms;
@@ -321,11 +321,11 @@ bugs! {
     AbortClosesTheGivenUp: "FenceOnReturn", AfterTheFreeze, Returned;
     /// Any one other coordinator is a quorum.
     FewAnswer: "FailStatic", AfterTheFreeze, Few;
-    /// The look at the published names finds nothing wrong, whatever is there.
+    /// The check of the published names always passes.
     NamesUnlooked: "PreflightComplete", WithTheJudges, Meddled;
-    /// The look at the target takes a former primary, with its old data, for a replica.
+    /// The check of the target takes a former primary, with its old data, for a replica.
     ReplicaUnlooked: "PreflightComplete", AfterTheFreeze, Stale;
-    /// The old region is closed while others still look whether the target can take over.
+    /// The old region is closed while others still check whether the target can take over.
     FencedUnlooked: "PreflightComplete", AfterTheFreeze, People;
     /// A replica counts as one that has every write of the region that was closed.
     CaughtUpUnasked: "RpoGate", AfterTheFreeze, Planned;
@@ -451,7 +451,7 @@ impl Bug {
             }
             Bias::Finale => mix.finale = true,
             Bias::PlanFiles => {
-                // Whoever moves the service makes the plan useless.
+                // Any move of the service makes the plan useless.
                 (mix.life.plan_files, mix.people, mix.lost, mix.behind) =
                     (true, Some(300 * crate::SECOND), false, false);
                 (mix.bare, mix.asks_first, mix.ruled) = (false, false, false);

@@ -13,9 +13,9 @@ use crate::swarm::Drawn;
 use crate::{Micros, SECOND};
 
 const YEAR: Micros = 365 * 24 * 3600 * SECOND;
-/// Violations that are told of.
+/// The maximum number of violations that are reported.
 const TOLD_MAX: usize = 1_000;
-/// A long run says how far it is, each so many seeds.
+/// A long run reports its progress at this interval, in seeds.
 const TOLD_EVERY: u64 = 5_000;
 
 /// Situations in which a rule could break: a run that never came into one of them says nothing about it.
@@ -95,7 +95,7 @@ pub struct Swarm {
 }
 
 impl Swarm {
-    /// So many seeds from `from` on, on so many threads. What comes of it does not depend on their number.
+    /// Plays `seeds` seeds from `from` on. The result does not depend on the number of threads.
     pub fn of(from: u64, seeds: u64, minutes: u64, life: bool, threads: usize) -> Self {
         let (next, began) = (AtomicU64::new(from), Instant::now());
         let some = || {

@@ -1,7 +1,8 @@
 //! What would happen to a service of a user's own: its manifest, a fault by name, many runs.
 //!
-//! The manifest is read into a [`Given`], which takes the place of the simulator's own. What cannot be simulated of it is
-//! told, never left out in silence. What a manifest does not say (distances, how long a provider takes) is [`assumed`].
+//! The manifest is read into a [`Given`], which takes the place of the simulator's own. Parts that cannot be simulated
+//! are reported, never silently omitted. What a manifest does not say (distances, how long a provider takes) is
+//! [`assumed`].
 
 pub mod assumed;
 pub mod given;

@@ -37,11 +37,11 @@ pub const KEYS: [(&str, &str); 4] = [("ann-1", "ann"), ("bob-1", "bob"), ("cyd-1
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub regions: usize,
-    /// The first so many regions have a workload.
+    /// The number of regions, from the first on, that have a workload.
     pub workloads: usize,
     /// One way between two regions.
     pub far: Micros,
-    /// Between two questions, each of which is answered within `timeout` or fails.
+    /// The interval between two checks. Each is answered within `timeout` or fails.
     pub interval: Micros,
     pub timeout: Micros,
     pub fail_after: u32,
@@ -63,9 +63,9 @@ pub struct Setting {
     pub mix: Mix,
     /// A user's manifest in place of the one that is made of the above.
     pub given: Option<Arc<Given>>,
-    /// Judging rests so long before it looks at what was told.
+    /// The delay before the leader judges new reports.
     pub rest: Micros,
-    /// A write is on the replicas so much later.
+    /// The time until a write reaches the replicas.
     pub lag: Micros,
     /// When in the week it begins.
     pub calendar: Micros,
@@ -231,7 +231,7 @@ impl Setting {
         )
     }
 
-    /// Of the fences that close by themselves, each of which covers some of the writers.
+    /// Of the fences that close automatically, each of which covers some of the writers.
     pub const fn slowest_reaction_s(&self) -> u64 {
         if self.mix.life.slow_fence { self.reaction_s + SLOWER_S } else { self.reaction_s }
     }

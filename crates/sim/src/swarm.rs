@@ -14,7 +14,7 @@ use crate::{MILLI, MINUTE, Micros, SECOND};
 /// What a fleet goes through has draws of its own, so that the rest of a seed stays as it is.
 const LIFE: u64 = 0x6c69_6665;
 const KINDS: usize = 22;
-/// From so many on a kind needs runs to fire in.
+/// Fault kinds from this number on can fire only during a run.
 const KINDS_OF_RUNS: usize = 17;
 const SLOW_DISK: usize = 14;
 const FAULTS_MIN: u64 = 20;
@@ -160,7 +160,7 @@ fn links(set: &Setting, rng: &mut Rng) -> Vec<Direction> {
     }
 }
 
-/// Whoever leads is at one end of some of them.
+/// The leader is at one end of some of them.
 fn links_of_coordinators(set: &Setting, rng: &mut Rng) -> Vec<Direction> {
     let any = rng.index(set.regions);
     if rng.per_mille(500) { around(any, set.regions) } else { around_part(any, Part::Coordinator, set.regions) }

@@ -23,7 +23,7 @@ use crate::trace::Trace;
 use crate::zone::Zone;
 use crate::{MILLI, Micros, SECOND};
 
-/// A connection on which nothing passes for so long is given up by its ends' kernels.
+/// A connection on which nothing passes for this long is closed by the kernels at its ends.
 const STUCK_MAX: Micros = 20 * SECOND;
 /// What a kernel sends before it wants to know that something arrived.
 const UNACKNOWLEDGED_MAX: Micros = 4 * SECOND;

@@ -19,12 +19,12 @@ const LOOK_MIN: Micros = 30 * MILLI;
 const LOOK_MAX: Micros = 200 * MILLI;
 const SYNC_MIN: Micros = SECOND;
 const SYNC_MAX: Micros = 40 * SECOND;
-/// A topic drops a repeat for so long.
+/// How long a topic drops duplicates.
 const DEDUPLICATED: Micros = 300 * SECOND;
-/// Of a thousand looks and calls, so many are turned away.
+/// Reads and calls that are refused, per thousand.
 const THROTTLED: u64 = 10;
 
-/// A look's read-back, where a person has let it go on without a token.
+/// A look's read-back, where a person has let it continue without a token.
 const WITHOUT_TOKEN: &str = r#"{"without_token":true}"#;
 
 /// The fencing token of a name.
@@ -295,7 +295,7 @@ impl World {
     }
 }
 
-/// Has a person seen that the name has no token, and let this step, or the look before it, go on?
+/// Has a person seen that the name has no token, and let this step, or the check before it, continue?
 fn adopts(job: &Job) -> bool {
     let looked = job.step.as_str().strip_prefix(job.action.name()).map(|name| format!("route53-check{name}"));
     let is_look = |step: &str| looked.as_deref() == Some(step);

@@ -7,7 +7,7 @@ use mesh_runbook::import::{Import, Program, Run, Said, Step, Work};
 use super::{Pair, at, lines, waited};
 use crate::draft::text;
 
-/// A longer command goes on in the next line.
+/// A longer command continues on the next line.
 const WIDTH: usize = 110;
 
 /// Drafts the custom steps of a failover.

@@ -125,7 +125,7 @@ fn verify(import: &Import) -> String {
     out
 }
 
-/// The same page of each region, past the public name.
+/// The same page in each region, bypassing the public name.
 pub fn checks(import: &Import, pair: &Pair) -> Vec<String> {
     let Some(page) = public(import).next().filter(|_| import.is_failover) else { return Vec::new() };
     let records = import.records.iter().find(|records| records.name.text == page.host);

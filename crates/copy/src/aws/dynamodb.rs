@@ -1,4 +1,4 @@
-//! Tables, by DynamoDB's JSON protocol. Items come and go as the text that they are.
+//! Tables, by DynamoDB's JSON protocol. Items are passed as unparsed JSON text.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(crate) struct Table {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Description {
     pub table_status: String,
-    /// Another one if the table is deleted and made again.
+    /// Changes if the table is deleted and recreated.
     #[serde(default)]
     pub table_id: String,
     pub key_schema: Vec<KeyPart>,
@@ -137,7 +137,7 @@ impl Description {
     }
 }
 
-/// Reads and writes. Provisioned capacity is 0 for a table on demand, which is as fast as it is warm.
+/// Reads and writes. Provisioned capacity is 0 for a table on demand, whose limit is its warm throughput.
 fn capacity(provisioned: &Option<Throughput>, limit: &Option<OnDemand>, warm: &Option<Warm>) -> (f64, f64) {
     if let Some(given) = provisioned.as_ref().filter(|given| given.write_capacity_units > 0.0) {
         return (given.read_capacity_units, given.write_capacity_units);
@@ -281,8 +281,8 @@ impl Table {
         Ok((table, answer.date_ms()))
     }
 
-    /// A page of one of `segments` parts of the table: [`Page`]. Consistent reads cost twice as much; with others, a change that
-    /// the stream has told already could be missing in the page.
+    /// A page of one of `segments` parts of the table: [`Page`]. Consistent reads cost twice as much; with others, a
+    /// change that the stream has already reported could be missing in the page.
     pub async fn scan(
         &self,
         (segment, segments): (u32, u32),

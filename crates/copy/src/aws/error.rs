@@ -1,11 +1,11 @@
-//! What came of a call that did not succeed: may it be repeated, did it happen, and which permission is missing?
+//! The error of a failed call: may it be repeated, did it happen, and which permission is missing?
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Answer, xml};
 
-/// The account or the table is asked too much, or the service is not well. Any other refusal stays one.
+/// Throttling of the account or the table, or a fault of the service. Any other refusal is permanent.
 const PASSING: &[&str] = &[
     "InternalError",
     "InternalServerError",
@@ -25,7 +25,7 @@ const PASSING: &[&str] = &[
     "OperationAborted",
 ];
 
-/// The credentials have ended; there may be new ones.
+/// The credentials have expired; there may be new ones.
 const EXPIRED: &[&str] = &["ExpiredToken", "ExpiredTokenException", "RequestExpired"];
 
 const DENIED: &[&str] = &["AccessDenied", "AccessDeniedException"];
@@ -50,7 +50,7 @@ pub enum CallError {
         code: String,
         message: String,
         status: u16,
-        /// What was there instead of what a condition expected.
+        /// The item that a failed condition found.
         found: Option<Box<Value>>,
     },
     #[error("{action} got no answer: {reason}")]
@@ -157,7 +157,7 @@ impl CallError {
         EXPIRED.contains(&self.code())
     }
 
-    /// AWS does not take the credentials, whatever their permissions are.
+    /// AWS rejects the credentials, whatever their permissions are.
     pub fn is_of_credentials(&self) -> bool {
         UNKNOWN.contains(&self.code()) || self.is_expired()
     }

@@ -42,7 +42,7 @@ mod settings;
 pub(crate) struct Bucket {
     service: Service,
     pub name: String,
-    /// Of every key: empty where the bucket has a host of its own.
+    /// The path prefix of every key: empty where the bucket has a host of its own.
     path: String,
 }
 
@@ -103,7 +103,8 @@ impl Bucket {
         self.service.region()
     }
 
-    /// Up to a thousand keys after this one, in the order of their bytes; and whether there are no more. Never none if there are.
+    /// Up to a thousand keys after this one, in the order of their bytes; and whether there are no more. The page is
+    /// never empty while keys remain.
     pub async fn list(&self, prefix: &str, after: &str) -> Result<(Vec<(String, Object)>, bool), CallError> {
         self.page(prefix, after, "").await
     }

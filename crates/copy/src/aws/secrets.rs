@@ -18,7 +18,7 @@ const PAGES_MAX: usize = 5001;
 const CURRENT: &str = "AWSCURRENT";
 /// The tag of a secret that a copy has created. Its value is a [`mark`].
 const MARK: &str = "mesh:copied-from";
-/// A secret takes no more.
+/// The limit of AWS for one secret.
 const TAGS_MAX: usize = 50;
 /// The longest time for which AWS can restore a deleted secret.
 const RECOVERY_DAYS: u32 = 30;
@@ -38,7 +38,7 @@ pub(crate) struct Secret {
     pub tags: Vec<Value>,
     #[serde(alias = "SecretVersionsToStages", default)]
     pub version_ids_to_stages: BTreeMap<String, Vec<String>>,
-    /// Another service's, as the password that RDS manages: only that can make it.
+    /// Owned by another service, such as a password that RDS manages. Only that service can create it.
     pub owning_service: Option<String>,
     /// Another region's for a replica.
     pub primary_region: Option<String>,

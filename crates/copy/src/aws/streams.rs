@@ -76,7 +76,7 @@ impl Stream {
         Err(CallError::Unreadable { action, reason: "the list of shards has no end".to_owned() })
     }
 
-    /// Good for 15 minutes.
+    /// Valid for 15 minutes.
     pub async fn iterator(&self, shard: &str, position: &Position, since_ms: u64) -> Result<String, CallError> {
         #[derive(Deserialize)]
         struct Given {

@@ -25,7 +25,7 @@ impl Element {
     }
 }
 
-/// The root. None: it is no whole document.
+/// The root. `None` if the document is incomplete.
 pub(crate) fn parse(body: &[u8]) -> Option<Element> {
     let mut reader = Reader::from_str(std::str::from_utf8(body).ok()?);
     let mut open: Vec<Element> = Vec::new();

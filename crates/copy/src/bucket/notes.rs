@@ -58,12 +58,12 @@ impl Reader {
 }
 
 impl Writer {
-    /// Is there a list of so many bytes to go on with? A run that was killed may have finished it already.
+    /// Whether a list of this length exists and can be continued. A run that was killed may have finished it already.
     pub fn is_begun(dir: &Path, bytes: u64) -> bool {
         std::fs::metadata(dir.join(NEXT)).is_ok_and(|file| file.len() >= bytes)
     }
 
-    /// Goes on after so many bytes: what follows them was written by a run that was killed.
+    /// Continues the list at this length. Anything after it was written by a run that was killed.
     pub fn open(dir: &Path, bytes: u64) -> Result<Self, CopyError> {
         let path = dir.join(NEXT);
         let open = || {

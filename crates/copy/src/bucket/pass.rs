@@ -41,7 +41,7 @@ struct Done {
 }
 
 impl Run<'_> {
-    /// From the beginning, or from where a killed run had come to.
+    /// From the beginning, or from where a killed run stopped.
     pub(super) async fn pass(&self) -> Result<Under, CopyError> {
         let dir = &self.home.dir;
         self.state().first_ms.get_or_insert(self.clock.latest_ms());
@@ -130,7 +130,7 @@ impl Run<'_> {
         Ok(under)
     }
 
-    /// The next keys that are any of the copy's business.
+    /// The next keys that the copy has to handle.
     async fn chunk(
         &self,
         lists: &mut Lists,

@@ -1,4 +1,5 @@
-//! Do two buckets hold the same objects? Both are listed side by side; where ETags cannot tell, checksums or the copy's own notes do.
+//! Do two buckets hold the same objects? Both are listed side by side; where ETags are inconclusive, checksums or the
+//! copy's own notes decide.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
@@ -34,7 +35,8 @@ pub struct Comparison {
     pub differing: u64,
     /// The first hundred of them.
     pub objects: Vec<Left>,
-    /// Equal in size, and nothing tells whether in content: encrypted or copied in parts, without a checksum, and not by this copy.
+    /// Equal in size, but the content cannot be compared: encrypted or copied in parts, without a checksum, and not by
+    /// this copy.
     pub unproven: u64,
 }
 

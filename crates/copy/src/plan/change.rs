@@ -32,8 +32,8 @@ pub enum Next {
     Done,
     /// The target is older: write [`Change::after`], provided that it still holds this.
     Write { over: Image },
-    /// The target holds something that these records do not know. The scan or an earlier run has brought a newer state, and a later
-    /// record will tell; or somebody else writes there.
+    /// The target holds something that these records do not know. The scan or an earlier run has brought a newer state,
+    /// and a later record will explain it; or somebody else writes there.
     Unknown,
 }
 

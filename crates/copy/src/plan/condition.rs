@@ -1,4 +1,4 @@
-//! "Write only if the target still holds this", in DynamoDB's words.
+//! "Write only if the target still holds this", as a DynamoDB condition.
 
 use serde_json::{Map, Value, json};
 
@@ -21,7 +21,7 @@ pub enum Expected<'a> {
     NothingOr(&'a Value),
 }
 
-/// `key` is the name of the partition key: an item without it is no item.
+/// `key` is the name of the partition key: an item without it does not exist.
 pub fn condition(key: &str, expected: Expected<'_>) -> Condition {
     let (item, or_nothing) = match expected {
         Expected::Nothing => (None, true),

@@ -1,4 +1,4 @@
-//! Items of which the target holds something that the stream has not explained yet.
+//! Items whose state in the target is not yet explained by the stream.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
-/// DynamoDB allows 32 levels; what is deeper was not sent by it.
+/// DynamoDB allows 32 levels; a deeper item cannot come from DynamoDB.
 const DEPTH_MAX: usize = 40;
 
 pub type Digest = [u8; 16];
@@ -42,7 +42,7 @@ fn write_attributes(out: &mut Vec<u8>, attributes: &Map<String, Value>, depth: u
     }
 }
 
-/// `{"S": "text"}` and its kin.
+/// `{"S": "text"}` and the other attribute types.
 fn write_value(out: &mut Vec<u8>, value: &Value, depth: usize) {
     let Some(depth) = depth.checked_sub(1) else { return };
     let Value::Object(tagged) = value else { return write_text(out, &value.to_string()) };

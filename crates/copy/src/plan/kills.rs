@@ -1,5 +1,5 @@
-//! The copy of a bucket in small. It is killed between any two of its deeds, again and again, while the source changes. In the end
-//! the target is as the source, and no object of the copy's own was taken for somebody else's.
+//! A small model of a bucket copy. It is killed between any two of its actions, again and again, while the source
+//! changes. In the end the target is as the source, and no object of the copy's own was taken for somebody else's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ struct Site {
     seed: u64,
     rng: StdRng,
     now_ms: u64,
-    /// How likely a kill is before each deed. Without kills, nobody writes to the source either.
+    /// How likely a kill is before each action. Without kills, nobody writes to the source either.
     kills: f64,
     source: BTreeMap<String, Object>,
     target: BTreeMap<String, Object>,
@@ -153,7 +153,7 @@ fn a_copy_that_is_killed_again_and_again_ends_with_the_target_as_the_source() {
             while site.pass().is_some() {}
         }
         site.kills = 0.0;
-        // The one that was under way goes on from its middle.
+        // The interrupted pass resumes where it stopped.
         site.pass();
         while site.pass() != Some(true) {}
         let wanted = site.source.iter().map(|(key, object)| (key, &object.etag));

@@ -40,8 +40,8 @@ pub enum Held {
     Object(String),
 }
 
-/// What is noted of a key before its deed is carried out. If the run is killed then, it tells which object in the target is the
-/// copy's own.
+/// What is noted of a key before its action is carried out. If the run is killed then, the note shows which object in
+/// the target is the copy's own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begun {
     /// The ETag of what the target held.
@@ -52,7 +52,7 @@ pub struct Begun {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deed {
-    /// The target has what it should have, or the key is none of the copy's business.
+    /// The target has what it should have, or the copy does not handle this key.
     Leave,
     /// The target has the same object already: it is noted as copied.
     Adopt(Copied),
@@ -97,7 +97,7 @@ impl Held {
 }
 
 impl Known {
-    /// None: the deed changes neither the target nor what the list says of the key.
+    /// None: the action changes neither the target nor what the list says of the key.
     pub fn begun(&self, deed: &Deed) -> Option<Begun> {
         let held = |etag: &String| Begun { held: Some(etag.clone()), size: None };
         let size = self.source.as_ref().map(|source| source.size);
@@ -143,8 +143,8 @@ impl Known {
     }
 }
 
-/// Equal ETags are equal contents. Different ones say nothing: those of encrypted objects and of objects in parts are no hash
-/// of the content.
+/// Equal ETags are equal contents. Different ones say nothing: those of encrypted objects and of objects in parts are
+/// not a hash of the content.
 pub fn is_same(one: &Object, other: &Object) -> bool {
     one.etag == other.etag && one.size == other.size
 }

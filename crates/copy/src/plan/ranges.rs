@@ -34,7 +34,7 @@ impl Range {
         Self(u16::from_be_bytes([first, second]) >> 4)
     }
 
-    /// As it is shown: three digits of 16.
+    /// As it is shown: three hex digits.
     pub fn name(self) -> String {
         format!("{:03x}", self.0)
     }

@@ -1,7 +1,7 @@
 //! How far the table's stream has been read.
 //!
-//! The records of an item lie in one shard at a time, in their order. A shard ends after some hours, and its children go on:
-//! they are read once it has been read to its end. So each item's records are applied in their order.
+//! The records of an item lie in one shard at a time, in their order. A shard ends after some hours, and its children
+//! take over: they are read once it has been read to its end. So each item's records are applied in their order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 /// DynamoDB keeps records for 24 hours. What was not read within this time may be gone.
 pub const KEPT_MS: u64 = 24 * 3600 * 1000 - 600_000;
-/// An empty answer is no proof that a shard has nothing: "it might take multiple calls to get to a portion of the shard
-/// that contains stream records" (GetRecords). So many in a row are taken for one.
+/// An empty answer does not prove that a shard has no records: "it might take multiple calls to get to a portion of the
+/// shard that contains stream records" (GetRecords). This many empty answers in a row count as proof.
 const EMPTY_MIN: usize = 4;
 /// A record appears this long after its write, at most. AWS says "near real time".
 const LATE_MS: u64 = 2000;
@@ -40,7 +40,7 @@ struct Shard {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shards {
     known: BTreeMap<String, Shard>,
-    /// Shards are listed anew after each start.
+    /// Shards are listed again after each start.
     #[serde(skip)]
     is_listed: bool,
 }
@@ -117,8 +117,8 @@ impl Shards {
         }
     }
 
-    /// Everything that was written before this time is in the target. None: it cannot be told yet. A shard whose parent is still
-    /// read has only later records than that.
+    /// Everything that was written before this time is in the target. None: it is not known yet. A shard whose parent
+    /// is still read has only later records than that.
     pub fn through_ms(&self) -> Option<u64> {
         self.due().map(|(_, shard)| shard.through_ms).min().filter(|_| !self.needs_listing())
     }

@@ -26,7 +26,7 @@ const WRITERS: usize = 16;
 const LIST_EVERY: Duration = Duration::from_secs(10);
 /// Between two rounds that found nothing. A shard answers five times a second.
 const IDLE: Duration = Duration::from_millis(500);
-/// An item that is never as the last answer said is written by somebody else without pause.
+/// If an item never matches the last answer, somebody else is writing it continuously.
 const ATTEMPTS_MAX: usize = 8;
 /// What a read unit pays for, consistently read.
 const READ_UNIT_BYTES: u64 = 4096;
@@ -39,7 +39,7 @@ const NAMED_MAX: usize = 5;
 type Iterators = BTreeMap<String, String>;
 
 impl Run<'_> {
-    /// Ends when the target has everything that was written before the scan ended, unless it is to go on.
+    /// Ends when the target has everything that was written before the scan ended, unless it is to follow the source.
     pub(super) async fn follow(&self) -> Result<(), CopyError> {
         let Some(stream) = &self.stream else { return Ok(()) };
         let (mut iterators, mut listed) = (Iterators::new(), Instant::now());
@@ -178,7 +178,8 @@ impl Run<'_> {
         Err(self.foreign(&[key]))
     }
 
-    /// The same where records have keys only: the item as it is now. Nothing tells then what the target should hold.
+    /// The same where records have keys only: the item as it is now. The expected state of the target is unknown in
+    /// that case.
     async fn refresh(&self, key: &Value) -> Result<(), CopyError> {
         let claimed = Units::of_table(number(self.item_bytes.div_ceil(READ_UNIT_BYTES)));
         self.reads.claim(&claimed, Urgency::Change).await;

@@ -1,4 +1,5 @@
-//! Items on their way into the target. An insert never replaces an item: whatever is there is newer, or somebody else's.
+//! Items on their way into the target. An insert never replaces an item: an existing item is newer, or was written by
+//! somebody else.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
@@ -60,7 +61,7 @@ impl Run<'_> {
                 self.target.insert(&inserts).await
             };
             let inserted = match answered {
-                // A statement that DynamoDB does not read, whatever it is about it.
+                // DynamoDB cannot parse a statement, for whatever reason.
                 Err(error) if error.is("ValidationException") => {
                     for (item, _) in &open {
                         copied += self.insert_alone(item).await?;
@@ -108,7 +109,7 @@ impl Run<'_> {
     }
 }
 
-/// Units that a write of so many bytes costs. JSON is somewhat longer than what DynamoDB counts.
+/// The capacity units that a write of this size costs. JSON is somewhat longer than what DynamoDB counts.
 pub(super) fn cost(bytes: usize) -> f64 {
     number(u64::try_from(bytes.div_ceil(UNIT_BYTES).max(1)).unwrap_or(u64::MAX))
 }

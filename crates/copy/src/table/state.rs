@@ -1,4 +1,4 @@
-//! What a copy notes of itself.
+//! The saved state of a copy.
 
 use mesh_core::ids::RegionId;
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ pub(super) struct State {
     /// Keys of items that somebody else wrote in the target.
     #[serde(default)]
     pub foreign: Vec<Value>,
-    /// It has not ended in order: requests may still be on their way.
+    /// The last run did not end cleanly, so its requests may still be in flight.
     pub is_running: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Are two tables equal? Counts and checksums of ranges of keys tell, and then the items of those ranges that differ.
+//! Are two tables equal? Compares counts and checksums of key ranges, and then the items of the ranges that differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -184,7 +184,7 @@ impl Side {
     }
 }
 
-/// Looks at each of them again: what is written during the comparison differs for a moment.
+/// Checks each item again, because an item that is written during the comparison differs for a moment.
 async fn still_differing(source: &Side, target: &Side, keys: Vec<Value>) -> Result<Vec<Item>, CopyError> {
     let mut open: Vec<Item> = keys.into_iter().map(|key| Item { key, in_source: false, in_target: false }).collect();
     for look in 0..LOOKS {

@@ -44,7 +44,7 @@ const AT_HAND: [&str; 30] = [
     "vim",
     "yarn",
 ];
-/// So begin the commands that change nothing.
+/// Prefixes of commands that change nothing.
 const READS: [&str; 17] = [
     "batch-get",
     "decode",
@@ -64,7 +64,7 @@ const READS: [&str; 17] = [
     "tail",
     "wait",
 ];
-/// So begin the commands that set something to a value: given twice, they do the same.
+/// Prefixes of idempotent commands, which set something to a value.
 const SETS: [&str; 19] = [
     "associate",
     "attach",
@@ -86,7 +86,7 @@ const SETS: [&str; 19] = [
     "untag",
     "update",
 ];
-/// They do more each time.
+/// Commands that are not idempotent.
 const ADDS: [&str; 5] = ["put-events", "put-record", "put-records", "update-item", "put-metric-data"];
 
 /// Options of `kubectl` that can stand before what is to be done, and take a value.
@@ -115,9 +115,9 @@ pub enum Act {
 /// How it is known that a change is done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Given again it does the same.
+    /// The command is idempotent.
     Again,
-    /// This command ends with 0 once it is done.
+    /// This command exits with 0 once it is done.
     Command(Vec<Value>),
     Unknown,
 }
@@ -232,13 +232,13 @@ fn of_aws(step: &Step, aws: &Aws) -> Act {
     }
 }
 
-/// How many of the two places of a copy are no buckets.
+/// How many of the two places of a copy are not buckets.
 fn local_places(step: &Step) -> usize {
     let places = step.call.words.iter().skip(3).take_while(|word| !word.raw().starts_with("--"));
     places.filter(|word| !word.raw().starts_with("s3://")).count()
 }
 
-/// Does the request say of itself that it is a test? Invoices can be the latest.
+/// Whether the request is marked as a test. A word that only contains "test", such as "latest", does not count.
 fn is_test(step: &Step) -> bool {
     let mut words = step.call.words.iter().flat_map(|word| word.raw().split(|letter: char| !letter.is_alphanumeric()));
     words.any(|word| word.eq_ignore_ascii_case("test"))
@@ -283,7 +283,7 @@ fn of_terraform(step: &Step) -> Act {
             Act::Look
         }
         ["init" | "get" | "refresh", ..] => Act::Change(Proof::Again),
-        // What is there already is left as it is.
+        // Existing resources are left unchanged.
         ["apply" | "destroy", ..] => Act::Change(Proof::Again),
         _ => Act::Hand("it changes Terraform's own records"),
     }

@@ -1,4 +1,4 @@
-//! Which parts of a document are carried out in one go, and which only tell something.
+//! Which parts of a document are carried out in one go, and which are only informative.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ const TELLING: [&str; 32] = [
 /// Read only when something went wrong.
 const TROUBLE: [&str; 6] = ["troubleshoot", "common error", "common issue", "known issue", "faq", "appendix"];
 const BACK: [&str; 7] = ["rollback", "roll back", "failback", "fail back", "revert", "move back", "way back"];
-/// Chapters with such a title stand each for themselves, if there are several.
+/// If several chapters have such a title, each is a separate procedure.
 const OWN: &str = "procedure";
 
 /// Where a line belongs.
@@ -96,7 +96,7 @@ impl<'a> Chapters<'a> {
         }
     }
 
-    /// Does the text there only tell something? What has a box to tick is to be done all the same.
+    /// Whether the text there is only informative. An item with a checkbox still has to be done.
     pub fn is_telling(&self, line: usize) -> bool {
         let above = self.prose.above(line);
         let titles = above.iter().filter(|heading| heading.level > 1).map(|heading| heading.text.to_lowercase());

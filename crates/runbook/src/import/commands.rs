@@ -13,7 +13,7 @@ use crate::finding::Rule;
 use crate::runbook::Step;
 use crate::session::{Gap, Piece, Value};
 
-/// So a step is called whose work a person does, until its section gives it a name.
+/// The name of a manual step, until its section gives it a name.
 pub const BY_HAND: &str = "by-hand";
 /// The step that makes sure that the agents use the account that the document means.
 pub const ACCOUNT: &str = "aws-account";
@@ -30,7 +30,7 @@ const NAME_MAX: usize = 28;
 /// They show or pick from what a command prints, for a person who reads it.
 const VIEWERS: [&str; 14] =
     ["awk", "column", "cut", "egrep", "grep", "head", "jq", "less", "more", "sort", "tail", "tee", "tr", "wc"];
-/// Behind `[ … ] ||` the `exit` is one of so many commands.
+/// After `[ … ] ||`, the `exit` must be among this many commands.
 const GROUP_MAX: usize = 4;
 /// More of a line is not needed to recognize it.
 const LINE_MAX: usize = 120;
@@ -237,7 +237,7 @@ impl<'a> Commands<'a> {
             let text = text.trim_start_matches(['#', ' ']).to_lowercase();
             text.starts_with("option ") || text.starts_with("alternative")
         })?;
-        // One that only tells something ends the choice.
+        // A purely informative comment ends the choice.
         let mut paragraph = (label.0 + 1..=step.call.line).map(text).take_while(|text| !text.is_empty());
         if !paragraph.any(|text| !text.starts_with('#')) {
             return None;
@@ -439,7 +439,7 @@ impl<'a> Commands<'a> {
         Some(made)
     }
 
-    /// A command that may run only once hands nothing on: another one has to print the same.
+    /// A command that may run only once cannot pass its output on: another command has to print the same value.
     fn printed(&self, step: &Step, name: String) -> Made {
         let words = vec![spell::blank(&format!("command that prints {name}"))];
         let run = Run { words, is_repeatable: true, save: Some(name), ..Run::default() };
@@ -601,7 +601,7 @@ fn is_test(step: &Step) -> bool {
     matches!(step.program(), "[" | "[[" | "((" | "test") && step.call.place.decides
 }
 
-/// Does the script end if this look succeeds, as with `if aws …; then exit 1; fi`? A step holds the run if it fails.
+/// Does the script end if this check succeeds, as with `if aws …; then exit 1; fi`? A step holds the run if it fails.
 fn has_to_fail(source: &Source<'_>, step: &Step) -> bool {
     let line = first_line(source, step);
     let ends_it = || match ending(source, step) {

@@ -11,7 +11,7 @@ use crate::session::Value;
 
 /// The command line's options that only mean something to a person's shell.
 const PERSONAL: [&str; 2] = ["--profile", "--no-cli-pager"];
-/// A step that is made anew does not have them.
+/// A step that is rebuilt does not have them.
 const SOLVED: [Rule; 8] = [
     Rule::BrokenLine,
     Rule::ChangeNotAwaited,
@@ -26,7 +26,7 @@ const SOLVED: [Rule; 8] = [
 pub struct Corrected {
     pub words: Vec<Value>,
     pub proof: Option<Proof>,
-    /// What is right now.
+    /// The corrections that were made.
     pub rules: Vec<Rule>,
     pub notes: Vec<String>,
 }

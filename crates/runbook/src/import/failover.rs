@@ -9,7 +9,7 @@ use super::{Import, Run, Said, Source, Step as Made, Work, inventory, records, s
 use crate::runbook::Step;
 use crate::session::Value;
 
-/// Titles with one of these tell of a move to a region that stands by.
+/// Titles with one of these words describe a move to a standby region.
 const TITLES: [&str; 5] = ["failover", "fail over", "disaster recovery", "switchover", "evacuat"];
 
 /// What the plan does in place of a command.
@@ -57,7 +57,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
     let (mut left, mut replaced) = (Left::default(), Left::default());
     let (mut taken, mut after) = (Taken::default(), "look");
     let mut printed: Vec<String> = Vec::new();
-    // What has to be so before the commands behind it, each with the reason to leave it out if there are none.
+    // Preconditions of later commands, each with the reason to omit it if no command follows.
     let mut tests: Vec<(Made, &str)> = Vec::new();
     let way_there: Vec<usize> = there(source).map(|step| step.number).collect();
     for step in source.runbook.steps.iter() {
@@ -91,7 +91,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
                         );
                         continue;
                     };
-                    // The steps of a failover hand nothing on.
+                    // The steps of a failover cannot pass outputs on.
                     if let Some(name) = &run.save {
                         left.extend(Some((format!("it finds {name}, which a step of a failover has to know"), line)));
                         printed.push(name.clone());
@@ -123,7 +123,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
         .iter()
         .find(|phrase| phrase.text.to_lowercase().starts_with("notify"))
         .map(|phrase| phrase.line);
-    // Some of them are steps of the plan. Which, only a person can say.
+    // Some of them are steps of the plan. Only a person can decide which.
     let tasks = source.prose.phrases.iter().filter(|phrase| phrase.kind == Kind::Task);
     for task in tasks.filter(|task| Some(task.line) != import.told) {
         left.extend(Some((format!("for a person to check: {}", task.text), task.line)));

@@ -9,7 +9,7 @@ use crate::session::Value;
 
 /// A step's name has no more letters.
 const LENGTH_MAX: usize = 32;
-/// What tells the environments, the regions and the copies of a service apart.
+/// Words that distinguish the environments, regions and copies of a service.
 const ENVIRONMENTS: &[&str] = &[
     "af",
     "ap",
@@ -60,7 +60,7 @@ const CHOSEN: [&str; 11] = [
     "stack-name",
     "table-name",
 ];
-/// So begin the titles of parts that are carried out one after the other.
+/// Prefixes of the titles of parts that are carried out one after the other.
 const LABELS: [&str; 6] = ["issue", "option", "part", "phase", "stage", "step"];
 /// Words that a name can do without.
 const FILLING: [&str; 22] = [
@@ -119,7 +119,7 @@ pub fn labelled(text: &str) -> (Option<&str>, &str) {
     if rest.is_empty() { (None, text) } else { (label, rest) }
 }
 
-/// A name out of a sentence: its first telling words.
+/// A name out of a sentence: its first significant words.
 pub fn of_text(text: &str) -> String {
     let text = without_asides(labelled(text).1);
     let first = text.split(';').next().unwrap_or(&text);
@@ -193,7 +193,7 @@ pub fn objectives(prose: &Prose) -> (Option<Said>, Option<Said>) {
     (find(&["rto", "downtime"]), find(&["rpo"]))
 }
 
-/// Where a word begins. `rpo` is no word of `purpose`.
+/// Where a word begins. `rpo` does not match in `purpose`.
 fn word_at(text: &str, word: &str) -> Option<usize> {
     let is_whole = |at: &usize| {
         let (before, rest) = text.split_at_checked(*at).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Runbooks that are no failover: each procedure with its steps, its times to wait, and what a person says.
+//! Runbooks that do not describe a failover: each procedure with its steps, its times to wait, and what a person says.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ use super::{Import, Procedure, Run, Said, Source, Step, Work, failover, shares, 
 use crate::document::Block;
 use crate::runbook::Step as Call;
 
-/// A person reads no longer text before saying yes; a manifest takes 1024 bytes.
+/// The longest text that a person will read before approving; a manifest takes 1024 bytes.
 pub const APPROVAL_MAX: usize = 700;
 const HOUR: u64 = 3600;
-/// A manifest has no procedures with more than 64 steps. One of them can be the look at the account.
+/// A procedure has at most 64 steps. One of them can be the account check.
 const STEPS_MAX: usize = 63;
-/// A manifest has no more procedures.
+/// The maximum number of procedures in a manifest.
 const PROCEDURES_MAX: usize = 16;
 
 /// What stands in the document: words or a command.
@@ -263,7 +263,7 @@ impl Draft {
 
     /// Adds a step, or lets the last one do its work, too.
     fn push(&mut self, step: Step) {
-        // Between two commands that become one, nothing has to be looked at again.
+        // Between two commands that become one, nothing has to be checked again.
         if let [.., before, changed, look] = self.steps.as_mut_slice()
             && matches!(&look.work, Work::Run(run) if run.words.is_empty())
             && matches!(step.work, Work::Run(_))
@@ -350,7 +350,7 @@ fn in_parts(steps: Vec<Step>) -> Vec<Vec<Step>> {
         }
     }
     parts.retain(|part| !part.is_empty());
-    // A person starts each part alone, so each one looks at the account.
+    // A person starts each part alone, so each one checks the account.
     let mut account: Option<Step> = None;
     for part in &mut parts {
         let last = part.iter().rfind(|step| step.name == ACCOUNT).cloned();

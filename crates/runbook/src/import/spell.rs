@@ -90,7 +90,7 @@ fn on_one_line(text: &str) -> String {
     let last = text.split('\n').count() - 1;
     let mut joined = String::new();
     for (number, line) in text.split('\n').enumerate() {
-        // At its ends the text may go on within quotation marks.
+        // At its ends the text may continue within quotation marks.
         let line = if number == 0 { line } else { line.trim_start() };
         let line = if number == last { line } else { line.trim_end() };
         let is_tight =

@@ -23,7 +23,7 @@ pub struct Command {
     pub words: Vec<Value>,
     /// What changes the resources of a workspace: the command that shows which one it is, and its name.
     pub workspace: Option<(Vec<Value>, String)>,
-    /// It applies what a person has looked at as a plan: the command that shows it.
+    /// It applies a plan that a person has reviewed: the command that shows it.
     pub plan: Option<Vec<Value>>,
 }
 
@@ -78,7 +78,7 @@ impl Terraform {
         all.extend(subcommand);
         all.extend(asks.then(|| text("-input=false")));
         all.extend(changes.then(|| text("-auto-approve")));
-        // A step that only looks can be ended early, and would leave the state locked.
+        // A read-only step can be ended early, and would leave the state locked.
         all.extend((verb == "plan").then(|| text("-lock=false")));
         let plan = is_planned.then(|| {
             let mut plan = self.variables(&program);

@@ -1,4 +1,4 @@
-//! Figures that a document tells a person to look at: the mesh can look at them all the time.
+//! Figures that a document asks a person to check. The mesh can watch them continuously.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::finding::Rule;
 use crate::runbook::Step;
 use crate::session::Value;
 
-/// Of what a rate of errors is a part, by the name of the error's metric.
+/// The denominator of an error rate, by the name of the error's metric.
 const REQUESTS: [(&str, &str); 5] = [
     ("Errors", "Invocations"),
     ("5XXError", "Count"),
@@ -140,7 +140,7 @@ fn metric(step: &Step, aws: &Aws, limit: &dyn Fn(Figure) -> Option<Limit>) -> Op
         if divided_by.is_some() { Some(Figure::ErrorRate) } else { is_time(metric).then_some(Figure::Latency) };
     let statistics = aws.options.get("statistics").into_iter().flatten().next_back().map(Value::shown);
     let statistics = statistics.and_then(|all| all.split(',').next_back().map(str::to_owned));
-    // How much there is of it tells of no trouble: the document names no limit for it.
+    // Its value does not indicate a problem: the document names no limit for it.
     let mut above = figure.and_then(limit);
     if let Some(limit) = above.as_mut().filter(|_| metric.contains("ResponseTime")) {
         // A load balancer counts in seconds.

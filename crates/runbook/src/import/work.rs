@@ -4,7 +4,7 @@ use super::chapters::Chapters;
 use super::names::labelled;
 use super::prose::{Kind, Phrase, Prose};
 
-/// So begins what is to be done.
+/// Verbs that begin an instruction.
 const VERBS: &[&str] = &[
     "add",
     "adjust",

@@ -3,7 +3,7 @@
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
 
-/// After so long RDS shows that it has begun with a change.
+/// After this time RDS shows that it has begun with a change.
 const BEGUN_SECONDS: u64 = 60;
 /// The status of an instance stays `available` for some time after these.
 const SLOW_TO_BEGIN: [&str; 2] = ["modify-db-instance", "promote-read-replica"];
@@ -55,7 +55,7 @@ pub fn replica_sources(runbook: &Runbook<'_>) -> Vec<Finding> {
 fn replica_source(step: &Step) -> Option<Finding> {
     let aws = step.aws.as_ref()?;
     let (here, there) = (step.region()?, aws.text("source-region")?);
-    // What somebody calls so is the region that was meant, though there is no such option.
+    // The option does not exist, but its value shows which region was meant.
     let meant = aws.text("destination-region").filter(|meant| *meant != here);
     if here == there {
         let problem = format!("the command goes to {here}, where the source is");

@@ -1,4 +1,4 @@
-//! Steps that are right each and wrong in their order.
+//! Steps that are correct on their own, but in the wrong order.
 
 use mesh_core::facts::elb;
 

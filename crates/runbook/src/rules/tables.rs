@@ -1,4 +1,4 @@
-//! Data: counts and lags that do not say what is read from them, and secrets that are left lying about.
+//! Data: counts and lags that are misinterpreted, and secrets that are left on disk.
 
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};

@@ -107,7 +107,7 @@ fn why_refused(change: &Change) -> Option<(String, &'static str)> {
     Some((format!("of type {} has the value `{wrong}`", change.kind), instead))
 }
 
-/// A batch in JSON that is none. Where something is filled in later, nothing can be said.
+/// A batch that is not valid JSON. Where something is filled in later, nothing can be said.
 fn no_json(step: &Step) -> Option<Finding> {
     let aws = step.aws.as_ref()?;
     let given = aws.option("change-batch").filter(|_| step.is("route53", "change-resource-record-sets"))?.content()?;
@@ -183,7 +183,7 @@ pub fn late_ttls(runbook: &Runbook<'_>) -> Vec<Finding> {
     findings
 }
 
-/// Do no words between the two say that time passes?
+/// Whether the text between the two mentions no wait.
 fn is_soon(runbook: &Runbook<'_>, step: &Step, after: &Step) -> bool {
     let between = runbook.document.lines.get(step.call.last_line..after.call.line).unwrap_or_default();
     let waits = ["hour", "day", "week", "minutes", "later", "wait"];

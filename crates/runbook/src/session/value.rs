@@ -37,7 +37,7 @@ pub enum Gap {
     Shell,
 }
 
-/// A part of a text, as a person who writes it anew sees it.
+/// A part of a text, in the form needed to rewrite it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
     Text(&'a str),

@@ -6,7 +6,7 @@ use super::{Call, Gap, Piece, Place, Session, Setting, Value};
 use crate::document::Block;
 use crate::shell::{self, Command, Compound, Node, Part, Redirect, RedirectKind, Role, Script, Unread, Word};
 
-/// No runbook has more commands; functions that call each other can make any number.
+/// The limit on commands. No real runbook has more, but recursive functions can produce any number.
 const STEPS_MAX: usize = 5_000;
 const DEPTH_MAX: usize = 8;
 /// They run the command that stands behind them.
@@ -84,7 +84,7 @@ impl Walk {
         self.script(script, &spot, Place::default());
     }
 
-    /// Functions that were never called are looked at, too.
+    /// Functions that were never called are checked, too.
     pub fn end(mut self) -> Session {
         self.stops_at_errors = false;
         for function in std::mem::take(&mut self.functions).into_values().filter(|function| !function.is_called) {

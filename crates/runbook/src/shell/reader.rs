@@ -16,7 +16,7 @@ pub(super) struct Reader<'a> {
     pub(super) text: &'a str,
     pub(super) at: usize,
     depth: usize,
-    /// After the line that ends here, the script goes on there: a here-document stands between.
+    /// After the line that ends here, the script continues there, after a here-document.
     here: Option<(usize, usize)>,
     broken_at: Option<usize>,
 }
@@ -59,7 +59,7 @@ impl<'a> Reader<'a> {
         Unread { at: self.at, why }
     }
 
-    /// At a backslash: does the line go on? Also if blanks follow, which a person does not see and the shell does.
+    /// At a backslash: is the line continued? Also if blanks follow, which a person does not see and the shell does.
     pub(super) fn ends_line(&self) -> bool {
         let after = self.rest().get(1..).unwrap_or_default();
         let bare = after.trim_start_matches([' ', '\t']);
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
         while self.bump().is_some_and(|letter| letter != '\n') {}
     }
 
-    /// Goes past blanks, lines that go on, and a comment.
+    /// Goes past blanks, line continuations, and a comment.
     fn blanks(&mut self) {
         loop {
             match self.peek() {

@@ -1,4 +1,4 @@
-//! Letters and words: quotes, substitutions, lines that go on.
+//! Letters and words: quotes, substitutions, line continuations.
 
 use super::reader::Reader;
 use super::{Part, Unread, Word};

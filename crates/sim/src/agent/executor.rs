@@ -19,7 +19,7 @@ use crate::setting::is_light;
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};
 
-/// A call without an answer for so long is unknown.
+/// The outcome of a call is unknown after this long without an answer.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 const OBSERVE_DEADLINE: Micros = 5 * SECOND;
 /// A provider that refuses says so.
@@ -27,7 +27,7 @@ const ERROR_AFTER: Micros = 50 * MILLI;
 const REPORT_AGAIN: Duration = Duration::from_secs(5);
 /// A statement names the time of the server's clock after which it does nothing.
 const STATEMENT_LIFETIME: Micros = 2 * SECOND;
-/// A signed request is carried out for so long.
+/// How long a signed request stays valid.
 const SIGNATURE_LIFETIME: Micros = 300 * SECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

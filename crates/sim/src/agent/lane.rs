@@ -1,8 +1,8 @@
 //! Probes: a lane for each thing that an agent asks again and again.
 //!
-//! A lane *rests* while nothing can come of it: its way and what it asks are untouched by any fault, its process runs, and
-//! it passes. Its answers are not played then but reckoned, with the same draws, when somebody looks or before anything
-//! changes. `tests/all/resting.rs` plays seeds with and without.
+//! A lane *rests* while nothing can come of it: its way and what it asks are untouched by any fault, its process runs,
+//! and it passes. Its answers are then not simulated but computed, with the same draws, when they are read or before
+//! anything changes. `tests/all/resting.rs` plays seeds with and without.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl Lane {
         self.lags.push_back(Lag { signal, seen: Seen::measured(stamp, at) });
     }
 
-    /// When it asks again, as `agent/src/prober/schedule.rs` has it: a turn's moment is drawn anew each time.
+    /// When it asks again, as `agent/src/prober/schedule.rs` has it: a turn's moment is drawn again each time.
     fn next_turn(&mut self, now: Micros, took: Micros, interval: Micros, in_step: bool) -> Micros {
         let turn = (now - self.anchor.min(now)) / interval + 1;
         let spread = if in_step { interval / 10 } else { (self.offset + interval / 2).min(interval / 10 * 9) };
@@ -245,7 +245,7 @@ impl World {
         if isolated {
             self.wake_lanes_of(agent);
         }
-        // A user's figures want what `agent/src/prober/board.rs` has: each failure is told at once.
+        // A user's figures want what `agent/src/prober/board.rs` has: each failure is reported at once.
         let of = &self.agents[agent].subjects[subject];
         let at_once = self.set.given.is_some() && of.fails();
         if at_once || was != std::mem::discriminant(&of.signal.reading) {
@@ -315,7 +315,7 @@ impl World {
         of.number = it.published;
     }
 
-    /// Something has changed: whoever may not rest any more is played.
+    /// Something has changed: lanes that can no longer rest are simulated again.
     pub fn wake_lanes(&mut self) {
         (0..self.agents.len()).for_each(|agent| self.wake_lanes_of(agent));
     }
@@ -350,7 +350,7 @@ impl World {
         }
     }
 
-    /// What was not told yet in this session.
+    /// What was not reported yet in this session.
     pub fn news_of_lanes(&mut self, agent: usize) -> Option<Vec<Told>> {
         self.reckon_lanes(agent);
         let stamp = self.stamp(agent);

@@ -2,8 +2,8 @@
 //!
 //! An agent whose lanes all rest, whose way to a calm leader is untouched, and whose last turns changed nothing, is not
 //! played until something happens that could look at it or change it. Then its last turns are played after all, each at
-//! its own time and with its own draws, before what happens goes on: what they leave behind is what all of them would
-//! have left, as each overwrites the one before. Only measured lags add up; those are reckoned.
+//! its own time and with its own draws, before what happens continues: what they leave behind is what all of them would
+//! have left, as each overwrites the one before. Only measured lags add up; those are computed.
 
 use mesh_core::detect::held::LAGS_MAX;
 use mesh_core::lease::Standing;
@@ -22,7 +22,7 @@ const PLAYED_AGAIN: u64 = 2;
 /// Since its last turn that was played.
 pub struct Rest {
     next: Micros,
-    /// The first turn of which the leader was not told yet.
+    /// The first turn that was not yet reported to the leader.
     untold: Micros,
     /// The right to write that each turn renews.
     standing: Option<Standing>,
@@ -89,7 +89,7 @@ impl World {
 
     fn leader_is_calm(&self, node: usize) -> bool {
         let it = &self.nodes[node];
-        // Whoever else is down or cut off stays so until a fault ends, which wakes everybody.
+        // Any other process that is down or cut off stays so until a fault ends, which wakes everybody.
         let following = (0..self.nodes.len()).filter(|other| {
             let of = &self.nodes[*other];
             let follows = of.runs() && of.voter && of.role == Role::Follower && of.term == it.term;
@@ -173,7 +173,7 @@ impl World {
         self.resting = 0;
     }
 
-    /// Somebody looks at what the leader was told by now.
+    /// The reports that the leader has received so far are about to be read.
     pub fn tell_by_now(&mut self) {
         for agent in 0..self.agents.len() {
             let Some(Rest { next, untold, .. }) = self.agents[agent].rest else { continue };
@@ -204,7 +204,7 @@ impl World {
         node.office.was_heard(agent, node.clocks.stamp(first).monotonic);
     }
 
-    /// What the turns in between would have told: of lags as far as they are kept, of the rest the last.
+    /// What the skipped turns would have reported: the lags that are kept, and the last value of everything else.
     fn tell_turns(&mut self, agent: usize, next: Micros, first: Micros) {
         let has_lag = self.agents[agent].subjects.iter().any(|lane| lane.is_lag);
         // Between two answers of one lane there are at most an interval and a half.
@@ -249,7 +249,7 @@ impl World {
         Some(lag.into_iter().collect())
     }
 
-    /// When the ping of a turn arrives, and what it tells after that.
+    /// When the ping of a turn arrives, and what the agent reports after that.
     fn ways_of_turn(&mut self, agent: usize, at: Micros) -> (Micros, Micros) {
         let it = &self.agents[agent];
         let Some(conn) = &it.conn else { return (at, at) };

@@ -11,7 +11,7 @@ use crate::{MILLI, SECOND};
 pub enum Strike {
     /// Every coordinator loses its power right after a commit, while disks are slow.
     Power,
-    /// A leader is cut off when it has committed what a person asked for, and has told nobody that it is committed.
+    /// A leader is cut off when it has committed what a person asked for, and has not yet announced the commit.
     Heir,
     /// Of the coordinators only the leader and one other are left, and calls have no answer.
     Few,

@@ -1,4 +1,5 @@
-//! A leader's look at what it was told of the active region, and what becomes due by it. What it sees is judged by the core.
+//! A leader's check of the reports about the active region, and the commands that become due. The core judges the
+//! reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,15 +21,15 @@ use crate::plant::Bug;
 use crate::setting::{AGENTS_PER_REGION, REGIONS_MAX};
 use crate::world::World;
 
-/// Of the judgements that could come to nothing, one in so many is made all the same.
+/// One in this many judgements is made even though it could be skipped.
 const JUDGE_ANYWAY: u64 = 127;
 
-/// What a look at the active region could come to.
+/// The possible results of a check of the active region.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outlook {
     /// A run is under way: nothing.
     Moving,
-    /// A run waits for people, who are told of news.
+    /// A run waits for people, who are notified of changes.
     Held,
     /// Too few see it fail.
     Quiet,
@@ -60,7 +61,7 @@ impl World {
         }
     }
 
-    /// Services at which is looked now.
+    /// The services that are checked now.
     fn looked_at(&self, node: usize) -> impl Iterator<Item = &Service> {
         let fleet = &self.nodes[node].fleet;
         fleet.services.values().filter(|service| decide::next::needs_a_look(fleet, service))
@@ -97,8 +98,8 @@ impl World {
         anyway || self.outlook(node) != Outlook::Quiet
     }
 
-    /// Nothing comes of a judgement while the active region is not down, unless a run waits for an approval. One of many
-    /// is made all the same.
+    /// Nothing comes of a judgement while the active region is not down, unless a run waits for an approval. One in
+    /// many is still made.
     fn judged(
         &mut self,
         node: usize,
@@ -128,7 +129,7 @@ impl World {
             assert!(glance.is_none() || glance == of_active, "a glance sees what a look sees");
             if service == self.names.service {
                 self.judge_verdict(of_active);
-                // When a look is taken that could come to nothing depends on what rests.
+                // The timing of a skippable check depends on which sessions rest.
                 let at = if outlook == Outlook::Quiet { 0 } else { self.now };
                 self.verdicts.note(at);
                 self.verdicts.note(of_active.map_or(0, |(verdict, pattern)| verdict as u64 * 16 + pattern as u64 + 1));
@@ -148,7 +149,7 @@ impl World {
         Some((evidence, judged))
     }
 
-    /// What is known of the active region alone tells mostly that it is not down.
+    /// The reports about the active region alone usually show that it is not down.
     fn glance(
         &self,
         node: usize,
@@ -171,7 +172,7 @@ impl World {
         detect::glance(service, &service.active, &Evidence::new(now, led_since, observers.clone(), sights))
     }
 
-    /// What was told of a region, in the order in which it is looked at.
+    /// The reports about a region, in the order in which they are judged.
     fn held_about<'a>(&'a self, office: &'a Office, region: usize) -> impl Iterator<Item = &'a Check> {
         let agents = self.names.agents_by_name.iter();
         agents.filter_map(move |agent| office.desk[agent * REGIONS_MAX + region].as_ref())

@@ -11,7 +11,7 @@ use crate::audit::Audit;
 use crate::event::Entry;
 use crate::world::World;
 
-/// Of seeds without a planted bug, one in so many verifies a whole chain.
+/// Of seeds without a planted bug, one in this many verifies a whole chain.
 const VERIFIED: u64 = 4;
 
 #[derive(Default)]

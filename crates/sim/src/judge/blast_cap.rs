@@ -1,5 +1,5 @@
-//! BlastCap: a service is in one transition at a time; services that move by themselves are at most four, leave one region,
-//! and none begins before what it depends on has moved.
+//! BlastCap: a service is in one transition at a time; services that move automatically are at most four, leave one
+//! region, and none begins before what it depends on has moved.
 
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use crate::{Micros, SECOND};
 
 /// An attempt takes a round trip at least, and every third is followed by a pause of half a second.
 const SEEKS_MAX: u32 = 20;
-/// Attempts are counted for so long.
+/// The window in which attempts are counted.
 const COUNTED: Micros = 10 * SECOND;
 
 pub struct Cold {
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// Something begins by itself.
+    /// Something begins automatically.
     pub fn judge_cold_start(&mut self) {
         if self.judge.cold.as_ref().is_some_and(|cold| !cold.over) {
             self.violated("ColdStart", "a failover of what was well".to_owned());

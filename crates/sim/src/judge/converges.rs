@@ -9,7 +9,7 @@ use crate::world::World;
 
 /// What waited for a call that might still have arrived has its own time from then on.
 const STEP: Duration = Duration::from_secs(60);
-/// A commit, and the next word of the leader.
+/// A commit, and the leader's next message.
 const UNTOLD: Duration = Duration::from_secs(2);
 
 impl World {

@@ -10,7 +10,7 @@ use crate::world::World;
 use crate::zone::{Mark, same};
 use crate::{Micros, SECOND};
 
-/// From the last look to the commit, at most.
+/// From the last check to the commit, at most.
 const MEDDLED: Micros = 900 * SECOND;
 
 impl World {
@@ -21,7 +21,7 @@ impl World {
             Direction::Forward => (Some(step.action.clone()), of.plan.generation),
             Direction::Undo => (step.undo.clone(), of.generation()),
         };
-        // The word of an agent that was silent for long may come after the next run's call.
+        // The report of an agent that was silent for long may come after the next run's call.
         let newest = Token { generation, intent: IntentSeq(u64::MAX) };
         if action.as_ref().is_some_and(|action| self.is_superseded(action, newest)) {
             self.reached("it is told late that a name was moved");
@@ -68,7 +68,7 @@ impl World {
         self.violated("DoneMeansReadBack", text);
     }
 
-    /// Before it is told: a refusal must not hide a call that may be out.
+    /// Checked before the outcome is reported: a refusal must not hide a call that may be out.
     pub fn judge_outcome(&mut self, agent: usize, seq: IntentSeq, outcome: &Outcome) {
         let Some(entry) = self.agents[agent].disk.entry(seq) else { return };
         let doubtful = matches!(entry.progress.last_call, Some(CallResult::Unknown { .. }));

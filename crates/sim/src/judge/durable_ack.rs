@@ -14,7 +14,7 @@ use crate::{MILLI, Micros};
 /// Clocks run apart by less than this in the time of a promise.
 const ROUNDING: Micros = 300 * MILLI;
 
-/// By agent: until when its promises run that it has told of.
+/// By agent: the end of the promises that it has announced.
 pub type Promised = Vec<Vec<Micros>>;
 /// The journal with which each name was let in first.
 pub type Journals = BTreeMap<AgentId, JournalId>;
@@ -46,7 +46,7 @@ impl World {
         self.judge_denied(node, name.as_str());
     }
 
-    /// An agent tells another one of its promise.
+    /// An agent announces its promise to another one.
     pub fn judge_promise(&mut self, agent: usize, ask: &Ask) {
         let (now, length) = (self.now, micros(ask.length));
         let promised = &mut self.judge.promised[agent];
@@ -54,7 +54,7 @@ impl World {
         promised.push(now + length);
     }
 
-    /// A process begins, and every promise of its journal begins anew.
+    /// A process begins, and every promise of its journal starts again.
     pub fn judge_promises_kept(&mut self, agent: usize) {
         let kept = self.agents[agent].disk.promise.as_ref().map_or(0, |promise| micros(promise.length));
         let until = self.judge.promised[agent].iter().copied().max().unwrap_or_default();

@@ -13,7 +13,7 @@ const LEADER: Micros = (3 + 6 + 6) * SECOND;
 /// Looks, fences that nobody answers, a promotion, an agent that is asked in vain, ways.
 const EFFECTS: Micros = 60 * SECOND;
 
-/// Of so many answers an observer remembers how often they turned to failures.
+/// The number of recent answers in which an observer counts changes to failure.
 const ANSWERS_REMEMBERED: u64 = 240;
 
 pub struct Finale {

@@ -1,5 +1,5 @@
-//! HumanWins: once a pause or a freeze is answered, and the time is over that the answer names, no mutating call of the run
-//! is sent before people let it go on.
+//! HumanWins: once a pause or a freeze is answered, and the time is over that the answer names, no mutating call of the
+//! run is sent before people let it continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ struct Halt {
 #[derive(Default)]
 pub struct Halted {
     runs: BTreeMap<RunId, Vec<Halt>>,
-    /// The entry of the last word of people that let a run go on.
+    /// The entry of the last command by which people let a run continue.
     lifted: BTreeMap<RunId, usize>,
     freed: BTreeMap<ServiceId, usize>,
 }
@@ -55,7 +55,7 @@ impl World {
         }
     }
 
-    /// Does the word of a person let a run go on?
+    /// Whether a person's command lets a run continue.
     pub fn judge_lifted(&mut self, command: &Command) {
         let at = self.judge.committed.len();
         let halted = &mut self.judge.halted;

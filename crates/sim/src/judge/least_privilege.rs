@@ -12,7 +12,7 @@ use crate::setting::{ZONE, record_of};
 use crate::world::World;
 use crate::{Micros, SECOND};
 
-/// A quorum may have been asked for so long when a denial was committed.
+/// A quorum check may have been in progress for this long when a denial was committed.
 const ASKED: Micros = 4 * SECOND;
 
 /// Whose certificates were denied, and when.

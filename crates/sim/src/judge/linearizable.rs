@@ -1,5 +1,5 @@
-//! Linearizable: who was told of an entry is followed by nobody who is told of less, and each answer is the state at the
-//! entry that it names. An answer that may be older says so.
+//! Linearizable: once an answer reflects an entry, no later request gets an older one, and each answer is the state at
+//! the entry that it names. An answer that may be older says so.
 //!
 //! Every operation takes effect at one entry of the log, so that a history is linearizable if the entries respect the
 //! order in which operations ended and others began.
@@ -8,7 +8,7 @@ use crate::people::Sight;
 use crate::world::World;
 
 impl World {
-    /// `before`: the newest entry that anybody had been told of when this was asked.
+    /// `before`: the newest entry that any answer had reflected when this was asked.
     pub fn judge_sight(&mut self, before: usize, sight: Sight) {
         let Sight { index, digest, stale } = sight;
         if index > self.judge.committed.len() {

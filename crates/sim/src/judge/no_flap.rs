@@ -1,4 +1,4 @@
-//! NoFlap: one automatic transition of a service in a cool-down, unless a person has looked.
+//! NoFlap: one automatic transition of a service in a cool-down, unless a person has acknowledged it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use mesh_core::time::Timestamp;
 
 use crate::world::World;
 
-/// When each service last moved by itself, and when a person last looked.
+/// When each service last moved automatically, and when a person last acknowledged a move.
 #[derive(Default)]
 pub struct Flaps {
     moved: BTreeMap<ServiceId, Timestamp>,

@@ -30,13 +30,13 @@ pub struct Grounds {
 
 /// A view that is older has no vote: three intervals, the timeout, the way to the leader and a commit.
 const OLD: Micros = 8 * SECOND;
-/// For so long a new leader counts on the word of those whom it has not heard yet.
+/// How long a new leader waits for observers that it has not heard yet.
 const NEW: Micros = 5 * SECOND;
-/// Clocks run apart, and ages are told in milliseconds.
+/// Clocks run apart, and ages are reported in milliseconds.
 const ROUNDING: Micros = 100_000;
 
 impl World {
-    /// The region that a command makes the mesh leave by itself.
+    /// The region that a command makes the mesh leave automatically.
     fn leaves(&self, command: &Command) -> Option<RegionId> {
         let run = match command {
             Command::StartRun { plan, cause: Cause::Automatic { .. }, .. } => return Some(plan.from.clone()),
@@ -113,7 +113,7 @@ impl World {
         self.row_of(agent, region).is_some()
     }
 
-    /// An observer outside of which no question is unanswered now.
+    /// An outside observer that has no failing check now.
     fn sees_it_well(&self, agent: usize, region: usize) -> bool {
         let it = &self.agents[agent];
         let rows = self.judge.answers[agent * self.judge.workloads + region];

@@ -1,5 +1,5 @@
-//! PreflightComplete: nothing is closed for a move that cannot be finished, if that could be known before. Every look at the
-//! target and at the names has said yes, and none of them has missed what was wrong already when the run began.
+//! PreflightComplete: nothing is closed for a move that cannot be finished, if that could be known before. Every check
+//! of the target and of the names has said yes, and none of them has missed what was wrong already when the run began.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl World {
     /// The old region of a move is being closed, by its lease or by a call.
     pub fn judge_closing(&mut self, id: &RunId) {
         let (Some(run), Some(before)) = (self.judge.fleet.runs.get(id), self.judge.begun.0.get(id)) else { return };
-        // A run that goes on to another region had closed the old one for the target before.
+        // A run that continues to another region had closed the old one for the target before.
         if !run.plan.kind.moves() || !run.former_targets.is_empty() {
             return;
         }
@@ -62,7 +62,7 @@ impl World {
                 _ => continue,
             };
             let Some(look) = run.work(&step.id, Direction::Forward) else { continue };
-            // People may go on without a look, or accept what it found.
+            // People may skip a check, or accept what it found.
             if matches!(look.state, WorkState::Skipped { .. }) || look.retried_by_person() {
                 continue;
             }

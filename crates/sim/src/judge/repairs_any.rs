@@ -11,7 +11,7 @@ use crate::event::Call;
 use crate::world::World;
 use crate::zone::Mark;
 
-/// Attempts in a row of which none could even call.
+/// Consecutive attempts that all failed before their call.
 const TRIES_MAX: usize = 5;
 /// Intents of one step, whatever came of them.
 const INTENTS_MAX: usize = 64;
@@ -36,7 +36,7 @@ impl World {
         }
     }
 
-    /// Somebody let the look at the name go on, which had found it so.
+    /// A person approved the check of the name that had found it unguarded.
     fn accepted_by_person(&self, call: &Call, name: &str) -> bool {
         let Some(run) = self.judge.fleet.runs.get(&call.job.run) else { return false };
         let is_look = |action: &Action| matches!(action, Action::Route53Check { record, .. } if record == name);
@@ -51,7 +51,7 @@ impl World {
             self.judge.tries.0.remove(&key);
             return;
         }
-        // An outcome that is told twice is of one attempt.
+        // An outcome that is reported twice is of one attempt.
         let tries = self.judge.tries.0.entry(key).or_default();
         tries.insert(seq);
         if tries.len() > TRIES_MAX {

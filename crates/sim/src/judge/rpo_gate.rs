@@ -1,5 +1,5 @@
-//! RpoGate: where the policy blocks a loss, nothing moves by itself of which more would really be lost than the objective
-//! allows, counted to the first failure that anybody saw. A planned move loses nothing.
+//! RpoGate: where the policy blocks a loss, nothing moves automatically if its real loss would exceed the objective,
+//! counted to the first failure that anybody saw. A planned move loses nothing.
 
 use mesh_core::ids::RunId;
 use mesh_core::plan::{Plan, PlanKind};
@@ -67,7 +67,7 @@ impl World {
         let from = self.names.region(&run.plan.from);
         let missing = self.cloud.servers[from].written.saturating_sub(self.cloud.servers[to].written);
         let text = format!("{} lost {} ms of writes, and a planned move loses nothing", run.id, missing / MILLI);
-        // People may go on without the last writes.
+        // People may continue without the last writes.
         let is_lost = missing > 0 && run.approvals.is_empty();
         self.reached("a service was switched over");
         if is_lost {

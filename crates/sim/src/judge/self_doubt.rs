@@ -10,9 +10,9 @@ use crate::{MILLI, Micros, SECOND};
 
 /// A timer that is later is a slip.
 const SLIP: Micros = SECOND;
-/// So long after it goes on, everybody has been told.
+/// This long after it resumes, its report has reached everybody.
 const TOLD: Micros = 2_500 * MILLI;
-/// So long it is remembered, by any clock.
+/// How long a slip is remembered, by any clock.
 const REMEMBERED: Micros = 9 * SECOND;
 
 /// Each agent's last standstill that it can notice, and when most regions looked dead to it last.

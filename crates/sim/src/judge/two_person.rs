@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// A region that counts as closed because people say so; a run of mode `fence` that goes on.
+    /// A region that counts as closed because people say so; a run of mode `fence` that continues.
     fn judge_consents(&mut self, at: Timestamp) {
         let mut wrong = Vec::new();
         let (fleet, ring) = (&self.judge.fleet, &self.judge.ring);

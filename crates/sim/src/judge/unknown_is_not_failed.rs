@@ -25,7 +25,7 @@ impl World {
                 self.violated("UnknownIsNotFailed", format!("{run}/{step}: reported as refused, and it was applied"));
             }
             OutcomeResult::Unknown => self.reached("an intent was closed as unknown"),
-            // An outcome may be told again, when others have gone on since.
+            // An outcome may be reported again, when others have gone on since.
             OutcomeResult::Done if self.judge.done.insert(seq) => self.judge_done(run, step, direction),
             OutcomeResult::Done => {}
             OutcomeResult::Refused { .. } => {

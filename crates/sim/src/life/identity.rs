@@ -1,5 +1,5 @@
-//! Who is let in under an agent's name, as `coordinator/src/agents/service.rs` decides it; and what somebody comes to who
-//! has an agent's key, its disk or its name.
+//! Who is let in under an agent's name, as `coordinator/src/agents/service.rs` decides it; and what an intruder can do
+//! with an agent's key, its disk or its name.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{MILLI, Micros, SECOND};
 
 /// For a registration to be committed.
 const REGISTERED_WITHIN: Micros = 200 * MILLI;
-/// An agent is retired once it has been silent for so long, as the coordinators have it.
+/// An agent is retired after this much silence, as in the coordinators.
 const RETIRE_SILENCE: Duration = LEASE_MAX.saturating_mul(2);
 /// Beyond all that a mesh gives out.
 const FORGED: Generation = Generation(1 << 60);
@@ -111,7 +111,7 @@ impl World {
         let own = self.agents[agent].disk.journal;
         let journal = if copied { own } else { journal_of(agent, u32::MAX) };
         let admission = self.admission(leader, agent, journal);
-        // A copy is told from the agent by its process, as long as that has a session.
+        // A copy is distinguished from the agent by its process, as long as that has a session.
         let is_let_in = admission == Admission::Welcome && (!copied || self.bug(Bug::AnybodyIsTheAgent));
         *self.counts.faults.entry("second-process").or_default() += 1;
         if is_let_in {
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// Whoever has the key of an agent asks all others to promise at a generation that nobody gave out.
+    /// An intruder with the key of an agent asks all others to promise at a generation that nobody gave out.
     pub fn forge(&mut self, agent: usize) {
         *self.counts.faults.entry("stolen-key").or_default() += 1;
         let ask = Ask { generation: FORGED, length: Duration::from_secs(self.lease_s()), round: 0 };
@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    /// Has the agent been silent for so long that no lease and no promise of it lasts?
+    /// Has the agent been silent long enough that no lease and no promise of it lasts?
     fn is_gone(&mut self, node: usize, agent: &AgentId) -> bool {
         let now = self.nodes[node].mesh_time(self.now);
         let steady = self.steady(node);

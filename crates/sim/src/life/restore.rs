@@ -1,4 +1,4 @@
-//! Every coordinator loses its disk, and the mesh goes on from an older backup: `mesh-coordinator restore`, and what
+//! Every coordinator loses its disk, and the mesh continues from an older backup: `mesh-coordinator restore`, and what
 //! docs/operations.md asks of people after it.
 
 use std::rc::Rc;
@@ -91,7 +91,7 @@ impl World {
         self.reached("a mesh was restored");
     }
 
-    /// Whoever restores looks at more than one clock.
+    /// The person who restores looks at more than one clock.
     fn middle_clock(&self) -> Timestamp {
         let mut clocks: Vec<_> = self.nodes.iter().map(|node| node.clocks.stamp(self.now).unix()).collect();
         clocks.sort_unstable();

@@ -58,7 +58,7 @@ impl World {
         }
     }
 
-    /// Whatever stands still because of people goes on.
+    /// Whatever stands still because of people continues.
     fn mend(&mut self, node: usize) -> Option<Asked> {
         let fleet = &self.nodes[node].fleet;
         let stuck = |run: &&Run| run.paused.is_some() || matches!(run.state, RunState::Held { .. });
@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// Something is to be called: what stands still goes on, or the first service is moved, if there is anybody.
+    /// Something is to be called: what stands still continues, or the first service is moved, if there is anybody.
     pub fn people_see_to_it(&mut self) {
         let up = self.leader().or_else(|| (0..self.nodes.len()).find(|node| self.nodes[*node].runs()));
         let Some(node) = up.filter(|_| self.set.mix.people.is_some()) else { return };

@@ -7,7 +7,7 @@ use crate::{MILLI, MINUTE, Micros, SECOND};
 
 const HOUR: Micros = 60 * MINUTE;
 
-/// Drawn anew each time, evenly between both ends.
+/// Drawn again each time, evenly between both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     pub from: Micros,

@@ -102,7 +102,7 @@ impl Given {
         &self.manifest.service
     }
 
-    /// The mesh has run for so long when the fault begins.
+    /// How long the mesh has run when the fault begins.
     pub fn settled(&self) -> Micros {
         let check = self.manifest.checks.first();
         let turns = check.map_or(0, |check| micros(check.interval) * u64::from(check.pass_after + 2));
@@ -203,7 +203,7 @@ fn keep_one_database(manifest: &Manifest, not: &mut Vec<String>) -> (String, boo
     databases.pop().unwrap_or_else(|| ("none".to_owned(), false))
 }
 
-/// What would block for ever because nothing here can tell it.
+/// What would block for ever because the simulation cannot evaluate it.
 fn leave_out(manifest: &mut Manifest, not: &mut Vec<String>) {
     if !manifest.depends_on.is_empty() {
         let names: Vec<String> = std::mem::take(&mut manifest.depends_on).iter().map(ToString::to_string).collect();

@@ -23,7 +23,7 @@ pub struct Many<'a> {
     pub threads: usize,
 }
 
-/// In the order of their seeds. `told` hears how many are over, now and then.
+/// In the order of their seeds. `progress` is called periodically with the number of finished runs.
 pub fn play_all(many: &Many<'_>, told: &(dyn Fn(usize) + Sync)) -> Vec<Played> {
     let (next, over, ended) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicBool::new(false));
     let played: Mutex<BTreeMap<usize, Played>> = Mutex::default();

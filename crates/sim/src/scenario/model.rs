@@ -37,7 +37,7 @@ fn pending(note: &str) -> Observation {
 }
 
 impl World {
-    /// What the provider shows, and how long the look takes; nothing, if another part of the model has it.
+    /// What the provider shows, and how long the check takes; nothing, if another part of the model has it.
     pub fn observe_given(&mut self, agent: usize, job: &Job) -> Option<(Observation, Micros)> {
         if job.action.is_postgres() {
             return None;

@@ -33,9 +33,10 @@ const JUDGED: [&str; 8] = [
     "DurableAck",
     "ReplicaAgreement",
 ];
-/// A leader does not judge a service that never moves by itself; it is asked this often, as a person would.
+/// A leader does not judge a service that never moves automatically; it is asked this often, as a person would.
 const ASKED_EVERY: Micros = SECOND / 2;
-/// A run that is held goes on by itself within so long, or not at all: the old region is proven closed meanwhile.
+/// A run that is held continues automatically within this time, or not at all: the old region is proven closed
+/// meanwhile.
 const HELD_FOR: Micros = 3 * MINUTE;
 /// After a run is done, a proxy of the new region lets writers through.
 const OPENS_WITHIN: Micros = 10 * SECOND;

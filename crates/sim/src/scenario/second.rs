@@ -21,7 +21,7 @@ pub const KINDS: [(&str, &str); 7] = [
 /// What else fails, and when after the first at the latest.
 #[derive(Clone, Debug)]
 pub struct Second {
-    /// Those of which one is drawn.
+    /// The candidates; one is drawn.
     pub of: Vec<String>,
     pub within: Micros,
 }

@@ -25,7 +25,7 @@ impl Spread {
         self.0.len()
     }
 
-    /// The smallest time that is not exceeded in so many of a hundred runs.
+    /// The given percentile of the times.
     pub fn at(&self, percent: usize) -> Option<Micros> {
         let nth = (self.0.len() * percent).div_ceil(100).max(1);
         self.0.get(nth - 1).copied()
