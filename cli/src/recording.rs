@@ -71,7 +71,7 @@ pub struct Heard {
 }
 
 impl State {
-    pub fn of(service: &Service, mesh_freeze: Option<Freeze>) -> Self {
+    pub fn from_service(service: &Service, mesh_freeze: Option<Freeze>) -> Self {
         Self {
             manifest: service.manifest.clone(),
             applied_at: service.applied_at,

@@ -16,7 +16,7 @@ pub enum Decision {
 }
 
 impl Decision {
-    pub fn of(judged: &JudgementRecord) -> Self {
+    pub fn from_judgement(judged: &JudgementRecord) -> Self {
         match &judged.conclusion {
             Conclusion::Nothing { .. } => Self::Nothing,
             Conclusion::Blocked { .. } => {
@@ -60,8 +60,8 @@ impl Replayed {
     pub fn note(&mut self, moment: &Moment, old: JudgementRecord, new: JudgementRecord) {
         self.moments += 1;
         self.until = moment.at;
-        let (was, is) = (Decision::of(&old), Decision::of(&new));
-        self.agree += usize::from(was == Decision::of(&moment.judgement));
+        let (was, is) = (Decision::from_judgement(&old), Decision::from_judgement(&new));
+        self.agree += usize::from(was == Decision::from_judgement(&moment.judgement));
         if matches!(was, Decision::Act(_)) {
             self.acts.get_or_insert(moment.at);
         }
@@ -74,7 +74,9 @@ impl Replayed {
             return;
         }
         match self.differences.last_mut() {
-            Some(last) if (Decision::of(&last.recorded), Decision::of(&last.changed)) == (was, is) => {
+            Some(last)
+                if (Decision::from_judgement(&last.recorded), Decision::from_judgement(&last.changed)) == (was, is) =>
+            {
                 last.until = moment.at;
             }
             _ => self.differences.push(Difference { from: moment.at, until: moment.at, recorded: old, changed: new }),

@@ -100,7 +100,7 @@ async fn name_writer(context: &Context, mesh: &Mesh, args: &Arm, writer: &Region
 /// one.
 async fn until_armed(context: &Context, mesh: &Mesh, id: &ServiceId) -> Result<(), Failure> {
     let deadline = Instant::now() + ARMED_WITHIN;
-    let (mut told, mut armed_at) = (false, None);
+    let (mut announced, mut armed_at) = (false, None);
     loop {
         let service = mesh.find_service(id).await?.ok_or_else(|| no_service(id))?;
         if service.armed {
@@ -129,9 +129,9 @@ async fn until_armed(context: &Context, mesh: &Mesh, id: &ServiceId) -> Result<(
         if Instant::now() >= deadline {
             return Err(not_armed_yet(mesh, &service).await?);
         }
-        if !told {
+        if !announced {
             context.output.note(&format!("waiting until no region but {} can write {id}", service.active));
-            told = true;
+            announced = true;
         }
         tokio::time::sleep(POLL).await;
     }

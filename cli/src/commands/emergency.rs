@@ -148,7 +148,7 @@ async fn run(context: &Context, files: &[PathBuf], at: &AgentAt, yes: bool) -> O
     let question = format!("Type {service} to move it to {} without coordinators:", order.plan.to);
     confirm(&question, &["yes", service], yes, "fail over")?;
     let mut client = connect(context, at)?;
-    let mut watched = Watched { context, at, seen: None, told: None };
+    let mut watched = Watched { context, at, seen: None, last_line: None };
     let followed = async {
         let (mut again, mut heard) = (true, Instant::now());
         loop {
@@ -192,7 +192,7 @@ struct Watched<'a> {
     context: &'a Context,
     at: &'a AgentAt,
     seen: Option<Run>,
-    told: Option<String>,
+    last_line: Option<String>,
 }
 
 impl Watched<'_> {
@@ -249,9 +249,9 @@ impl Watched<'_> {
         let silent = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
         let joined = if joined.is_empty() { String::new() } else { format!(" with {}", joined.join(", ")) };
         let line = format!("  {} carries out the plan{joined}{silent}{waits}", self.at.agent);
-        if self.told.as_ref() != Some(&line) {
+        if self.last_line.as_ref() != Some(&line) {
             self.context.output.note(&line);
-            self.told = Some(line);
+            self.last_line = Some(line);
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    pub fn of(dir: &Path) -> Self {
+    pub fn in_directory(dir: &Path) -> Self {
         Self {
             ca: dir.join("ca.pem"),
             ca_key: dir.join("ca.key"),
@@ -113,7 +113,7 @@ async fn deny(context: &Context, holder: &Holder, reason: &str, yes: bool) -> Ou
 /// Makes the root and the issuing authority. Existing ones are not replaced: that would orphan every certificate.
 pub fn init(dir: &Path, mesh: &str) -> Result<Authorities, Failure> {
     std::fs::create_dir_all(dir).map_err(|error| Failure::file(dir, "create", &error))?;
-    let files = Authorities::of(dir);
+    let files = Authorities::in_directory(dir);
     for path in [&files.ca, &files.ca_key, &files.issuing, &files.issuing_key] {
         if path.exists() {
             return Err(Failure::refused(format!("{} exists already", path.display()))
@@ -129,7 +129,7 @@ pub fn init(dir: &Path, mesh: &str) -> Result<Authorities, Failure> {
 
 /// A new issuing authority below the same root, which everybody trusts already.
 pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
-    let files = Authorities::of(dir);
+    let files = Authorities::in_directory(dir);
     let root = Authority::load(&files.ca, &files.ca_key).map_err(|error| {
         refuse(error).hint("copy ca.key back into this directory: only the root can issue a new authority")
     })?;
@@ -147,7 +147,7 @@ pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
 
 /// The authority that issues: the issuing one, or the root where there is no other.
 pub fn authority(dir: &Path) -> Result<Authority, Failure> {
-    let files = Authorities::of(dir);
+    let files = Authorities::in_directory(dir);
     let (certificate, key) =
         if files.issuing_key.exists() { (&files.issuing, &files.issuing_key) } else { (&files.ca, &files.ca_key) };
     Authority::load(certificate, key).map_err(|error| {

@@ -70,7 +70,7 @@ async fn look(mesh: &Mesh, args: &Record) -> Result<Moment, Failure> {
     Ok(Moment {
         format: FORMAT.to_owned(),
         at: Timestamp::from_millis(status.now).max(judgement.at),
-        state: Some(State::of(&service, freeze)),
+        state: Some(State::from_service(&service, freeze)),
         agents: agents?,
         signals: signals.map_err(Failure::answer)?,
         judgement,

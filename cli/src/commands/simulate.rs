@@ -23,7 +23,7 @@ const ASSUMPTIONS_BYTES_MAX: u64 = 64 * 1024;
 const SECOND_SHARE: u64 = 10;
 /// The window for a second fault if no simulated run moved or detected anything.
 const SECOND_WITHIN: Duration = Duration::from_secs(60);
-const TOLD_EVERY: Duration = Duration::from_secs(5);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 pub fn simulate(context: &Context, args: &Simulate) -> Outcome {
     let assumed = assumed(args)?;
@@ -39,7 +39,7 @@ pub fn simulate(context: &Context, args: &Simulate) -> Outcome {
     let scenario = find(&given, args.scenario.as_deref().unwrap_or_default())?;
     let second = second(&given, args, &scenario)?;
     let played = play(args, &given, &scenario, None, args.runs, &format!("{} runs", args.runs));
-    let summary = Summary::of(played.iter());
+    let summary = Summary::from_runs(played.iter());
     let seconds = second.map(|of| with_second(args, &given, &scenario, &summary, of));
     let answer =
         Answer { given: &given, scenario: &scenario, seed: args.seed, summary: &summary, seconds: seconds.as_ref() };
@@ -167,7 +167,7 @@ fn with_second(
     let within = within.unwrap_or_else(|| u64::try_from(SECOND_WITHIN.as_micros()).unwrap_or(u64::MAX));
     let second = Second { of, within };
     let played = play(args, given, scenario, Some(&second), runs, &format!("{runs} runs with a second fault"));
-    BySecond::of(within, &played)
+    BySecond::from_runs(within, &played)
 }
 
 /// Progress on standard error: one line that is overwritten on a terminal, otherwise a new line periodically.
@@ -176,21 +176,27 @@ struct Progress {
     runs: usize,
     began: Instant,
     terminal: bool,
-    told: std::sync::Mutex<Instant>,
+    last_report: std::sync::Mutex<Instant>,
 }
 
 impl Progress {
     fn new(what: String, runs: usize) -> Self {
         let now = Instant::now();
-        Self { what, runs, began: now, terminal: std::io::stderr().is_terminal(), told: std::sync::Mutex::new(now) }
+        Self {
+            what,
+            runs,
+            began: now,
+            terminal: std::io::stderr().is_terminal(),
+            last_report: std::sync::Mutex::new(now),
+        }
     }
 
     fn tell(&self, over: usize) {
-        let mut told = self.told.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        if !self.terminal && told.elapsed() < TOLD_EVERY {
+        let mut last_report = self.last_report.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if !self.terminal && last_report.elapsed() < REPORT_EVERY {
             return;
         }
-        *told = Instant::now();
+        *last_report = Instant::now();
         let percent = over * 100 / self.runs.max(1);
         let line = format!("{}: {percent} %, {} s", self.what, self.began.elapsed().as_secs());
         let (before, after) = if self.terminal { ("\r", "\x1b[K") } else { ("", "\n") };

@@ -26,7 +26,7 @@ pub struct Entry<'a> {
 
 impl<'a> Databases<'a> {
     /// `declared`: entries that move DB clusters, so that their instances need no entry.
-    pub fn of(pair: &Pair<'a>, declared: &Found<'_>) -> Self {
+    pub fn from_pair(pair: &Pair<'a>, declared: &Found<'_>) -> Self {
         let (mut found, mut possible) = (Self::default(), Vec::new());
         for database in pair.here.databases.seen() {
             let in_entry = |cluster: &String| declared.holds(pair.primary, cluster);

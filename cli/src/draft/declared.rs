@@ -31,7 +31,7 @@ pub struct Entry<'a> {
 }
 
 impl<'a> Found<'a> {
-    pub fn of(pair: &Pair<'a>) -> Self {
+    pub fn from_pair(pair: &Pair<'a>) -> Self {
         let mut found = Self::default();
         for field in FIELDS {
             let kind = field.key;

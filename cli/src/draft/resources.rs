@@ -26,8 +26,8 @@ type Others<'a> = Vec<(&'static str, Vec<&'a str>)>;
 
 pub fn resources(pair: &Pair<'_>) -> Resources {
     let mut names = Names::default();
-    let declared = Found::of(pair);
-    let databases = Databases::of(pair, &declared);
+    let declared = Found::from_pair(pair);
+    let databases = Databases::from_pair(pair, &declared);
     let mut others: Others<'_> = vec![("rds", databases.others.clone())];
     others.extend(declared.others.iter().cloned());
     let mut entries: Vec<String> = databases.entries.iter().map(|entry| database(pair, &mut names, entry)).collect();

@@ -132,7 +132,7 @@ fn writers(pair: &Pair<'_>, zones: &[&Zone]) -> String {
     let host = |endpoint: &Option<String>| Some(endpoint.as_ref()?.rsplit_once(':')?.0.to_lowercase());
     let mut out = String::new();
     let names = zones.iter().flat_map(|zone| zone.names.seen().iter().map(move |name| (zone, name)));
-    let databases = Databases::of(pair, &declared::Found::of(pair)).entries;
+    let databases = Databases::from_pair(pair, &declared::Found::from_pair(pair)).entries;
     let found = names.filter_map(|(zone, name)| {
         let [only] = name.sets.as_slice() else { return None };
         let points_at = target(only)?.trim_end_matches('.').to_lowercase();

@@ -31,7 +31,7 @@ pub fn text(replayed: &Replayed, paint: Paint) -> String {
         out.push_str("\nNo decision differs\n");
     }
     for (nth, difference) in replayed.differences.iter().enumerate() {
-        out.push_str(&of(difference, replayed.from, nth < SHOWN_WHOLE, paint));
+        out.push_str(&describe_difference(difference, replayed.from, nth < SHOWN_WHOLE, paint));
     }
     out
 }
@@ -40,13 +40,13 @@ fn acts(at: Option<Timestamp>, from: Timestamp) -> String {
     at.map_or_else(|| "never".to_owned(), |at| format!("at {}", words::offset(at.since(from))))
 }
 
-fn of(difference: &Difference, from: Timestamp, whole: bool, paint: Paint) -> String {
+fn describe_difference(difference: &Difference, from: Timestamp, whole: bool, paint: Paint) -> String {
     let at = words::offset(difference.from.since(from));
     let until = match difference.until == difference.from {
         true => String::new(),
         false => format!(" to {}", words::offset(difference.until.since(from))),
     };
-    let decided = |judged| in_words(&Decision::of(judged));
+    let decided = |judged| in_words(&Decision::from_judgement(judged));
     let (recorded, changed) = (decided(&difference.recorded), decided(&difference.changed));
     let mut out = format!(
         "\n{}\n  recorded policy  {recorded}\n  changed policy   {changed}\n",

@@ -37,15 +37,15 @@ pub struct BySecond {
 }
 
 impl BySecond {
-    pub fn of(within: u64, played: &[Played]) -> Self {
+    pub fn from_runs(within: u64, played: &[Played]) -> Self {
         let mut by: BTreeMap<&str, Vec<&Played>> = BTreeMap::new();
         for run in played {
             if let Some((name, _)) = &run.second {
                 by.entry(name).or_default().push(run);
             }
         }
-        let by = by.into_iter().map(|(name, runs)| (name.to_owned(), Summary::of(runs.into_iter())));
-        Self { within, all: Summary::of(played.iter()), by: by.collect() }
+        let by = by.into_iter().map(|(name, runs)| (name.to_owned(), Summary::from_runs(runs.into_iter())));
+        Self { within, all: Summary::from_runs(played.iter()), by: by.collect() }
     }
 }
 

@@ -47,7 +47,7 @@ impl Shown for View {
                 self.signals_left_out
             ));
         }
-        out.push_str(&format!("\n{}\n{}", paint.bold("Automatic failover"), by_itself(self, paint)));
+        out.push_str(&format!("\n{}\n{}", paint.bold("Automatic failover"), automatic_failover(self, paint)));
         out.push_str(&format!("\n{}\n{}", paint.bold("Agents"), agent_table(self, paint)));
         out.push_str(&format!("\n{}\n{}", paint.bold("Coordinators"), coordinators(&self.membership, paint)));
         out
@@ -119,7 +119,7 @@ fn run(view: &View, id: &ServiceId, service: &Service) -> String {
 }
 
 /// Verdicts, freezes and cool-downs.
-fn by_itself(view: &View, paint: Paint) -> String {
+fn automatic_failover(view: &View, paint: Paint) -> String {
     let mut out = String::new();
     if let Some(freeze) = view.freeze.as_ref().filter(|freeze| freeze.until > view.now) {
         out.push_str(&format!("  {} every service, {}\n", paint.yellow("FROZEN:"), frozen(freeze)));
@@ -267,13 +267,13 @@ fn astray(service: &Service, signals: &[&Signal]) -> BTreeSet<String> {
         let is_settled = service.armed && service.current_run.is_none();
         is_settled && signal.is_of_records() && signal.region == service.active
     };
-    let told = signals.iter().filter(is_due).filter_map(|signal| match &signal.reading {
+    let lines = signals.iter().filter(is_due).filter_map(|signal| match &signal.reading {
         Reading::Failing { reason, .. } => {
             Some(format!("{reason}: meshctl traffic repair {}", service.manifest.service))
         }
         Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => None,
     });
-    told.collect()
+    lines.collect()
 }
 
 fn heard(ms: Option<u64>) -> String {

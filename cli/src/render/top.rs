@@ -152,7 +152,7 @@ fn body(shown: &Shown, place: Place, width: usize) -> Vec<Row> {
     section("What to do", view.attention.iter().take(ITEMS_MAX).flat_map(|item| needed(item, width)).collect());
     section("Runs", shown.going.iter().flat_map(|going| run(going, view.now, width)).collect());
     section("Services", services(view, &marks(view), place, width));
-    section("Notifications", told(view, width));
+    section("Notifications", notification_rows(view, width));
     rows
 }
 
@@ -209,7 +209,7 @@ fn where_it_is(view: &View, id: &ServiceId, service: &Service) -> Vec<String> {
     said
 }
 
-fn told(view: &View, width: usize) -> Vec<Row> {
+fn notification_rows(view: &View, width: usize) -> Vec<Row> {
     let lines = notices::all(view, &|_| true);
     let row = |line: &notices::Line| {
         let at = clock(line.at);

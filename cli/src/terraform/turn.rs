@@ -60,8 +60,8 @@ impl Turn {
     }
 
     /// Records how Terraform ended. If it exited normally, it has removed its lock.
-    pub fn note_end(&mut self, by_itself: bool) {
-        self.lost |= !by_itself;
+    pub fn note_end(&mut self, exited_normally: bool) {
+        self.lost |= !exited_normally;
     }
 
     pub async fn end(mut self) {

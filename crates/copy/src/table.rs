@@ -95,7 +95,7 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Progress, CopyEr
     let clock = Clock::new(now_ms);
     let (target_described, _) = target.describe().await?;
     check(options, &described, &target_described)?;
-    let sides = [Side::of(&source, &described), Side::of(&target, &target_described)];
+    let sides = [Side::from_table(&source, &described), Side::from_table(&target, &target_described)];
     let notes = || match home::load::<State>(&options.home)? {
         Some(state) => state.check(&sides).map(|()| Some(state.progress(0))),
         None => Ok(None),

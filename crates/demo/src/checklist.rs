@@ -49,7 +49,7 @@ fn answers(outside: Outside<'_>) -> String {
     format!("the public name is answered by {}", outside.api_region.unwrap_or("nobody"))
 }
 
-fn of<'a>(state: &'a Value, list: &str, region: &str) -> impl Iterator<Item = &'a Value> {
+fn entries_in_region<'a>(state: &'a Value, list: &str, region: &str) -> impl Iterator<Item = &'a Value> {
     let region = region.to_owned();
     state[list].as_array().into_iter().flatten().filter(move |one| one["region"] == region.as_str())
 }
@@ -64,7 +64,7 @@ fn text(value: &Value) -> &str {
 
 /// The runbook asks whether it is down; what matters is that it takes no writes.
 fn primary(state: &Value, outside: Outside<'_>, old: &str) -> Tick {
-    let groups: Vec<&str> = of(state, "instances", old)
+    let groups: Vec<&str> = entries_in_region(state, "instances", old)
         .flat_map(|instance| instance["security_groups"].as_array().into_iter().flatten())
         .map(|group| text(&group["id"]))
         .collect();
@@ -75,8 +75,9 @@ fn primary(state: &Value, outside: Outside<'_>, old: &str) -> Tick {
 }
 
 fn promoted(state: &Value, new: &str) -> Tick {
-    let sources: Vec<&str> = of(state, "instances", new).filter_map(|instance| instance["source"].as_str()).collect();
-    let any = of(state, "instances", new).next().is_some();
+    let sources: Vec<&str> =
+        entries_in_region(state, "instances", new).filter_map(|instance| instance["source"].as_str()).collect();
+    let any = entries_in_region(state, "instances", new).next().is_some();
     let seen = if sources.is_empty() {
         "names no source".to_owned()
     } else {
@@ -86,7 +87,7 @@ fn promoted(state: &Value, new: &str) -> Tick {
 }
 
 fn available(state: &Value, new: &str) -> Tick {
-    let all: Vec<&Value> = of(state, "instances", new).collect();
+    let all: Vec<&Value> = entries_in_region(state, "instances", new).collect();
     let good = |instance: &Value| instance["status"] == "available" && number(&instance["backup_retention"]) > 0;
     let seen: Vec<String> = all
         .iter()
@@ -103,8 +104,9 @@ fn available(state: &Value, new: &str) -> Tick {
 }
 
 fn nodes(state: &Value, new: &str) -> Tick {
-    let groups: Vec<&Value> =
-        of(state, "eks", new).flat_map(|cluster| cluster["node_groups"].as_array().into_iter().flatten()).collect();
+    let groups: Vec<&Value> = entries_in_region(state, "eks", new)
+        .flat_map(|cluster| cluster["node_groups"].as_array().into_iter().flatten())
+        .collect();
     let wanted = u64::from(NODES_DESIRED);
     let good = |group: &Value| group["status"] == "ACTIVE" && number(&group["ready"]) >= wanted;
     let seen: Vec<String> = groups
@@ -115,7 +117,7 @@ fn nodes(state: &Value, new: &str) -> Tick {
 }
 
 fn deployments(state: &Value, new: &str) -> Tick {
-    let all: Vec<&Value> = of(state, "eks", new)
+    let all: Vec<&Value> = entries_in_region(state, "eks", new)
         .flat_map(|cluster| cluster["deployments"].as_array().into_iter().flatten())
         .filter(|deployment| deployment["namespace"] == NAMESPACE)
         .collect();
@@ -126,8 +128,8 @@ fn deployments(state: &Value, new: &str) -> Tick {
 }
 
 fn services(state: &Value, new: &str) -> Tick {
-    let tasks: u64 = of(state, "ecs", new).map(|service| number(&service["running"])).sum();
-    let brokers: Vec<&str> = of(state, "msk", new).map(|cluster| text(&cluster["state"])).collect();
+    let tasks: u64 = entries_in_region(state, "ecs", new).map(|service| number(&service["running"])).sum();
+    let brokers: Vec<&str> = entries_in_region(state, "msk", new).map(|cluster| text(&cluster["state"])).collect();
     let good = tasks >= u64::from(TASKS) && !brokers.is_empty() && brokers.iter().all(|state| *state == "ACTIVE");
     tick("Verify services healthy", good, format!("{tasks} tasks running; Kafka {}", brokers.join(", ")))
 }

@@ -29,7 +29,7 @@ impl Diallers {
     }
 
     /// The process whose socket `from` is; an empty name if it is none of them. `None`: it is closed already.
-    pub async fn of(&self, from: SocketAddr, to: SocketAddr) -> Option<String> {
+    pub async fn identify(&self, from: SocketAddr, to: SocketAddr) -> Option<String> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         tokio::task::spawn_blocking(move || look(known, from, to)).await.ok()?
     }
@@ -92,8 +92,8 @@ mod tests {
         let _dialling = TcpStream::connect(to).await.expect("connected");
         let (_accepted, from) = listener.accept().await.expect("accepted");
         let diallers = Diallers::default();
-        assert_eq!(diallers.of(from, to).await.as_deref(), Some(""), "nobody is known yet");
+        assert_eq!(diallers.identify(from, to).await.as_deref(), Some(""), "nobody is known yet");
         diallers.know(vec![("us".to_owned(), std::process::id())]);
-        assert_eq!(diallers.of(from, to).await.as_deref(), Some("us"));
+        assert_eq!(diallers.identify(from, to).await.as_deref(), Some("us"));
     }
 }

@@ -181,7 +181,7 @@ struct Between<'r> {
 impl Between<'_> {
     async fn there(&self) -> Option<&str> {
         let look = async {
-            let dialler = self.relay.diallers.of(self.from, self.relay.own).await?;
+            let dialler = self.relay.diallers.identify(self.from, self.relay.own).await?;
             Some(self.relay.regions.get(&dialler).map_or(INTERNET, String::as_str).to_owned())
         };
         self.there.get_or_init(|| look).await.as_deref()

@@ -64,7 +64,7 @@ pub struct Import {
     pub steps: Vec<Step>,
     pub procedures: Vec<Procedure>,
     /// The line that asks a person to notify others.
-    pub told: Option<usize>,
+    pub notice_line: Option<usize>,
     /// What the plan of a failover does in place of commands: the lines, and how.
     pub replaced: Vec<Said>,
     /// What the agents' configuration needs besides the programs' paths.
@@ -120,7 +120,7 @@ pub struct Run {
 /// Reads a Markdown document.
 pub fn import(text: &str) -> Import {
     let prose = prose::read(text);
-    let runbook = Runbook::read_in_parts(text, &|line| Chapters::of(&prose).shell(line));
+    let runbook = Runbook::read_in_parts(text, &|line| Chapters::from_prose(&prose).shell(line));
     // What the rules say about a loop that was gone through several times would come several times.
     let findings: Vec<Finding> = rules::all(&Runbook::read(text));
     let source = Source { runbook: &runbook, prose: &prose, findings: &findings };

@@ -20,6 +20,6 @@ fn main() {
     let began = Instant::now();
     let many = Many { given: &given, scenario: &scenario, second: None, seed: 1, runs, threads };
     let played = play_all(&many, &|_| ());
-    println!("{:#}", Summary::of(played.iter()).json());
+    println!("{:#}", Summary::from_runs(played.iter()).json());
     eprintln!("{:?}; {:?}", began.elapsed(), given.not_simulated);
 }

@@ -55,7 +55,7 @@ pub struct Node {
     pub applied: usize,
     /// Of a leader: what each node has on disk.
     matched: Vec<usize>,
-    told_commit: Vec<usize>,
+    known_commit: Vec<usize>,
     resending: bool,
     silent_since: Option<Micros>,
     silence: u32,
@@ -90,7 +90,7 @@ impl Node {
             fleet,
             applied: len,
             matched: vec![0; nodes],
-            told_commit: vec![0; nodes],
+            known_commit: vec![0; nodes],
             resending: false,
             silent_since: None,
             silence: 0,
@@ -282,7 +282,7 @@ impl World {
         it.leader = Some(node);
         it.silent_since = None;
         it.matched = vec![0; nodes];
-        it.told_commit = vec![0; nodes];
+        it.known_commit = vec![0; nodes];
         let elected = if self.plant == Some(Bug::ElectedForgets) { Default::default() } else { steady };
         it.office.begin(term, elected);
         for other in 0..nodes {
@@ -373,7 +373,7 @@ impl World {
         }
         let behind: Vec<usize> = (0..self.nodes.len())
             .filter(|other| *other != node)
-            .filter(|other| it.matched[*other] < it.log.len() || it.told_commit[*other] < it.commit)
+            .filter(|other| it.matched[*other] < it.log.len() || it.known_commit[*other] < it.commit)
             .collect();
         if behind.is_empty() {
             return;
@@ -411,15 +411,15 @@ impl World {
             it.log = log;
         }
         let commit = commit.min(len);
-        let told = commit.max(it.commit);
+        let announced = commit.max(it.commit);
         let unsynced = it.synced < len;
         if unsynced && self.plant == Some(Bug::AckBeforeFsync) {
-            self.acknowledge(to, from, term, len, told);
+            self.acknowledge(to, from, term, len, announced);
             self.sync(to, len, Some((from, term)));
         } else if unsynced {
             self.sync(to, len, Some((from, term)));
         } else {
-            self.acknowledge(to, from, term, len, told);
+            self.acknowledge(to, from, term, len, announced);
         }
         self.commit(to, commit);
     }
@@ -444,31 +444,31 @@ impl World {
         it.synced = it.synced.max(len);
         match reply {
             Some((leader, term)) if it.term == term => {
-                let told = it.commit;
-                self.acknowledge(node, leader, term, len, told);
+                let announced = it.commit;
+                self.acknowledge(node, leader, term, len, announced);
             }
             Some(_) => {}
             None => {
-                let (term, told) = (it.term, it.commit);
-                self.appended(node, node, term, len, told);
+                let (term, announced) = (it.term, it.commit);
+                self.appended(node, node, term, len, announced);
             }
         }
     }
 
     /// `announced`: what it knows to be committed.
-    fn acknowledge(&mut self, node: usize, leader: usize, term: u64, len: usize, told: usize) {
+    fn acknowledge(&mut self, node: usize, leader: usize, term: u64, len: usize, announced: usize) {
         if !self.net.joined(coordinator(node), coordinator(leader)) {
             return;
         }
         let (a, b) = (coordinator(node), coordinator(leader));
         let delay = self.net.delay(a, b, &mut self.rng) + self.net.overtaken(a, b, &mut self.rng);
         if let Some(later) = self.net.twin(a, b, &mut self.rng) {
-            self.after(delay + later, Event::Appended { to: leader, from: node, term, len, told });
+            self.after(delay + later, Event::Appended { to: leader, from: node, term, len, announced });
         }
-        self.after(delay, Event::Appended { to: leader, from: node, term, len, told });
+        self.after(delay, Event::Appended { to: leader, from: node, term, len, announced });
     }
 
-    pub fn appended(&mut self, to: usize, from: usize, term: u64, len: usize, told: usize) {
+    pub fn appended(&mut self, to: usize, from: usize, term: u64, len: usize, announced: usize) {
         let it = &mut self.nodes[to];
         if !it.alive || it.role != Role::Leader || it.term != term {
             return;
@@ -476,7 +476,7 @@ impl World {
         it.matched[from] = it.matched[from].max(len);
         self.take_up(to, from);
         let it = &mut self.nodes[to];
-        it.told_commit[from] = it.told_commit[from].max(told);
+        it.known_commit[from] = it.known_commit[from].max(announced);
         let counts = |node: usize, len: usize| if self.nodes[node].voter { len } else { 0 };
         let mut matched: Vec<usize> =
             (0..).zip(&self.nodes[to].matched).map(|(node, len)| counts(node, *len)).collect();
@@ -614,7 +614,7 @@ impl World {
         self.rebuild(node, founding);
         for leader in &mut self.nodes {
             leader.matched[node] = 0;
-            leader.told_commit[node] = 0;
+            leader.known_commit[node] = 0;
         }
         self.reached("a disk was lost");
     }

@@ -19,7 +19,7 @@ use mesh_core::run::{Need, Run, RunState};
 use mesh_core::time::{Timestamp, duration_millis};
 
 use crate::consensus::Role;
-use crate::desk::{Check, Told};
+use crate::desk::{Check, SentSignal};
 use crate::event::{Entry, Event, Heard, Report, Say};
 use crate::life::Life;
 use crate::people::Asking;
@@ -45,7 +45,7 @@ pub struct Live {
     /// The last answer to a ping that this leader gave.
     pub ponged: Option<Duration>,
     offered: BTreeSet<IntentSeq>,
-    told: BTreeSet<Generation>,
+    reported: BTreeSet<Generation>,
 }
 
 #[derive(Default)]
@@ -136,23 +136,23 @@ impl Office {
 
     /// What an agent said. True if something fails, or does no longer. Other news waits for the next round, so that a session
     /// that rests causes the same rounds as one that is played.
-    pub fn hold(&mut self, agent: usize, signals: Vec<Told>, now: Duration) -> bool {
+    pub fn hold(&mut self, agent: usize, signals: Vec<SentSignal>, now: Duration) -> bool {
         let mut changed = false;
-        for told in signals {
-            let place = agent * REGIONS_MAX + told.region;
-            match (told.is_lag(), &mut self.lags[place], &mut self.desk[place]) {
+        for reported in signals {
+            let place = agent * REGIONS_MAX + reported.region;
+            match (reported.is_lag(), &mut self.lags[place], &mut self.desk[place]) {
                 (true, Some(lags), _) => {
-                    lags.renew(told.signal, told.age, now);
+                    lags.renew(reported.signal, reported.age, now);
                 }
-                (true, lags @ None, _) => *lags = Some(Held::new(told.signal, told.age, now)),
+                (true, lags @ None, _) => *lags = Some(Held::new(reported.signal, reported.age, now)),
                 (false, _, Some(check)) => {
                     changed |= check.fails();
-                    check.renew(told, now);
+                    check.renew(reported, now);
                     changed |= check.fails();
                 }
                 (false, _, check @ None) => {
                     changed = true;
-                    *check = Some(Check::new(told, now));
+                    *check = Some(Check::new(reported, now));
                 }
             }
         }
@@ -160,9 +160,9 @@ impl Office {
     }
 
     /// Is this the newest lag that the agent has reported?
-    pub fn has_lag(&self, agent: usize, told: &Told) -> bool {
-        let held = self.lags[agent * REGIONS_MAX + told.region].as_ref();
-        told.is_lag() && held.is_some_and(|held| held.signal().at == told.signal.at)
+    pub fn has_lag(&self, agent: usize, reported: &SentSignal) -> bool {
+        let held = self.lags[agent * REGIONS_MAX + reported.region].as_ref();
+        reported.is_lag() && held.is_some_and(|held| held.signal().at == reported.signal.at)
     }
 
     pub fn begin(&mut self, term: u64, steady: Duration) {
@@ -304,7 +304,7 @@ impl World {
         }
         let (agent, now) = (self.conns[conn].agent, self.steady(node));
         let Some(nonce) = nonce else {
-            let live = Live { conn, heard: now, ponged: None, offered: BTreeSet::new(), told: BTreeSet::new() };
+            let live = Live { conn, heard: now, ponged: None, offered: BTreeSet::new(), reported: BTreeSet::new() };
             if self.set.mix.life != Life::default() && !self.lets_in(node, conn) {
                 return;
             }
@@ -349,7 +349,7 @@ impl World {
         }
     }
 
-    fn hear_signals(&mut self, node: usize, agent: usize, signals: Vec<Told>, now: Duration) {
+    fn hear_signals(&mut self, node: usize, agent: usize, signals: Vec<SentSignal>, now: Duration) {
         if self.nodes[node].office.hold(agent, signals, now) {
             self.wake(node, self.set.rest);
         }
@@ -618,13 +618,13 @@ impl World {
             | AuthorityState::Proven { .. } => None,
         });
         let Some(wanted) = wanted.max() else { return };
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for live in self.nodes[node].office.sessions.iter_mut().flatten() {
-            if live.told.insert(wanted) {
-                told.push(live.conn);
+            if live.reported.insert(wanted) {
+                reported.push(live.conn);
             }
         }
-        for conn in told {
+        for conn in reported {
             self.say_to_agent(conn, Heard::Revoked(wanted));
         }
     }

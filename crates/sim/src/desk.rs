@@ -12,7 +12,7 @@ use mesh_core::time::Timestamp;
 
 /// A signal as it is sent.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct SentSignal {
     pub signal: Arc<Signal>,
     pub region: usize,
     pub age: Age,
@@ -25,22 +25,22 @@ pub struct Check {
     of_others: OnceCell<Vec<Arc<Signal>>>,
 }
 
-impl Told {
+impl SentSignal {
     pub fn is_lag(&self) -> bool {
         matches!(self.signal.reading, Reading::ReplicaLag { .. })
     }
 }
 
 impl Check {
-    pub fn new(told: Told, now: Mono) -> Self {
-        Self { held: Held::new(told.signal, told.age, now), of_others: OnceCell::new() }
+    pub fn new(reported: SentSignal, now: Mono) -> Self {
+        Self { held: Held::new(reported.signal, reported.age, now), of_others: OnceCell::new() }
     }
 
-    pub fn renew(&mut self, told: Told, now: Mono) {
-        if !std::ptr::eq(self.held.signal(), Arc::as_ptr(&told.signal)) {
+    pub fn renew(&mut self, reported: SentSignal, now: Mono) {
+        if !std::ptr::eq(self.held.signal(), Arc::as_ptr(&reported.signal)) {
             self.of_others = OnceCell::new();
         }
-        self.held.renew(told.signal, told.age, now);
+        self.held.renew(reported.signal, reported.age, now);
     }
 
     pub fn fails(&self) -> bool {

@@ -15,7 +15,7 @@ use mesh_core::time::Timestamp;
 
 use crate::Micros;
 use crate::aim;
-use crate::desk::Told;
+use crate::desk::SentSignal;
 use crate::life;
 use crate::people;
 use crate::zone;
@@ -41,7 +41,7 @@ pub enum Say {
         ack: Ack,
     },
     Standings(Ack),
-    Signals(Vec<Told>),
+    Signals(Vec<SentSignal>),
     /// No call of the run starts any more, and none is out.
     Halted {
         asking: u64,
@@ -199,7 +199,7 @@ pub enum Event {
         from: usize,
         term: u64,
         len: usize,
-        told: usize,
+        announced: usize,
     },
     Synced {
         node: usize,
@@ -269,7 +269,7 @@ pub enum Who {
 
 impl Event {
     /// Whose process has to run for it.
-    pub fn of(&self) -> Option<Who> {
+    pub fn process(&self) -> Option<Who> {
         match self {
             Self::Probe { agent, .. }
             | Self::Answer { agent, .. }
@@ -289,7 +289,7 @@ impl Event {
             | Self::Synced { node, .. }
             | Self::Resend { node, .. } => Some(Who::Node(*node)),
             Self::Append { to, .. } | Self::Appended { to, .. } => Some(Who::Node(*to)),
-            Self::People(step) => step.of().map(Who::Node),
+            Self::People(step) => step.node().map(Who::Node),
             Self::ToNode { .. }
             | Self::Zone(_)
             | Self::Mix(_)

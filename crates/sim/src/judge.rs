@@ -67,8 +67,8 @@ pub struct Rows {
 pub struct Judge {
     pub violations: Vec<Violation>,
     /// The runs as they stood at the first of them.
-    pub told: Vec<String>,
-    /// The committed entries, as first reported by any node, and the state that it makes.
+    pub account: Vec<String>,
+    /// The committed entries, as first reported by any node, and the resulting state.
     pub committed: Vec<Rc<Entry>>,
     pub fleet: Fleet,
     /// What each agent was really answered about each region, lately.
@@ -117,7 +117,7 @@ impl Judge {
     pub fn new(log: &Log, fleet: Fleet, agents: usize, workloads: usize) -> Self {
         Self {
             violations: Vec::new(),
-            told: Vec::new(),
+            account: Vec::new(),
             committed: log.to_vec(),
             fleet,
             answers: vec![Rows::default(); agents * workloads],
@@ -135,13 +135,13 @@ impl Judge {
             chain: audit_chain::Chain::default(),
             quorum: fail_static::Quorum::default(),
             halted: human_wins::Halted::default(),
-            ring: two_person::Ring::of(log),
+            ring: two_person::Ring::from_log(log),
             moves: blast_cap::Moves::default(),
             flaps: no_flap::Flaps::default(),
             grounds: observer_quorum::Grounds::default(),
             once: one_effect_per_key::Once::default(),
             names: never_empty::Names::default(),
-            stood: self_doubt::Stood::of(agents),
+            stood: self_doubt::Stood::for_agents(agents),
             cold: None,
             finale: None,
             tries: repairs_any::Tries::default(),
@@ -159,7 +159,7 @@ impl World {
     pub fn violated(&mut self, rule: &'static str, text: String) {
         self.trace.note_text(&text);
         if self.judge.violations.is_empty() {
-            self.judge.told = self.told();
+            self.judge.account = self.account();
         }
         if self.judge.violations.len() < VIOLATIONS_MAX {
             self.judge.violations.push(Violation { at: self.now, rule, text });
@@ -273,8 +273,8 @@ impl World {
         let known = |name: &AgentId| fleet.agents.get(name).is_some_and(|record| record.journal.is_some());
         self.judge.journals.retain(|name, _| known(name));
         self.judge.denied.retain(|name, _| fleet.denied.keys().any(|holder| holder.name == *name));
-        self.judge.ring.begin_anew(&fleet);
-        self.judge.chain.begin_anew(canon);
+        self.judge.ring.start_over(&fleet);
+        self.judge.chain.start_over(canon);
         (self.judge.committed, self.judge.fleet, self.judge.results) = (log.to_vec(), fleet, results);
         self.judge.halted = human_wins::Halted::default();
         self.judge.flaps = no_flap::Flaps::default();
@@ -294,7 +294,7 @@ impl World {
     }
 
     /// The runs, line by line, and what was found wrong.
-    fn told(&self) -> Vec<String> {
+    fn account(&self) -> Vec<String> {
         let mut lines: Vec<String> = vec![format!("{:?}", self.set)];
         for run in self.judge.fleet.runs.values() {
             lines.push(format!("{} from {} to {}: {:?}", run.id, run.plan.from, run.plan.to, run.state));
@@ -307,13 +307,13 @@ impl World {
         let faults =
             self.faults.iter().filter(|planned| planned.from <= self.now && planned.until + 20_000_000 > self.now);
         lines.extend(faults.map(|at| format!("{} ms to {} ms: {:?}", at.from / 1_000, at.until / 1_000, at.fault)));
-        lines.extend(self.told_of_rights());
+        lines.extend(self.describe_rights());
         lines.push(format!("now {} ms, {}", self.now / 1_000, self.judge.fleet.now));
         lines
     }
 
     /// Who may write, by the replicated state, the agents and the servers.
-    fn told_of_rights(&self) -> Vec<String> {
+    fn describe_rights(&self) -> Vec<String> {
         let service = &self.judge.fleet.services[&self.names.service];
         let mut lines = vec![format!(
             "{} is active in {}, armed {}, unconfirmed {}, {} ask lists, the newest of {:?}",

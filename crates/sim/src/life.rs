@@ -162,7 +162,7 @@ impl Mix {
 impl World {
     /// After the faults of the seed are planned, which end at `last`.
     pub fn live(&mut self, last: Micros) {
-        let mut rng = Rng::of(self.seed, OF_LIFE);
+        let mut rng = Rng::for_stream(self.seed, OF_LIFE);
         let life = self.set.mix.life.clone();
         if life.replaced {
             self.renew_the_fleet(&mut rng, last);

@@ -119,7 +119,7 @@ fn run(seed: u64, minutes: u64, life: bool) -> ExitCode {
         println!("{rule}: {text}");
         println!("{}", needed(seed, minutes, life, rule));
     }
-    for line in &swarm.told {
+    for line in &swarm.account {
         println!("{line}");
     }
     println!("trace {trace}");
@@ -128,7 +128,7 @@ fn run(seed: u64, minutes: u64, life: bool) -> ExitCode {
 
 /// The faults without which it would not have happened.
 fn needed(seed: u64, minutes: u64, life: bool, rule: &str) -> String {
-    let drawn = Drawn::of(seed, minutes, life, None);
+    let drawn = Drawn::from_seed(seed, minutes, life, None);
     let faults = minimised(&drawn, None, rule);
     let lines = faults.iter().map(|it| format!("  {}", it.brief()));
     let head = format!("  {} of its {} faults are needed:", faults.len(), drawn.faults.len());
@@ -137,7 +137,7 @@ fn needed(seed: u64, minutes: u64, life: bool, rule: &str) -> String {
 
 /// What was committed before the first violation of a seed, who led, and which faults were going on.
 fn explain(seed: u64, minutes: u64, life: bool) -> ExitCode {
-    let drawn = Drawn::of(seed, minutes, life, None);
+    let drawn = Drawn::from_seed(seed, minutes, life, None);
     let mut world = drawn.world(None);
     let mut at = 0;
     while at < drawn.set.lasts && world.judge.violations.is_empty() {
@@ -175,7 +175,7 @@ fn again(seed: u64, minutes: u64, life: bool) -> String {
 
 fn swarm(from: u64, seeds: u64, minutes: u64, life: bool, planted: u64, threads: usize) -> ExitCode {
     let (began, busy_before) = (Instant::now(), busy());
-    let swarm = Swarm::of(from, seeds, minutes, life, threads);
+    let swarm = Swarm::play_seeds(from, seeds, minutes, life, threads);
     let wall = began.elapsed();
     let busy = busy().zip(busy_before).map(|(after, before)| after.saturating_sub(before));
     let took = Took { wall, busy: busy.unwrap_or(wall * u32::try_from(threads).unwrap_or(1)), threads };
@@ -253,11 +253,11 @@ fn wanted(args: &[String], bug: Bug) -> bool {
 fn control(args: &[String], from: u64, seeds: u64, minutes: u64) -> ExitCode {
     let mut clean = true;
     for bug in BUGS.iter().filter(|bug| wanted(args, **bug)) {
-        for (seed, violation, told) in planted::control(*bug, from, seeds, minutes) {
+        for (seed, violation, account) in planted::control(*bug, from, seeds, minutes) {
             clean = false;
             println!("{bug:?} seed {seed} at {} ms {}: {}", violation.at / MILLI, violation.rule, violation.text);
             println!("  again: mesh-sim control {bug:?} --from {seed} --seeds 1 --told");
-            for line in told.iter().filter(|_| args.iter().any(|arg| arg == "--told")) {
+            for line in account.iter().filter(|_| args.iter().any(|arg| arg == "--told")) {
                 println!("    {line}");
             }
         }

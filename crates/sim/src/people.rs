@@ -97,14 +97,14 @@ pub enum Step {
     Arrive { node: usize, epoch: u32, asking: Asking },
     Confirmed { node: usize, epoch: u32, term: u64, asking: Asking },
     HaltOver { node: usize, epoch: u32, id: u64 },
-    Told { id: u64, sight: Option<Sight> },
+    Answered { id: u64, sight: Option<Sight> },
 }
 
 impl Step {
-    pub const fn of(&self) -> Option<usize> {
+    pub const fn node(&self) -> Option<usize> {
         match self {
             Self::Arrive { node, .. } | Self::Confirmed { node, .. } | Self::HaltOver { node, .. } => Some(*node),
-            Self::Act | Self::Told { .. } => None,
+            Self::Act | Self::Answered { .. } => None,
         }
     }
 
@@ -112,7 +112,7 @@ impl Step {
     pub fn relies_on_agents(&self) -> bool {
         match self {
             Self::Confirmed { asking, .. } => !matches!(asking.deed, Deed::Read { .. } | Deed::Abuse),
-            Self::Act | Self::Arrive { .. } | Self::HaltOver { .. } | Self::Told { .. } => false,
+            Self::Act | Self::Arrive { .. } | Self::HaltOver { .. } | Self::Answered { .. } => false,
         }
     }
 
@@ -122,7 +122,7 @@ impl Step {
             Self::Arrive { node, asking, .. } => 0x10_0000 + asking.id * 8 + *node as u64,
             Self::Confirmed { node, asking, .. } => 0x20_0000 + asking.id * 8 + *node as u64,
             Self::HaltOver { id, .. } => 0x30_0000 + *id,
-            Self::Told { id, .. } => 0x40_0000 + *id,
+            Self::Answered { id, .. } => 0x40_0000 + *id,
         }
     }
 }
@@ -144,7 +144,7 @@ pub struct People {
     waiting: BTreeMap<u64, (Micros, usize)>,
     halting: BTreeMap<u64, Halting>,
     /// The newest entry that any answer reflected.
-    told: usize,
+    informed: usize,
     /// How many of those that were asked for were answered.
     pub answered: u64,
     /// A plan file that somebody keeps.
@@ -153,10 +153,10 @@ pub struct People {
 
 impl People {
     /// The mesh continues from an older history: answers about later entries no longer count.
-    pub fn begin_anew(&mut self, entries: usize) {
+    pub fn start_over(&mut self, entries: usize) {
         self.waiting.clear();
         self.halting.clear();
-        (self.told, self.kept) = (entries, None);
+        (self.informed, self.kept) = (entries, None);
     }
 }
 
@@ -178,7 +178,7 @@ impl World {
                     self.answer_halt(id);
                 }
             }
-            Step::Told { id, sight } => self.tell_person(id, sight),
+            Step::Answered { id, sight } => self.tell_person(id, sight),
         }
     }
 
@@ -206,8 +206,8 @@ impl World {
     pub fn ask(&mut self, person: usize, path: &'static str, deed: Deed, node: usize) {
         self.people.asked += 1;
         let id = self.people.asked;
-        let (now, told) = (self.now, self.people.told);
-        self.people.waiting.insert(id, (now, told));
+        let (now, informed) = (self.now, self.people.informed);
+        self.people.waiting.insert(id, (now, informed));
         let epoch = self.nodes[node].epoch;
         let asking = Asking { id, person, path, deed, passed_on: false };
         self.after(FAR, Event::People(Box::new(Step::Arrive { node, epoch, asking })));
@@ -435,16 +435,16 @@ impl World {
             executors.extend(agents.map(|agent| (agent, run.id.clone())));
         }
         let mut missing = BTreeMap::new();
-        let mut told = Vec::new();
+        let mut informed = Vec::new();
         for (agent, run) in executors {
             let session = self.nodes[node].office.sessions[agent].as_ref();
             let ponged = session.and_then(|session| session.ponged).unwrap_or(committed).min(committed);
             if let Some(session) = session {
-                told.push((session.conn, run.clone()));
+                informed.push((session.conn, run.clone()));
             }
             missing.insert((agent, run), ponged + PERMIT_FOR);
         }
-        for (conn, run) in told {
+        for (conn, run) in informed {
             self.say_to_agent(conn, Heard::Halt { asking: id, run });
         }
         let over = missing.is_empty() || self.bug(Bug::PauseAnsweredAtOnce);
@@ -477,7 +477,7 @@ impl World {
     }
 
     fn answer_person(&mut self, id: u64, sight: Option<Sight>) {
-        self.after(FAR, Event::People(Box::new(Step::Told { id, sight })));
+        self.after(FAR, Event::People(Box::new(Step::Answered { id, sight })));
     }
 
     fn tell_person(&mut self, id: u64, sight: Option<Sight>) {
@@ -486,7 +486,7 @@ impl World {
         let Some(sight) = sight else { return };
         self.judge_sight(before, sight);
         if !sight.stale {
-            self.people.told = self.people.told.max(sight.index);
+            self.people.informed = self.people.informed.max(sight.index);
         }
     }
 

@@ -42,8 +42,8 @@ fn moved_by_a_flapping_link(seed: u64) -> Option<Found> {
 pub fn control(bug: Bug, from: u64, seeds: u64, minutes: u64) -> Vec<(u64, Violation, Vec<String>)> {
     let of = |seed| {
         let mut world = played(swarm::bent(seed, minutes, bug, false));
-        let told = std::mem::take(&mut world.judge.told);
-        world.judge.violations.into_iter().next().map(|violation| (seed, violation, told))
+        let account = std::mem::take(&mut world.judge.account);
+        world.judge.violations.into_iter().next().map(|violation| (seed, violation, account))
     };
     (from..from + seeds).filter_map(of).collect()
 }

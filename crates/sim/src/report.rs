@@ -14,9 +14,9 @@ use crate::{Micros, SECOND};
 
 const YEAR: Micros = 365 * 24 * 3600 * SECOND;
 /// The maximum number of violations that are reported.
-const TOLD_MAX: usize = 1_000;
+const REPORTED_MAX: usize = 1_000;
 /// A long run reports its progress at this interval, in seeds.
-const TOLD_EVERY: u64 = 5_000;
+const REPORT_EVERY: u64 = 5_000;
 
 /// Situations in which a rule could break: a run that never came into one of them says nothing about it.
 pub const SOMETIMES: [&str; 12] = [
@@ -89,14 +89,14 @@ pub struct Swarm {
     pub decisions: BTreeMap<String, u64>,
     pub sometimes: BTreeMap<&'static str, u64>,
     /// What became of the runs of the last seed.
-    pub told: Vec<String>,
+    pub account: Vec<String>,
     pub promotions: u64,
     pub holds: u64,
 }
 
 impl Swarm {
     /// Plays `seeds` seeds from `from` on. The result does not depend on the number of threads.
-    pub fn of(from: u64, seeds: u64, minutes: u64, life: bool, threads: usize) -> Self {
+    pub fn play_seeds(from: u64, seeds: u64, minutes: u64, life: bool, threads: usize) -> Self {
         let (next, began) = (AtomicU64::new(from), Instant::now());
         let some = || {
             let mut swarm = Self { life, ..Self::default() };
@@ -110,7 +110,7 @@ impl Swarm {
                     eprintln!("seed {seed}: {rule}: {text}");
                 }
                 let played = seed - from + 1;
-                if played.is_multiple_of(TOLD_EVERY) {
+                if played.is_multiple_of(REPORT_EVERY) {
                     eprintln!("{played} seeds of {seeds} in {:.0?}", began.elapsed());
                 }
             }
@@ -123,7 +123,7 @@ impl Swarm {
             })
         });
         whole.violating.sort();
-        whole.violating.truncate(TOLD_MAX);
+        whole.violating.truncate(REPORTED_MAX);
         whole
     }
 
@@ -150,7 +150,7 @@ impl Swarm {
 
     /// Plays one seed; its trace.
     pub fn play(&mut self, seed: u64, minutes: u64, plant: Option<Bug>) -> String {
-        let drawn = Drawn::of(seed, minutes, self.life, plant);
+        let drawn = Drawn::from_seed(seed, minutes, self.life, plant);
         let mut world = drawn.play(plant);
         self.seeds += 1;
         self.simulated += world.set.lasts;
@@ -180,7 +180,7 @@ impl Swarm {
             self.violating.push((seed, first.rule, first.text.clone()));
         }
         if !world.judge.violations.is_empty() {
-            self.told = std::mem::take(&mut world.judge.told);
+            self.account = std::mem::take(&mut world.judge.account);
         }
         world.trace.to_string()
     }

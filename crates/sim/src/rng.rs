@@ -23,7 +23,7 @@ impl Rng {
     }
 
     /// The generator of one thing among many, the same however much was drawn for others.
-    pub const fn of(seed: u64, thing: u64) -> Self {
+    pub const fn for_stream(seed: u64, thing: u64) -> Self {
         let mut mixed = Self(seed ^ thing.wrapping_mul(0xd134_2543_de82_ef95));
         Self(mixed.draw())
     }

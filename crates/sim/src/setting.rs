@@ -114,7 +114,7 @@ pub struct Names {
 }
 
 impl Names {
-    pub fn of(set: &Setting) -> Self {
+    pub fn from_setting(set: &Setting) -> Self {
         let made = || REGIONS[..set.regions].iter().map(|name| RegionId::new(*name).expect("a name")).collect();
         let regions: Vec<RegionId> = set.given.as_ref().map_or_else(made, |given| given.regions.clone());
         let service = set.given.as_ref().map(|given| given.manifest.service.clone());

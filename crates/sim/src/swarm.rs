@@ -63,7 +63,7 @@ fn setting(rng: &mut Rng, minutes: u64, bent: bool) -> Setting {
 
 impl Drawn {
     /// `life`: with what a fleet goes through in months. `bends`: a seed in which this bug can show.
-    pub fn of(seed: u64, minutes: u64, life: bool, bends: Option<Bug>) -> Self {
+    pub fn from_seed(seed: u64, minutes: u64, life: bool, bends: Option<Bug>) -> Self {
         let mut rng = Rng::new(seed ^ 0x6d65_7368);
         let mut set = setting(&mut rng, minutes, bends.is_some());
         if life || bends.is_some() {
@@ -96,12 +96,12 @@ impl Drawn {
 }
 
 pub fn build(seed: u64, minutes: u64, plant: Option<Bug>) -> World {
-    Drawn::of(seed, minutes, false, plant).world(plant)
+    Drawn::from_seed(seed, minutes, false, plant).world(plant)
 }
 
 /// A seed in which the bug can show, with it or without it.
 pub fn bent(seed: u64, minutes: u64, bug: Bug, planted: bool) -> World {
-    Drawn::of(seed, minutes, false, Some(bug)).world(Some(bug).filter(|_| planted))
+    Drawn::from_seed(seed, minutes, false, Some(bug)).world(Some(bug).filter(|_| planted))
 }
 
 /// The faults are over.

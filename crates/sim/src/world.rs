@@ -140,7 +140,7 @@ impl Connection {
 
 impl World {
     pub fn new(set: Setting, seed: u64, plant: Option<Bug>) -> Self {
-        let names = Names::of(&set);
+        let names = Names::from_setting(&set);
         let (log, fleet) = founded(&set, &names, plant);
         let places = set.regions * (AGENTS_PER_REGION + 1);
         let mut world = Self {
@@ -152,7 +152,7 @@ impl World {
             seed,
             net: Net::new(set.regions, set.far),
             cloud: Cloud::new(set.workloads),
-            zone: Zone::of(&fleet),
+            zone: Zone::from_fleet(&fleet),
             people: People::default(),
             backup: None,
             no_coordinators: false,
@@ -241,7 +241,7 @@ impl World {
             self.queue.push(at, due, event);
             return;
         }
-        if let Some(who) = event.of()
+        if let Some(who) = event.process()
             && let Some(resumes) = self.stands_still(who)
         {
             let place = self.place(who);
@@ -289,7 +289,7 @@ impl World {
             Event::Elected { node, epoch, term } => self.elected(node, epoch, term),
             Event::StepDown { node, term, newer } => self.step_down(node, term, newer),
             Event::Append { to, from, term, log, commit } => self.append(to, from, term, log, commit),
-            Event::Appended { to, from, term, len, told } => self.appended(to, from, term, len, told),
+            Event::Appended { to, from, term, len, announced } => self.appended(to, from, term, len, announced),
             Event::Synced { node, epoch, len, reply } => self.synced(node, epoch, len, reply),
             Event::Resend { node, term } => self.resend(node, term),
             Event::Disk { agent, epoch, written } => self.written(agent, epoch, *written),
@@ -331,7 +331,7 @@ impl World {
             stuck_since: 0,
             unacknowledged: None,
             last,
-            rng: Rng::of(self.seed, 1 << 62 | self.conns.len() as u64),
+            rng: Rng::for_stream(self.seed, 1 << 62 | self.conns.len() as u64),
         });
         self.conns.len() - 1
     }

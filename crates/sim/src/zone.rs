@@ -79,7 +79,7 @@ impl Step {
 
 impl Zone {
     /// As the services were taken over: what the primary answers, and a token.
-    pub fn of(fleet: &Fleet) -> Self {
+    pub fn from_fleet(fleet: &Fleet) -> Self {
         let records = fleet.services.values().flat_map(|service| {
             let active = service.active.clone();
             service.manifest.traffic.iter().map(move |record| (record.record.clone(), record.active[&active].clone()))

@@ -147,7 +147,7 @@ impl Links {
 
     async fn relay(self, dialled: TcpStream, from: SocketAddr) {
         // Of a socket that is closed already nobody waits for an answer.
-        let Some(dialler) = self.diallers.of(from, self.advertised).await else { return };
+        let Some(dialler) = self.diallers.identify(from, self.advertised).await else { return };
         // A connection is opened by both sides.
         self.passes(&dialler, &self.to).await;
         self.passes(&self.to, &dialler).await;

@@ -144,7 +144,7 @@ fn task_services(found: &BTreeMap<String, TaskService>, pair: &Pair) -> Option<S
 
 pub fn notices(import: &Import, pair: &Pair) -> String {
     let found = &import.inventory;
-    let line = import.told.map_or(String::new(), |line| format!(" (line {line})"));
+    let line = import.notice_line.map_or(String::new(), |line| format!(" (line {line})"));
     let note =
         format!("Who is notified of a failover{line}: an SNS topic in each region. Delete `notices` to notify nobody.");
     let topic =

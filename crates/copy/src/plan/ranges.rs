@@ -29,7 +29,7 @@ impl Default for Ranges {
 
 impl Range {
     /// `key` is canonical.
-    pub fn of(key: &[u8]) -> Self {
+    pub fn for_key(key: &[u8]) -> Self {
         let [first, second, ..] = digest(key);
         Self(u16::from_be_bytes([first, second]) >> 4)
     }
@@ -72,7 +72,7 @@ mod tests {
     const SEEDS: u64 = 100;
 
     fn add(ranges: &mut Ranges, (key, value): (u32, u32)) {
-        ranges.add(Range::of(&key.to_le_bytes()), digest(&[key.to_le_bytes(), value.to_le_bytes()].concat()));
+        ranges.add(Range::for_key(&key.to_le_bytes()), digest(&[key.to_le_bytes(), value.to_le_bytes()].concat()));
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
             items.shuffle(&mut rng);
             let changed = items[0];
             items.iter().skip(1).for_each(|item| add(&mut other, *item));
-            let range = Range::of(&changed.0.to_le_bytes());
+            let range = Range::for_key(&changed.0.to_le_bytes());
             let differing = one.differing(&other);
             assert_eq!(
                 differing.iter().map(|(range, ..)| *range).collect::<Vec<_>>(),

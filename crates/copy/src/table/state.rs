@@ -61,7 +61,7 @@ pub(super) struct Segment {
 }
 
 impl Side {
-    pub fn of(table: &Table, described: &Description) -> Self {
+    pub fn from_table(table: &Table, described: &Description) -> Self {
         Self { region: table.region().clone(), table: table.name.clone(), id: described.table_id.clone() }
     }
 }

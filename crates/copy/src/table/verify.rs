@@ -135,7 +135,7 @@ impl Side {
     async fn sums(&self, count: impl Fn(u64)) -> Result<Ranges, CopyError> {
         let sums = Mutex::new(Ranges::default());
         let add = |item: &Value| {
-            let range = Range::of(&canonical(&key_of(item, &self.key)));
+            let range = Range::for_key(&canonical(&key_of(item, &self.key)));
             lock(&sums).add(range, digest(&canonical(item)));
         };
         self.each(&add, &count).await?;
@@ -148,7 +148,7 @@ impl Side {
         let keep = |item: &Value| {
             let key = key_of(item, &self.key);
             let name = canonical(&key);
-            if wanted.contains(&Range::of(&name)) {
+            if wanted.contains(&Range::for_key(&name)) {
                 lock(&items).insert(name, (key.to_string(), digest(&canonical(item))));
             }
         };

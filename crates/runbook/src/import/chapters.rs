@@ -63,7 +63,7 @@ pub struct Chapters<'a> {
 }
 
 impl<'a> Chapters<'a> {
-    pub fn of(prose: &'a Prose) -> Self {
+    pub fn from_prose(prose: &'a Prose) -> Self {
         let count = |level: usize| prose.headings.iter().filter(|heading| heading.level == level).count();
         let level = (2..=4).find(|level| count(*level) > 1).unwrap_or(2);
         let is_own = |heading: &&Heading| {
@@ -136,7 +136,7 @@ mod tests {
     fn phases_are_one_procedure_and_procedures_are_several() {
         let parts = |text: &str, lines: [usize; 4]| {
             let prose = prose::read(text);
-            let chapters = Chapters::of(&prose);
+            let chapters = Chapters::from_prose(&prose);
             lines.map(|line| chapters.part(line))
         };
         let phases = "# Move\n## Phase 1: A\na\n## Phase 2: B\nb\n## Overview\nc\n### Rollback plan\nd\n";
@@ -145,7 +145,7 @@ mod tests {
             [Part::Procedure(0), Part::Procedure(0), Part::Procedure(0), Part::Procedure(8)]
         );
         let prose = prose::read(phases);
-        assert!(Chapters::of(&prose).is_telling(7) && !Chapters::of(&prose).is_telling(5));
+        assert!(Chapters::from_prose(&prose).is_telling(7) && !Chapters::from_prose(&prose).is_telling(5));
         let several = "# Deploy\n## DEV procedure\na\n## PROD procedure\nb\n## Common issues\nc\n## Rollback\nd\n";
         let expected = [Part::Procedure(2), Part::Procedure(4), Part::Trouble(6), Part::Procedure(8)];
         assert_eq!(parts(several, [3, 5, 7, 9]), expected);

@@ -64,7 +64,7 @@ pub enum Outcome {
 }
 
 impl<'a> Commands<'a> {
-    pub fn of(source: &'a Source<'a>) -> Self {
+    pub fn from_source(source: &'a Source<'a>) -> Self {
         let mut needed = needed(source);
         let compared = compared(source, &needed);
         needed.extend(compared.iter().flat_map(|(target, source)| [*target, *source]));
@@ -273,8 +273,8 @@ impl<'a> Commands<'a> {
         }
         let start: String = line.chars().take(LINE_MAX).collect();
         let shown = if acts::is_secret(line) { String::new() } else { format!(": {start}") };
-        let told = format!("The test in line {} does not end the procedure{shown}", step.call.line);
-        let mut made = self.made(step, BY_HAND, Work::Approve(told));
+        let instruction = format!("The test in line {} does not end the procedure{shown}", step.call.line);
+        let mut made = self.made(step, BY_HAND, Work::Approve(instruction));
         made.notes.push(OPEN_TEST.to_owned());
         Some(made)
     }
@@ -298,7 +298,7 @@ impl<'a> Commands<'a> {
     }
 
     fn by_hand(&self, step: &Step, why: &str) -> Outcome {
-        let mut made = self.made(step, BY_HAND, Work::Approve(self.told(step)));
+        let mut made = self.made(step, BY_HAND, Work::Approve(self.instruction(step)));
         made.notes.push(format!("by hand: {why}"));
         made.notes.extend(corrections::remarks(self.source, step, &[]));
         Outcome::Steps(vec![made])
@@ -522,7 +522,7 @@ impl<'a> Commands<'a> {
     }
 
     /// What a person does: the document's own words, the command, and where it stands.
-    fn told(&self, step: &Step) -> String {
+    fn instruction(&self, step: &Step) -> String {
         let what = self.comment_above(step, |line| !line.is_empty() && !line.starts_with("```"));
         let what = what.map(|what| what.trim_end_matches([':', '.']).to_owned());
         let lead = match (what, self.is_for_terraform(step)) {
@@ -539,7 +539,7 @@ impl<'a> Commands<'a> {
         if step.program() != "git" || !CHECKOUTS.iter().any(|verb| step.has(verb)) {
             return false;
         }
-        let chapters = Chapters::of(self.source.prose);
+        let chapters = Chapters::from_prose(self.source.prose);
         let part = chapters.part(step.call.line);
         let after = self.source.runbook.steps.get(step.number + 1..).unwrap_or_default();
         let mut applied = after.iter().filter(|next| matches!(next.program(), "terraform" | "tofu"));

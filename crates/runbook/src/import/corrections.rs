@@ -84,13 +84,13 @@ pub fn correct(source: &Source<'_>, step: &Step) -> Corrected {
         corrected.notes.push("corrected: `ItemCount` is up to six hours old, so the items are counted".to_owned());
         return corrected;
     }
-    let anew = [
+    let rebuilt = [
         (Rule::LegacyGlobalTable, with_replicas(aws)),
         (Rule::HttpApi, http_stage(aws)),
         (Rule::ThrottlePath, rest_stage(aws)),
         (Rule::ThrottleBurst, rest_stage(aws)),
     ];
-    for (rule, words) in anew {
+    for (rule, words) in rebuilt {
         if let Some(words) = words.filter(|_| has(rule) && corrected.proof.is_none()) {
             corrected.words = words;
             corrected.rules.push(rule);
@@ -103,7 +103,7 @@ pub fn correct(source: &Source<'_>, step: &Step) -> Corrected {
         }
     }
     if corrected.rules.is_empty() {
-        mend(aws, &mut corrected);
+        fix_options(aws, &mut corrected);
     }
     let state = [("get-function", "Configuration.State"), ("get-function-configuration", "State")];
     if let Some((_, query)) = state.iter().find(|(command, _)| aws.is("lambda", command))
@@ -146,7 +146,7 @@ fn own_words(step: &Step) -> Vec<Value> {
 }
 
 /// Options that the command line would refuse.
-fn mend(aws: &Aws, corrected: &mut Corrected) {
+fn fix_options(aws: &Aws, corrected: &mut Corrected) {
     let at = |words: &[Value], name: &str| {
         words.iter().position(|word| word.raw().trim_start_matches('-').split('=').next() == Some(name))
     };

@@ -39,7 +39,7 @@ fn promotes(step: &Step) -> bool {
 
 /// The commands of the way there, not of the way back.
 fn there<'a>(source: &Source<'a>) -> impl Iterator<Item = &'a Step> {
-    let chapters = Chapters::of(source.prose);
+    let chapters = Chapters::from_prose(source.prose);
     let is_there = move |line: usize| match chapters.part(line) {
         Part::Procedure(start) => start == 0 || !chapters.is_way_back(line),
         Part::Trouble(_) => false,
@@ -53,7 +53,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
     import.inventory = inventory::find(source, there(source), &import.regions);
     import.records = records::find(source, there(source));
     import.pages = records::pages(there(source));
-    let mut commands = Commands::of(source);
+    let mut commands = Commands::from_source(source);
     let (mut left, mut replaced) = (Left::default(), Left::default());
     let (mut taken, mut after) = (Taken::default(), "look");
     let mut printed: Vec<String> = Vec::new();
@@ -117,7 +117,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
         }
     }
     tests.into_iter().for_each(|(test, why)| left.extend(Some((why.to_owned(), test.lines.0))));
-    import.told = source
+    import.notice_line = source
         .prose
         .phrases
         .iter()
@@ -125,7 +125,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
         .map(|phrase| phrase.line);
     // Some of them are steps of the plan. Only a person can decide which.
     let tasks = source.prose.phrases.iter().filter(|phrase| phrase.kind == Kind::Task);
-    for task in tasks.filter(|task| Some(task.line) != import.told) {
+    for task in tasks.filter(|task| Some(task.line) != import.notice_line) {
         left.extend(Some((format!("for a person to check: {}", task.text), task.line)));
     }
     import.programs = std::mem::take(&mut commands.terraform.programs);
@@ -133,7 +133,7 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
     import.replaced.sort_by_key(|said| said.line);
     import.left.extend(left.said());
     let mut back = source.runbook.steps.iter().filter(|step| !way_there.contains(&step.number));
-    let chapters = Chapters::of(source.prose);
+    let chapters = Chapters::from_prose(source.prose);
     if let Some(step) = back.find(|step| chapters.is_way_back(step.call.line)) {
         import
             .left
@@ -143,15 +143,15 @@ pub fn fill(source: &Source<'_>, import: &mut Import) {
 
 /// A failover asks nobody in the middle. So the draft is not accepted until a person has written the test, or left it out.
 fn to_be_written(mut test: Made, line: usize) -> Made {
-    let told = match test.work {
-        Work::Approve(told) => told,
+    let instruction = match test.work {
+        Work::Approve(instruction) => instruction,
         Work::Run(_) | Work::Wait(_) => String::new(),
     };
     let what = if test.name == PLAN { "Terraform may apply the plan of" } else { "the commands may continue after" };
     let command = spell::blank(&format!("command that exits with 0 if {what} line {line}"));
     test.work = Work::Run(Run { check: Some(vec![command]), ..Run::default() });
     test.name = format!("test-of-line-{line}");
-    test.notes = vec![told, "leave this step out if the mesh's plan makes sure of the same".to_owned()];
+    test.notes = vec![instruction, "leave this step out if the mesh's plan makes sure of the same".to_owned()];
     test
 }
 

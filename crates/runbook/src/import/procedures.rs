@@ -36,11 +36,11 @@ struct Draft {
 }
 
 pub fn fill(source: &Source<'_>, import: &mut Import) {
-    let chapters = Chapters::of(source.prose);
-    let mut commands = Commands::of(source);
+    let chapters = Chapters::from_prose(source.prose);
+    let mut commands = Commands::from_source(source);
     let mut drafts: BTreeMap<usize, Draft> = BTreeMap::new();
     let mut left = Left::default();
-    let weights = shares::Weights::of(source.prose);
+    let weights = shares::Weights::from_prose(source.prose);
     for entry in entries(source, &chapters) {
         let line = match &entry {
             Entry::Phrase(phrase) => phrase.line,
@@ -139,9 +139,9 @@ fn comments(source: &Source<'_>) -> Vec<Phrase> {
         let comments: Vec<(usize, &str)> = comments.filter(|(_, text)| !text.is_empty()).collect();
         let is_silent = lines().all(|(_, text)| text.is_empty() || text.starts_with('#'));
         if let Some((first, _)) = comments.first().filter(|_| is_silent) {
-            let mut told = String::new();
-            comments.iter().for_each(|(_, text)| add(&mut told, text.trim_start_matches(['-', ' '])));
-            found.push(task(*first, told));
+            let mut instruction = String::new();
+            comments.iter().for_each(|(_, text)| add(&mut instruction, text.trim_start_matches(['-', ' '])));
+            found.push(task(*first, instruction));
             continue;
         }
         let asks = |text: &str| {
@@ -171,9 +171,9 @@ fn without_command(block: &Block) -> Vec<(usize, String)> {
             here = Some(end).filter(|end| text != *end);
         } else if let Some(comment) = text.strip_prefix('#') {
             let comment = comment.trim_start_matches(['#', '-', ' ']);
-            let (_, told) = open.get_or_insert_with(|| (*line, String::new()));
+            let (_, instruction) = open.get_or_insert_with(|| (*line, String::new()));
             if !comment.is_empty() {
-                add(told, comment);
+                add(instruction, comment);
             }
         } else if text.is_empty() {
             found.extend(open.take().filter(|_| is_begun));
@@ -252,11 +252,11 @@ impl Draft {
             return;
         }
         self.shifts -= 1;
-        let told = shortened(&phrase.text);
+        let instruction = shortened(&phrase.text);
         let text = match phrase.kind {
             // `Validation Checkpoint: …`
-            Kind::Paragraph => told.split_once(": ").map_or(told, |(_, rest)| rest),
-            Kind::Bullet | Kind::Number | Kind::Task => told,
+            Kind::Paragraph => instruction.split_once(": ").map_or(instruction, |(_, rest)| rest),
+            Kind::Bullet | Kind::Number | Kind::Task => instruction,
         };
         self.push(made(String::new(), Work::Approve(text.to_owned())));
     }

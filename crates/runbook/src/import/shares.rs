@@ -13,7 +13,7 @@ const NO_NAMES: [&str; 9] = ["and", "at", "first", "for", "in", "of", "on", "to"
 pub struct Weights(BTreeSet<String>);
 
 impl Weights {
-    pub fn of(prose: &Prose) -> Self {
+    pub fn from_prose(prose: &Prose) -> Self {
         Self(prose.phrases.iter().flat_map(|phrase| shares(&phrase.text)).map(|(name, _)| name).collect())
     }
 
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn who_is_not_named_gets_nothing() {
-        let weights = Weights::of(&prose::read("- Route53 weights: 10% Lambda, 90% ECS\n"));
+        let weights = Weights::from_prose(&prose::read("- Route53 weights: 10% Lambda, 90% ECS\n"));
         let run = weights.run("Shift Route53 to 100% ECS (takes a minute)", "A").expect("shares");
         let batch = run.words.iter().find(|word| word.contains("Changes")).expect("a batch");
         assert!(batch.contains("\"ecs\", \"Weight\": 100") && batch.contains("\"lambda\", \"Weight\": 0"), "{batch}");

@@ -64,7 +64,7 @@ pub fn find(source: &Source<'_>, regions: &Regions) -> Vec<Watch> {
     let limits: Vec<(Figure, Option<String>, Limit)> = source.prose.phrases.iter().flat_map(limits).collect();
     let limit = |figure| limits.iter().find(|(of, _, _)| *of == figure).map(|(_, _, limit)| limit.clone());
     let mut found: Vec<Watch> = Vec::new();
-    let chapters = Chapters::of(source.prose);
+    let chapters = Chapters::from_prose(source.prose);
     for step in source.runbook.steps.iter().filter(|step| !matches!(chapters.part(step.call.line), Part::Trouble(_))) {
         let mistake = corrections::finding(source, step, Rule::EmptyMetric);
         found.extend(of_step(step, &limit).into_iter().map(|watch| match mistake {

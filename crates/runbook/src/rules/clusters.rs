@@ -26,8 +26,8 @@ pub fn kubectl_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
         else {
             continue;
         };
-        let is_told = step.flag(&CLUSTER_FLAGS).is_some();
-        if is_told || setting.since <= chosen.number || lines.contains(&setting.line) {
+        let names_cluster = step.flag(&CLUSTER_FLAGS).is_some();
+        if names_cluster || setting.since <= chosen.number || lines.contains(&setting.line) {
             continue;
         }
         let (Some(wanted), Some(asked)) = (setting.value.known(), chosen.region()) else { continue };

@@ -23,11 +23,11 @@ pub fn refused(runbook: &Runbook<'_>) -> Vec<Finding> {
             .iter()
             .filter_map(|mistake| if let Mistake::NoOption { near, .. } = mistake { *near } else { None });
         let meant: Vec<&str> = meant.collect();
-        let is_told = |mistake: &&Mistake| matches!(mistake, Mistake::Missing { names } if names.iter().all(|name| meant.contains(name)));
+        let is_reported = |mistake: &&Mistake| matches!(mistake, Mistake::Missing { names } if names.iter().all(|name| meant.contains(name)));
         findings.extend(
             aws.mistakes
                 .iter()
-                .filter(|mistake| is_cause(mistake) && !is_told(mistake))
+                .filter(|mistake| is_cause(mistake) && !is_reported(mistake))
                 .map(|mistake| describe(runbook, step, aws, mistake)),
         );
     }

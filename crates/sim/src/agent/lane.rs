@@ -15,7 +15,7 @@ use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
 
 use super::{seen, whole_millis};
-use crate::desk::Told;
+use crate::desk::SentSignal;
 use crate::event::{Answer, Event, Say};
 use crate::net::{Part, Place};
 use crate::plant::Bug;
@@ -71,14 +71,14 @@ impl Lane {
     }
 
     /// Its last measurement.
-    pub fn last_lag(&self, now: Stamp) -> Option<Told> {
+    pub fn last_lag(&self, now: Stamp) -> Option<SentSignal> {
         let lag = self.lags.back().filter(|_| self.is_lag)?;
-        Some(self.told_lag(lag, now))
+        Some(self.sent_lag(lag, now))
     }
 
-    fn told_lag(&self, lag: &Lag, now: Stamp) -> Told {
+    fn sent_lag(&self, lag: &Lag, now: Stamp) -> SentSignal {
         let age = Age { seen: whole_millis(lag.seen.age(now)), ..Age::default() };
-        Told { signal: Arc::clone(&lag.signal), region: self.region, age }
+        SentSignal { signal: Arc::clone(&lag.signal), region: self.region, age }
     }
 
     /// `age`: how old it was when it was read.
@@ -125,7 +125,7 @@ impl World {
             lags: VecDeque::new(),
             anchor: 0,
             offset: 0,
-            rng: Rng::of(self.seed, thing),
+            rng: Rng::for_stream(self.seed, thing),
             asked: 0,
             resting: None,
         }
@@ -343,7 +343,7 @@ impl World {
         let Some(mut signals) = self.news_of_lanes(agent) else { return };
         if self.plant == Some(Bug::FailsAtFirst) {
             let active = self.names.region(&self.judge.fleet.services[&self.names.service].active);
-            signals.iter_mut().filter(|told| told.region == active).for_each(as_if_failing);
+            signals.iter_mut().filter(|reported| reported.region == active).for_each(as_if_failing);
         }
         if let Some(conn) = self.agents[agent].conn.as_ref().map(|conn| conn.conn) {
             self.say_to_node(conn, Say::Signals(signals));
@@ -351,7 +351,7 @@ impl World {
     }
 
     /// What was not reported yet in this session.
-    pub fn news_of_lanes(&mut self, agent: usize) -> Option<Vec<Told>> {
+    pub fn news_of_lanes(&mut self, agent: usize) -> Option<Vec<SentSignal>> {
         self.reckon_lanes(agent);
         let stamp = self.stamp(agent);
         let it = &mut self.agents[agent];
@@ -361,14 +361,14 @@ impl World {
         for of in it.subjects.iter().filter(|of| of.number > conn.sent || unasked && of.number == 0) {
             if of.is_lag {
                 let from = if conn.sent == 0 { 0 } else { of.lags.len().saturating_sub(1) };
-                signals.extend(of.lags.range(from..).map(|lag| of.told_lag(lag, stamp)));
+                signals.extend(of.lags.range(from..).map(|lag| of.sent_lag(lag, stamp)));
             } else {
                 let age = Age {
                     seen: whole_millis(of.seen.age(stamp)),
                     failing: of.fails().then(|| whole_millis(it.isolation.failing_for(&of.seen, stamp))),
                     alternations: of.seen.alternations,
                 };
-                signals.push(Told { signal: Arc::clone(&of.signal), region: of.region, age });
+                signals.push(SentSignal { signal: Arc::clone(&of.signal), region: of.region, age });
             }
         }
         conn.sent = it.published;
@@ -376,10 +376,10 @@ impl World {
     }
 }
 
-fn as_if_failing(told: &mut Told) {
-    if let Reading::Unknown { .. } = told.signal.reading {
+fn as_if_failing(reported: &mut SentSignal) {
+    if let Reading::Unknown { .. } = reported.signal.reading {
         let reading = Reading::Failing { reason: String::new(), since: Timestamp::default() };
-        told.signal = Arc::new(Signal { reading, ..(*told.signal).clone() });
-        (told.age.failing, told.age.seen) = (Some(Duration::from_secs(180)), Duration::ZERO);
+        reported.signal = Arc::new(Signal { reading, ..(*reported.signal).clone() });
+        (reported.age.failing, reported.age.seen) = (Some(Duration::from_secs(180)), Duration::ZERO);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! An agent whose lanes all rest, whose way to a calm leader is untouched, and whose last turns changed nothing, is not
 //! played until something happens that could look at it or change it. Then its last turns are played after all, each at
-//! its own time and with its own draws, before what happens continues: what they leave behind is what all of them would
+//! its own time and with its own draws, before the event is handled: what they leave behind is what all of them would
 //! have left, as each overwrites the one before. Only measured lags add up; those are computed.
 
 use mesh_core::detect::held::LAGS_MAX;
@@ -11,7 +11,7 @@ use mesh_core::lease::Standing;
 use super::{Agent, Conn, TICK};
 use crate::Micros;
 use crate::consensus::{Role, coordinator};
-use crate::desk::Told;
+use crate::desk::SentSignal;
 use crate::event::Event;
 use crate::rng::Rng;
 use crate::world::World;
@@ -23,7 +23,7 @@ const PLAYED_AGAIN: u64 = 2;
 pub struct Rest {
     next: Micros,
     /// The first turn that was not yet reported to the leader.
-    untold: Micros,
+    unreported: Micros,
     /// The right to write that each turn renews.
     standing: Option<Standing>,
 }
@@ -58,7 +58,7 @@ impl World {
             self.at(next, Event::Tick { agent, epoch });
             return;
         }
-        it.rest = Some(Rest { next, untold: next, standing });
+        it.rest = Some(Rest { next, unreported: next, standing });
         self.resting += 1;
     }
 
@@ -109,11 +109,12 @@ impl World {
         let (it, office) = (&self.agents[agent], &self.nodes[node].office);
         let service = &self.nodes[node].fleet.services[&self.names.service];
         let floor = it.holder.record().floor;
-        let told = office.ledger.acked(&self.names.service, &self.names.agents[agent]);
+        let reported = office.ledger.acked(&self.names.service, &self.names.agents[agent]);
         let newest = service.asks.last().map(|list| list.version);
-        let told_all =
-            told.is_some_and(|told| told.ack.floor == floor && (!it.holder.may_ask() || Some(told.ack.asks) == newest));
-        told_all
+        let reported_all = reported.is_some_and(|reported| {
+            reported.ack.floor == floor && (!it.holder.may_ask() || Some(reported.ack.asks) == newest)
+        });
+        reported_all
             && it.disk.floor() == floor
             && it.holder.ack(self.stamp(agent)).promise_left.is_zero()
             && self.nodes[node].fleet.services.values().all(|of| !office.sees_fail(self.names.region(&of.active)))
@@ -160,10 +161,10 @@ impl World {
     /// Their last turns are played before anything else.
     pub fn wake_sessions(&mut self) {
         for agent in 0..self.agents.len() {
-            let Some(Rest { next, untold, .. }) = self.agents[agent].rest.take() else { continue };
+            let Some(Rest { next, unreported, .. }) = self.agents[agent].rest.take() else { continue };
             let turns = self.now.checked_sub(next).map_or(0, |passed| passed / TICK + 1);
             let first = next + turns.saturating_sub(PLAYED_AGAIN) * TICK;
-            self.tell_turns(agent, untold, first);
+            self.tell_turns(agent, unreported, first);
             if first > next {
                 self.renew(agent, first);
             }
@@ -176,14 +177,14 @@ impl World {
     /// The reports that the leader has received so far are about to be read.
     pub fn tell_by_now(&mut self) {
         for agent in 0..self.agents.len() {
-            let Some(Rest { next, untold, .. }) = self.agents[agent].rest else { continue };
+            let Some(Rest { next, unreported, .. }) = self.agents[agent].rest else { continue };
             let Some(passed) = self.now.checked_sub(next) else { continue };
             // Of all turns but the last everything has arrived.
             let last = next + passed / TICK * TICK;
-            self.tell_turns(agent, untold, last);
-            let told = untold <= last && self.tell_if_arrived(agent, last);
+            self.tell_turns(agent, unreported, last);
+            let reported = unreported <= last && self.tell_if_arrived(agent, last);
             if let Some(rest) = &mut self.agents[agent].rest {
-                rest.untold = if told { last + TICK } else { untold.max(last) };
+                rest.unreported = if reported { last + TICK } else { unreported.max(last) };
             }
         }
     }
@@ -213,10 +214,10 @@ impl World {
         let kept = if has_lag { (LAGS_MAX as u64 + 1) * interval * TICK + rest } else { rest };
         let mut at = if first.saturating_sub(next) > kept { first - kept } else { next };
         while at < first {
-            let told = if first - at > rest { self.lag_of_turn(agent, at) } else { self.news_of_turn(agent, at) };
-            if told.is_some() || at + TICK >= first {
+            let reported = if first - at > rest { self.lag_of_turn(agent, at) } else { self.news_of_turn(agent, at) };
+            if reported.is_some() || at + TICK >= first {
                 let (ping, news) = self.ways_of_turn(agent, at);
-                self.was_told(agent, ping, news, told);
+                self.receive_turn(agent, ping, news, reported);
             }
             at += TICK;
         }
@@ -227,20 +228,20 @@ impl World {
         let (ping, news) = self.ways_of_turn(agent, at);
         let arrived = news <= self.now;
         if ping <= self.now {
-            let told = if arrived { self.news_of_turn(agent, at) } else { None };
-            self.was_told(agent, ping, news, told);
+            let reported = if arrived { self.news_of_turn(agent, at) } else { None };
+            self.receive_turn(agent, ping, news, reported);
         }
         arrived
     }
 
-    fn news_of_turn(&mut self, agent: usize, at: Micros) -> Option<Vec<Told>> {
+    fn news_of_turn(&mut self, agent: usize, at: Micros) -> Option<Vec<SentSignal>> {
         let now = std::mem::replace(&mut self.now, at);
-        let told = self.news_of_lanes(agent);
+        let reported = self.news_of_lanes(agent);
         self.now = now;
-        told
+        reported
     }
 
-    fn lag_of_turn(&mut self, agent: usize, at: Micros) -> Option<Vec<Told>> {
+    fn lag_of_turn(&mut self, agent: usize, at: Micros) -> Option<Vec<SentSignal>> {
         let now = std::mem::replace(&mut self.now, at);
         self.reckon_lanes(agent);
         self.now = now;
@@ -260,24 +261,24 @@ impl World {
     }
 
     /// As the leader hears it.
-    fn was_told(&mut self, agent: usize, ping: Micros, news: Micros, told: Option<Vec<Told>>) {
+    fn receive_turn(&mut self, agent: usize, ping: Micros, news: Micros, reported: Option<Vec<SentSignal>>) {
         let Some(conn) = &self.agents[agent].conn else { return };
         let it = &mut self.nodes[self.conns[conn.conn].node];
-        let steady = it.clocks.stamp(if told.is_some() { news } else { ping }).monotonic;
+        let steady = it.clocks.stamp(if reported.is_some() { news } else { ping }).monotonic;
         it.office.was_heard(agent, steady);
-        if let Some(mut signals) = told {
+        if let Some(mut signals) = reported {
             // A session that is played reports each lag once.
-            signals.retain(|told| !it.office.has_lag(agent, told));
+            signals.retain(|reported| !it.office.has_lag(agent, reported));
             it.office.hold(agent, signals, steady);
         }
     }
 
     /// What a turn's messages meet on their way does not depend on what was said before.
     pub const fn rng_of_turn(&self, agent: usize, at: Micros) -> Rng {
-        Rng::of(self.seed, 1 << 63 | (agent as u64) << 48 | at)
+        Rng::for_stream(self.seed, 1 << 63 | (agent as u64) << 48 | at)
     }
 
     pub const fn rng_of_news(&self, agent: usize, at: Micros) -> Rng {
-        Rng::of(self.seed, 1 << 61 | (agent as u64) << 48 | at)
+        Rng::for_stream(self.seed, 1 << 61 | (agent as u64) << 48 | at)
     }
 }

@@ -24,7 +24,7 @@ pub struct Chain {
 
 impl Chain {
     /// A head that was exported after a backup is not in what is restored from it.
-    pub fn begin_anew(&mut self, canon: Audit) {
+    pub fn start_over(&mut self, canon: Audit) {
         self.exported = self.exported.filter(|known| known.records < canon.head.records);
         self.canon = canon;
     }

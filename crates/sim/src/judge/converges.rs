@@ -10,7 +10,7 @@ use crate::world::World;
 /// What waited for a call that might still have arrived has its own time from then on.
 const STEP: Duration = Duration::from_secs(60);
 /// A commit, and the leader's next message.
-const UNTOLD: Duration = Duration::from_secs(2);
+const ANNOUNCED_WITHIN: Duration = Duration::from_secs(2);
 
 impl World {
     pub fn judge_end(&mut self) {
@@ -90,7 +90,7 @@ impl World {
     /// What the leader has applied, but for what it proposed a moment ago.
     fn settled(&self, leader: usize) -> usize {
         let it = &self.nodes[leader];
-        let before = it.latest_time(self.now).minus(UNTOLD);
+        let before = it.latest_time(self.now).minus(ANNOUNCED_WITHIN);
         it.log.iter().take(it.applied).filter(|entry| entry.at <= before).count()
     }
 }

@@ -36,9 +36,9 @@ impl World {
     pub fn judge_open_secret(&mut self, writing: &[usize]) {
         let region = |server: &usize| &self.names.regions[*server];
         let service = &self.judge.fleet.services[&self.names.service];
-        let told = |server: &&usize| service.unclosed().any(|(unclosed, _)| unclosed == region(server));
-        let untold = writing.iter().filter(|server| !told(server)).count();
-        if writing.len() > 1 && untold > 1 {
+        let reported = |server: &&usize| service.unclosed().any(|(unclosed, _)| unclosed == region(server));
+        let unreported = writing.iter().filter(|server| !reported(server)).count();
+        if writing.len() > 1 && unreported > 1 {
             self.violated("FenceOnReturn", format!("{writing:?} take writes, and no view says so"));
         }
     }

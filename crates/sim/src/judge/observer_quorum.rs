@@ -16,7 +16,7 @@ use crate::world::World;
 use crate::{Micros, SECOND};
 
 /// Who withdraws a run that has changed nothing.
-const BY_ITSELF: &str = "mesh";
+const BY_THE_MESH: &str = "mesh";
 
 /// What was wrong with the moment at which a command was proposed, by term and subject.
 #[derive(Default)]
@@ -73,7 +73,7 @@ impl World {
             _ => true,
         };
         if let Command::Abort { run, by, .. } = command
-            && by == BY_ITSELF
+            && by == BY_THE_MESH
             && !self.judge.grounds.changed.contains(run)
         {
             // It takes planned moves back, too.
@@ -140,7 +140,7 @@ fn run_of(command: &Command) -> Option<&RunId> {
         | Command::OpenIntent { run, .. }
         | Command::Approve { run, .. }
         | Command::Abort { run, .. } => Some(run),
-        Command::Retry { run, by } => (by != BY_ITSELF).then_some(run),
+        Command::Retry { run, by } => (by != BY_THE_MESH).then_some(run),
         _ => None,
     }
 }

@@ -11,7 +11,7 @@ use crate::{MILLI, Micros, SECOND};
 /// A timer that is later is a slip.
 const SLIP: Micros = SECOND;
 /// This long after it resumes, its report has reached everybody.
-const TOLD: Micros = 2_500 * MILLI;
+const REPORTED_WITHIN: Micros = 2_500 * MILLI;
 /// How long a slip is remembered, by any clock.
 const REMEMBERED: Micros = 9 * SECOND;
 
@@ -24,7 +24,7 @@ pub struct Stood {
 }
 
 impl Stood {
-    pub fn of(agents: usize) -> Self {
+    pub fn for_agents(agents: usize) -> Self {
         Self { still: vec![None; agents], began: vec![0; agents], alone: vec![None; agents] }
     }
 }
@@ -84,12 +84,12 @@ impl World {
     fn stood_still(&self, agent: usize) -> bool {
         self.judge.stood.still[agent].is_some_and(|(from, until)| {
             let since = self.now - until;
-            until - from > 2 * SLIP && (TOLD..REMEMBERED).contains(&since)
+            until - from > 2 * SLIP && (REPORTED_WITHIN..REMEMBERED).contains(&since)
         })
     }
 
     fn sees_most_dead(&self, agent: usize) -> bool {
-        let known = u64::from(self.set.fail_after) * self.set.interval + TOLD;
+        let known = u64::from(self.set.fail_after) * self.set.interval + REPORTED_WITHIN;
         // What the process before was answered is not known to this one.
         let began = self.judge.stood.began[agent];
         let dead = (0..self.judge.workloads).filter(|about| {

@@ -23,7 +23,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    pub fn of(log: &Log) -> Self {
+    pub fn from_log(log: &Log) -> Self {
         let mut ring = Self::default();
         for entry in log.iter() {
             if let Some(Command::EnrollKey { key, owner, .. }) = &entry.command {
@@ -34,7 +34,7 @@ impl Ring {
     }
 
     /// The keys are those of a backup. What people have signed they have signed.
-    pub fn begin_anew(&mut self, restored: &Fleet) {
+    pub fn start_over(&mut self, restored: &Fleet) {
         self.keys = restored.keys.iter().map(|(id, key)| (id.clone(), key.owner.clone())).collect();
     }
 

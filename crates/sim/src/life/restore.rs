@@ -80,7 +80,7 @@ impl World {
         for former in gone {
             self.after(RETIRED_AFTER, Event::Life(Step::Retire(former)));
         }
-        self.people.begin_anew(log.len());
+        self.people.start_over(log.len());
         for node in 0..self.nodes.len() {
             self.take_over(node, Rc::clone(&log), term);
         }

@@ -11,7 +11,7 @@ use super::{Given, Played, Scenario};
 
 /// Runs that a thread takes at a time.
 const TAKEN: usize = 8;
-const TOLD_EVERY: Duration = Duration::from_millis(200);
+const REPORT_EVERY: Duration = Duration::from_millis(200);
 
 pub struct Many<'a> {
     pub given: &'a Arc<Given>,
@@ -24,7 +24,7 @@ pub struct Many<'a> {
 }
 
 /// In the order of their seeds. `progress` is called periodically with the number of finished runs.
-pub fn play_all(many: &Many<'_>, told: &(dyn Fn(usize) + Sync)) -> Vec<Played> {
+pub fn play_all(many: &Many<'_>, progress: &(dyn Fn(usize) + Sync)) -> Vec<Played> {
     let (next, over, ended) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicBool::new(false));
     let played: Mutex<BTreeMap<usize, Played>> = Mutex::default();
     let work = || {
@@ -46,8 +46,8 @@ pub fn play_all(many: &Many<'_>, told: &(dyn Fn(usize) + Sync)) -> Vec<Played> {
         let workers: Vec<_> = (0..many.threads.max(1)).map(|_| scope.spawn(work)).collect();
         scope.spawn(|| {
             while !ended.load(Ordering::Relaxed) {
-                told(over.load(Ordering::Relaxed));
-                std::thread::park_timeout(TOLD_EVERY);
+                progress(over.load(Ordering::Relaxed));
+                std::thread::park_timeout(REPORT_EVERY);
             }
         });
         for worker in workers {

@@ -15,7 +15,7 @@ const SEEDS_NAMED: usize = 3;
 pub struct Spread(Vec<Micros>);
 
 impl Spread {
-    pub fn of(times: impl Iterator<Item = Micros>) -> Self {
+    pub fn from_times(times: impl Iterator<Item = Micros>) -> Self {
         let mut times: Vec<Micros> = times.collect();
         times.sort_unstable();
         Self(times)
@@ -109,10 +109,10 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn of<'a>(runs: impl Iterator<Item = &'a Played>) -> Self {
+    pub fn from_runs<'a>(runs: impl Iterator<Item = &'a Played>) -> Self {
         let runs: Vec<&Played> = runs.collect();
         let count = |is: &dyn Fn(&End) -> bool| runs.iter().filter(|run| is(&run.end)).count();
-        let spread = |of: &dyn Fn(&Played) -> Option<Micros>| Spread::of(runs.iter().filter_map(|run| of(run)));
+        let spread = |of: &dyn Fn(&Played) -> Option<Micros>| Spread::from_times(runs.iter().filter_map(|run| of(run)));
         let acted = |run: &&&Played| run.decided.is_some();
         let mut summary = Self {
             runs: runs.len(),
@@ -200,8 +200,8 @@ fn steps(runs: &[&Played]) -> Vec<(String, Spread, Spread)> {
     }
     let of = |name: &String| {
         let all = || runs.iter().flat_map(|run| &run.steps).filter(|(known, _, _)| known == name);
-        let began = Spread::of(all().map(|(_, began, _)| *began));
-        (name.clone(), began, Spread::of(all().map(|(_, _, took)| *took)))
+        let began = Spread::from_times(all().map(|(_, began, _)| *began));
+        (name.clone(), began, Spread::from_times(all().map(|(_, _, took)| *took)))
     };
     names.into_iter().map(of).collect()
 }
@@ -212,9 +212,9 @@ mod tests {
 
     #[test]
     fn a_percentile_is_a_time_that_was_played() {
-        let spread = Spread::of((1..=200).rev());
+        let spread = Spread::from_times((1..=200).rev());
         assert_eq!((spread.at(50), spread.at(95), spread.at(99)), (Some(100), Some(190), Some(198)));
-        assert_eq!(Spread::of([7].into_iter()).at(99), Some(7));
+        assert_eq!(Spread::from_times([7].into_iter()).at(99), Some(7));
         assert_eq!(Spread::default().at(50), None);
     }
 }

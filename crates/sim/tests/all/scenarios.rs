@@ -21,7 +21,7 @@ fn given(source: &str, mode: Option<AutomaticMode>, assumed: Assumed) -> Arc<Giv
 fn played(given: &Arc<Given>, name: &str, second: Option<&Second>, threads: usize) -> Summary {
     let scenario = Scenario::find(given, name).expect("a scenario");
     let many = Many { given, scenario: &scenario, second, seed: 1, runs: RUNS, threads };
-    Summary::of(play_all(&many, &|_| ()).iter())
+    Summary::from_runs(play_all(&many, &|_| ()).iter())
 }
 
 fn of(source: &str, name: &str) -> Summary {

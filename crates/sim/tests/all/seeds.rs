@@ -21,13 +21,13 @@ fn a_seed_gives_the_same_bytes_each_time() {
 
 #[test]
 fn what_comes_of_seeds_does_not_depend_on_the_number_of_threads() {
-    let of = |threads| format!("{:?}", Swarm::of(1, 12, MINUTES, false, threads));
+    let of = |threads| format!("{:?}", Swarm::play_seeds(1, 12, MINUTES, false, threads));
     assert_eq!(of(1), of(3));
 }
 
 #[test]
 fn mixed_faults_break_no_rule() {
-    let swarm = Swarm::of(1, SEEDS, MINUTES, false, 2);
+    let swarm = Swarm::play_seeds(1, SEEDS, MINUTES, false, 2);
     assert!(swarm.violating.is_empty(), "mesh-sim run SEED --minutes {MINUTES}: {:?}", swarm.violating);
     assert!(swarm.promotions > 10, "{} promotions: too little happens", swarm.promotions);
     assert!(swarm.faults.len() > 25, "{:?}", swarm.faults);
@@ -39,7 +39,7 @@ fn mixed_faults_break_no_rule() {
 fn of_the_faults_that_break_a_rule_those_that_are_not_needed_are_left_out() {
     let bug = Some(Bug::NotSustained);
     let found = (1..=400).find_map(|seed| {
-        let drawn = Drawn::of(seed, MINUTES, false, bug);
+        let drawn = Drawn::from_seed(seed, MINUTES, false, bug);
         let rule = drawn.play(bug).judge.violations.first().map(|violation| violation.rule)?;
         Some((drawn, rule))
     });
