@@ -43,7 +43,7 @@ def test_a_person_sees_a_region_die_and_the_service_move_without_a_reload(progra
         browser.pictures("quiet")
         browser.run("window.untouched = true")
         program("mesh-demo", "kill", "us-east-1", "--dir", demo, env=env)
-        browser.until("maip needs you", "at work on maip", "DOWN")
+        browser.until("maip needs you", "working on maip", "DOWN")
         browser.pictures("down")
         program("meshctl", "failover", "--to", "us-west-2", "--yes", "--no-wait", env=env)
         browser.until("steps done")

@@ -838,7 +838,7 @@ fn what_is_not_known_is_never_shown_as_protected() {
         text: "it is 5 min behind".to_owned(),
     };
     for (protection, because) in
-        [(None, "has not looked yet"), (Some(unknown), "no agent of us-west-2"), (Some(once), "the next one decides")]
+        [(None, "has not checked yet"), (Some(unknown), "no agent of us-west-2"), (Some(once), "the next one decides")]
     {
         view.looked =
             protection.map(|protection| (id.clone(), Looked { protection, at: at(5_000) })).into_iter().collect();

@@ -137,7 +137,7 @@ pub(crate) fn noted_remedies(kind: Kind, service: &ServiceId, episode: &Episode)
         Kind::Moved | Kind::RolledBack => {
             vec![Remedy::new("See what was done, and what was lost", format!("meshctl report {}", episode.subject))]
         }
-        Kind::ProtectedAgain | Kind::Recovered => vec![Remedy::new("See how your services are", "meshctl status")],
+        Kind::ProtectedAgain | Kind::Recovered => vec![Remedy::new("Check your services", "meshctl status")],
         Kind::Test => vec![Remedy::new("See the result of each channel", format!("meshctl notices {service}"))],
         Kind::Health
         | Kind::Unconfirmed

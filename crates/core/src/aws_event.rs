@@ -97,7 +97,7 @@ impl AwsFacts {
     }
 
     pub fn message(&self) -> String {
-        format!("{}\n{}\nSee how your services are:\n  meshctl status", self.code, self.text)
+        format!("{}\n{}\nCheck your services:\n  meshctl status", self.code, self.text)
     }
 
     /// These facts, marked as a possible repeat.

@@ -87,7 +87,7 @@ fn check_service(manifest: &Manifest, found: &mut Problems) {
         for other in standby.shares_fate_with.iter().filter(|other| *other == region || !is_known(other)) {
             found.add(
                 format!("{path}.shares-fate-with"),
-                format!("{other} is no other region of the service"),
+                format!("{other} is not another region of the service"),
                 "name regions of `regions` that may be lost together with this one",
             );
         }
@@ -143,7 +143,7 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
         found.unless(
             manifest.checks.iter().all(|check| check.name != resource.name),
             &format!("resources[{i}].name"),
-            format!("{:?} is the name of a check, too", resource.name),
+            format!("{:?} is also the name of a check", resource.name),
             "give each its own name: reports of agents are identified by it",
         );
     }
@@ -159,11 +159,11 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
             let path = format!("{list}[{i}].name");
             // Steps are named after them.
             let short = name.len() <= 32 && crate::ids::StepId::new(name).is_ok();
-            found.unless(short, &path, format!("{name:?} is no name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
+            found.unless(short, &path, format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
             found.unless(
                 seen.insert(name),
                 &path,
-                format!("{name:?} stands in {list} twice"),
+                format!("{name:?} is listed twice in {list}"),
                 "give each its own name",
             );
         }
@@ -211,12 +211,12 @@ fn check_notice(manifest: &Manifest, notice: &Notice, path: &str, found: &mut Pr
         Channel::Outlet(Outlet::Email { from, to, server }) => {
             let at = format!("{path}.email");
             check_secret(server, &format!("{at}.server-file"), found);
-            found.unless(is_address(from), &format!("{at}.from"), format!("{from:?} is no address"), ADDRESS_HINT);
+            found.unless(is_address(from), &format!("{at}.from"), format!("{from:?} is not an address"), ADDRESS_HINT);
             let some = !to.is_empty() && to.len() <= ITEMS_MAX;
             found.unless(some, &format!("{at}.to"), format!("{} addresses", to.len()), format!("1 to {ITEMS_MAX}"));
             for (i, address) in to.iter().enumerate() {
                 let at = format!("{at}.to[{i}]");
-                found.unless(is_address(address), &at, format!("{address:?} is no address"), ADDRESS_HINT);
+                found.unless(is_address(address), &at, format!("{address:?} is not an address"), ADDRESS_HINT);
             }
         }
     }
@@ -239,7 +239,7 @@ fn check_secret(file: &str, path: &str, found: &mut Problems) {
     let good = !file.is_empty() && file.len() <= 128 && !file.starts_with('.') && !file.contains(['/', '\0', ':']);
     // It is not quoted: it may be the secret itself.
     let hint = "the name of a file in the agents' `credentials_dir`, which holds the URL or the key";
-    found.unless(good, path, "is no file name", hint);
+    found.unless(good, path, "is not a file name", hint);
 }
 
 fn check_topics(manifest: &Manifest, topics: &BTreeMap<RegionId, String>, at: &str, found: &mut Problems) {
@@ -254,7 +254,7 @@ fn check_topics(manifest: &Manifest, topics: &BTreeMap<RegionId, String>, at: &s
         found.unless(
             good && arn.len() <= 256,
             &format!("{at}.{region}"),
-            format!("{arn:?} is no topic of {region}"),
+            format!("{arn:?} is not a topic in {region}"),
             format!("arn:aws:sns:{region}:ACCOUNT:NAME"),
         );
     }
@@ -282,12 +282,12 @@ fn check_policy(manifest: &Manifest, found: &mut Problems) {
 fn check_clients(manifest: &Manifest, found: &mut Problems) {
     let Clients { kinds, moved } = &manifest.clients;
     let different: BTreeSet<&String> = kinds.iter().collect();
-    found.unless(different.len() == kinds.len(), "clients", "a kind stands there twice", "name each once");
+    found.unless(different.len() == kinds.len(), "clients", "a kind is listed twice", "name each once");
     for (i, kind) in kinds.iter().enumerate() {
         found.unless(
             CLIENTS.iter().any(|client| client.name == kind),
             &format!("clients[{i}]"),
-            format!("{kind:?} is no kind of client that was measured"),
+            format!("{kind:?} is not one of the measured kinds of client"),
             "docs/clients.md lists them; leave others out",
         );
     }
@@ -303,11 +303,11 @@ fn check_url(url: &str, path: &str, found: &mut Problems) {
         && url.len() <= TEXT_MAX
         && !url.contains(char::is_whitespace)
         && !url.contains('@');
-    found.unless(good, path, format!("{url:?} is no URL"), "http:// or https://, a host, no user name, no spaces");
+    found.unless(good, path, format!("{url:?} is not a URL"), "http:// or https://, a host, no user name, no spaces");
 }
 
 fn check_status(status: u16, path: &str, found: &mut Problems) {
-    found.unless((100..=599).contains(&status), path, format!("{status} is no HTTP status"), "100 to 599");
+    found.unless((100..=599).contains(&status), path, format!("{status} is not an HTTP status"), "100 to 599");
 }
 
 fn check_body(body: Option<&str>, path: &str, found: &mut Problems) {

@@ -150,7 +150,7 @@ impl<'a> Case<'a> {
         let (service, now) = (self.service, self.evidence.now);
         let id = &service.manifest.service;
         if let Some(run) = self.fleet.moving(service) {
-            return Conclusion::Nothing { text: format!("run {} of {id} is going already", run.id) };
+            return Conclusion::Nothing { text: format!("run {} of {id} is already in progress", run.id) };
         }
         let told = service.episodes.get(&Kind::ShouldMove).filter(|episode| episode.lasts(now));
         if let Some(episode) = told {
@@ -164,7 +164,7 @@ impl<'a> Case<'a> {
             self.loss.in_words()
         );
         if !blocking.is_empty() {
-            text.push_str(&format!(". In the way: {}", blocking.join(". ")));
+            text.push_str(&format!(". Blocked by: {}", blocking.join(". ")));
         }
         Conclusion::Notify { to: to.clone(), text }
     }

@@ -379,7 +379,7 @@ fn due_step(
     }
     let leased = service.manifest.fence.is_leased();
     if step.action == Action::Grant && !leased && was_given_up(run) && consents_missing(run, view.now) > 0 {
-        return fail(format!("the consent to give {} up is no longer valid", run.plan.from));
+        return fail(format!("the consent to give up {} is no longer valid", run.plan.from));
     }
     if step.action == Action::Grant {
         let is_there = |agent: &AgentPresence| {

@@ -89,7 +89,7 @@ impl Work {
         let reason = if stale && entry.progress.calls == 0 {
             "stale generation"
         } else if withdrawn {
-            "the run goes on without it"
+            "the run continues without it"
         } else {
             return None;
         };
@@ -120,7 +120,7 @@ impl Work {
         };
         let next = execute::next(&self.job, &progress, observation, self.may_call(entry, checks.permitted));
         if checks.stale && !matches!(next, Next::Finish(_)) {
-            return Next::Finish(execute::give_up(&self.job, &progress, "stale generation: a newer one is at work"));
+            return Next::Finish(execute::give_up(&self.job, &progress, "stale generation: a newer one has started"));
         }
         next
     }

@@ -29,7 +29,7 @@ fn check_name(what: &'static str, given: &str) -> Result<(), NameError> {
     }
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.' || c == '_';
     if !given.chars().all(allowed) {
-        return refuse("may hold only a-z, 0-9, '-', '.' and '_'");
+        return refuse("may contain only a-z, 0-9, '-', '.' and '_'");
     }
     if !given.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return refuse("must begin with a letter or a digit");

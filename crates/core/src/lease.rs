@@ -209,7 +209,7 @@ impl std::fmt::Display for Proof {
             Self::Fenced { agents } => write!(f, "{} gave up its lease and its fence was seen", names(agents)),
             Self::LeaseEnded { waited, promises } => {
                 write!(f, "its lease ended {:.1} s after the last renewal", waited.as_secs_f64())?;
-                if promises.is_empty() { Ok(()) } else { write!(f, ", and {} prolong it no more", names(promises)) }
+                if promises.is_empty() { Ok(()) } else { write!(f, ", and {} no longer extend it", names(promises)) }
             }
             Self::Accepted => f.write_str("not proven: the manifest says `unfenced: accepted`"),
         }

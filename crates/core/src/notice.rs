@@ -291,7 +291,7 @@ fn subject(kind: Kind, service: &ServiceId, episode: &Episode) -> String {
         Kind::Certificate if episode.subject.is_empty() => {
             "mesh: certificates can soon no longer be renewed".to_owned()
         }
-        Kind::Certificate => "mesh: a certificate was not renewed, and ends soon".to_owned(),
+        Kind::Certificate => "mesh: a certificate was not renewed, and expires soon".to_owned(),
         Kind::Replica => format!("mesh: coordinator {} had a different state than the others", episode.subject),
         Kind::Moved => format!("{service} now runs in {}", episode.to),
         Kind::RolledBack => format!("{service} was not moved to {}", episode.to),
@@ -389,7 +389,7 @@ fn due_with(fleet: &Fleet, view: &View, in_hand: &mut InHand) -> Vec<Command> {
             match telling {
                 Telling::Due | Telling::Refused { .. } => commands.extend(ask(noted, step, view, in_hand)),
                 Telling::Asked { agent, seq, at, .. } if is_given_up(noted, step, (agent, *at), view) => {
-                    let reason = format!("{agent} had it and did not report the result: it may have been sent");
+                    let reason = format!("{agent} was sending it and did not report the result: it may have been sent");
                     let outcome = in_doubt(service, step, &reason);
                     let service = service.manifest.service.clone();
                     commands.push(Command::CloseNotice { service, seq: *seq, outcome });

@@ -142,14 +142,14 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
             Steer::Route53Records | Steer::MeshDns => {}
             Steer::Route53Health => {
                 return Err(format!(
-                    "{} follows health checks, which know no shares: its traffic goes to one region at a time. Write `steer: \
+                    "{} follows health checks, which cannot be weighted: its traffic goes to one region at a time. Write `steer: \
                      route53-records` for it, then `meshctl traffic repair {id}`, to shift it",
                     record.record
                 ));
             }
             Steer::Rfc2136 => {
                 return Err(format!(
-                    "{} is in zone {}, whose server knows no weights: its traffic goes to one region at a time. To shift \
+                    "{} is in zone {}, whose server does not support weights: its traffic goes to one region at a time. To shift \
                      it, make it a CNAME of a name with `steer: mesh-dns` or `steer: route53-records`, and put that name \
                      into the manifest instead",
                     record.record, record.zone_id

@@ -14,7 +14,7 @@ const SHELL_ONLY: &[(char, &str)] = &[
     ('>', "a redirection"),
     ('(', "a subshell"),
     (')', "a subshell"),
-    ('`', "a command in a command"),
+    ('`', "a command substitution"),
 ];
 
 /// The words of a command line. `Err` says what in it needs a shell.
@@ -30,7 +30,7 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                     match rest.next() {
                         Some('\'') => break,
                         Some(c) => push(word, c),
-                        None => return Err("a ' has no end".to_owned()),
+                        None => return Err("a ' is not closed".to_owned()),
                     }
                 }
             }
@@ -46,12 +46,12 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                                 word.push('\\');
                                 push(word, c);
                             }
-                            None => return Err("a \" has no end".to_owned()),
+                            None => return Err("a \" is not closed".to_owned()),
                         },
                         Some('`') => return Err(needs_shell('`')),
                         Some('$') => reference(word, &mut rest)?,
                         Some(c) => word.push(c),
-                        None => return Err("a \" has no end".to_owned()),
+                        None => return Err("a \" is not closed".to_owned()),
                     }
                 }
             }
@@ -91,10 +91,10 @@ fn reference(word: &mut String, rest: &mut std::iter::Peekable<std::str::Chars<'
     }
     match (braces, rest.peek()) {
         (true, Some('}')) if is_name(&name) => drop(rest.next()),
-        (true, _) => return Err(format!("${{{name}… is no $NAME: nothing else of a shell's ${{…}} is known")),
+        (true, _) => return Err(format!("${{{name}… is not a $NAME: no other form of a shell's ${{…}} is supported")),
         (false, Some('(')) if name.is_empty() => {
             return Err(
-                "it has a command in a command (`$(…)`), and no shell runs it: give that command a step of its own \
+                "it has a command substitution (`$(…)`), and no shell runs it: give that command a step of its own \
                         with `save: NAME`, and write $NAME here"
                     .to_owned(),
             );
@@ -103,7 +103,7 @@ fn reference(word: &mut String, rest: &mut std::iter::Peekable<std::str::Chars<'
             word.push_str("$$");
             return Ok(());
         }
-        (false, _) if !is_name(&name) => return Err(format!("${name} is no name of a saved output")),
+        (false, _) if !is_name(&name) => return Err(format!("${name} is not a valid name for a saved output")),
         (false, _) => {}
     }
     word.push_str(&format!("${{{name}}}"));
@@ -192,12 +192,12 @@ mod tests {
             ("a && b", "background"),
             ("a; b", "a second command"),
             ("a $(date)", "`save: NAME`"),
-            ("a \"`date`\"", "a command in a command"),
-            ("a 'b", "no end"),
-            ("a \"b", "no end"),
+            ("a \"`date`\"", "a command substitution"),
+            ("a 'b", "is not closed"),
+            ("a \"b", "is not closed"),
             ("a \\", "ends with"),
-            ("a ${B:-c}", "nothing else"),
-            ("a $lower", "no name"),
+            ("a ${B:-c}", "no other form"),
+            ("a $lower", "not a valid name"),
         ] {
             let error = split(line).expect_err(line);
             assert!(error.contains(says), "{line}: {error}");

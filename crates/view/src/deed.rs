@@ -197,7 +197,7 @@ pub fn approved(run: &RunId, missing: u32) -> String {
 
 fn stopped(unacknowledged: &[String], silent_after: Duration) -> String {
     if unacknowledged.is_empty() {
-        return "Every agent at work has confirmed it.".to_owned();
+        return "Every active agent has confirmed it.".to_owned();
     }
     format!(
         "NOT yet confirmed by {}: for up to {}, a change may still be sent, and a command that has started may still \

@@ -96,7 +96,7 @@ fn line(noted: &Noted<'_>, step: &StepId, telling: &Telling) -> Line {
         detail.push_str("; marked as a possible repeat");
     }
     if let Some(person) = &noted.episode.acknowledged {
-        detail.push_str(&format!("; {person} deals with it"));
+        detail.push_str(&format!("; {person} acknowledged it"));
     }
     let (at, service, subject) = (noted.episode.at, manifest.service.clone(), noted.subject());
     Line { at, service, kind: noted.kind, subject, channel, state, detail, marked }

@@ -42,11 +42,11 @@ pub fn known(service: &Service, looked: Option<&Looked>) -> Option<Known> {
         return Some(Known::Unprotected { since: episode.at });
     }
     let because = match looked {
-        None => "the leader has not looked yet".to_owned(),
+        None => "the leader has not checked yet".to_owned(),
         Some(Looked { protection, at }) => match protection {
             Protection::Protected { by } => return Some(Known::Protected { by: by.to_string(), looked_at: *at }),
             Protection::Unprotected { text, .. } => {
-                format!("the last look found no standby that could take over, and the next one decides. {text}")
+                format!("the last check found no standby that could take over, and the next one decides. {text}")
             }
             Protection::Unknown { text } => text.clone(),
         },
@@ -58,7 +58,7 @@ impl Known {
     pub fn line(&self, now: Timestamp) -> String {
         match self {
             Self::Protected { by, looked_at } => {
-                format!("protected: {by} could take over (looked {} ago)", text::duration(now.since(*looked_at)))
+                format!("protected: {by} could take over (checked {} ago)", text::duration(now.since(*looked_at)))
             }
             Self::Unprotected { since } => format!("NOT PROTECTED since {}", text::time(*since)),
             Self::Unknown { because } => format!("not known whether protected: {because}"),

@@ -48,7 +48,7 @@ pub struct View {
 }
 
 fn aws_event(named: v1::NamedAwsEvent) -> Result<(String, AwsEvent), Unreadable> {
-    let event = named.event.ok_or_else(|| Unreadable::of("an event of AWS is missing"))?;
+    let event = named.event.ok_or_else(|| Unreadable::of("an AWS event is missing"))?;
     Ok((named.name, AwsEvent::try_from(event).map_err(Unreadable::of)?))
 }
 

@@ -90,7 +90,7 @@ pub fn measured(measured: &MeasuredLoss) -> String {
             };
             let bytes =
                 bytes_at_least.map(|bytes| format!("; at least {bytes} bytes of it were seen")).unwrap_or_default();
-            let open = if closed.is_none() { "; nobody proved since when it takes no writes" } else { "" };
+            let open = if closed.is_none() { "; no proof of when it stopped accepting writes" } else { "" };
             format!(
                 "not measurable exactly: the target has everything up to {} ({source}), and lacks what the old region \
                  accepted later{}{}{open}{bytes}",

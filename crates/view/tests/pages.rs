@@ -364,7 +364,7 @@ fn a_coordinator_that_holds_another_state_is_not_all_right() {
     view.membership.members.iter_mut().take(1).for_each(|member| member.state_differs = true);
     let text = overview::overview(&view, &Known::Confirmed, &overview::Beside::default()).into_string();
     assert!(!text.contains("Everything is all right"), "{text}");
-    assert!(text.contains("1 coordinator holds another state") && text.contains("meshctl doctor"), "{text}");
+    assert!(text.contains("1 coordinator holds a different state") && text.contains("meshctl doctor"), "{text}");
 }
 
 #[test]
@@ -373,9 +373,9 @@ fn without_a_quorum_the_mesh_is_not_said_to_be_at_work() {
     view.attention.clear();
     view.judgements.insert(id("orders"), judged(&id("orders"), Verdict::Healthy));
     let headline = |known: Known| overview::overview(&view, &known, &overview::Beside::default()).into_string();
-    assert!(headline(Known::Confirmed).contains("The mesh is at work on maip"));
+    assert!(headline(Known::Confirmed).contains("The mesh is working on maip"));
     let alone = headline(Known::Alone { confirmed_at: Some(at(0)), because: "no leader is known".to_owned() });
-    assert!(alone.contains("Not known whether all is well") && !alone.contains("is at work on"), "{alone}");
+    assert!(alone.contains("Not known whether all is well") && !alone.contains("is working on"), "{alone}");
 }
 
 #[test]

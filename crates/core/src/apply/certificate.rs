@@ -47,7 +47,7 @@ impl Fleet {
         let (now, noted) = (self.now, open(self, Kind::Certificate));
         let Some(until) = until else {
             if noted.is_empty() {
-                return Err(conflict("people were notified of no certificate that ends"));
+                return Err(conflict("there is no open notice about an expiring certificate"));
             }
             for id in &noted {
                 let service = self.services.get_mut(id);
@@ -55,7 +55,7 @@ impl Fleet {
                     episode.ended = Some(now);
                 }
             }
-            return changed(noted, "no certificate is about to end any more".to_owned());
+            return changed(noted, "no certificate is about to expire any more".to_owned());
         };
         if is_noted(self, programs) {
             return Err(conflict("people were notified of the certificate already"));
@@ -85,11 +85,11 @@ fn subject(programs: &[String]) -> &'static str {
 fn text(mesh: &str, until: Timestamp, programs: &[String]) -> String {
     match programs.is_empty() {
         true => format!(
-            "The authority that issues the certificates of mesh {mesh} ends at {until}. One day later the programs of the \
+            "The authority that issues the certificates of mesh {mesh} expires at {until}. One day later the programs of the \
              mesh can no longer connect to each other, and no failover is possible."
         ),
         false => format!(
-            "These programs of mesh {mesh} have not renewed their certificates: {}. The first certificate ends at {until}. \
+            "These programs of mesh {mesh} have not renewed their certificates: {}. The first certificate expires at {until}. \
              After that the program cannot connect to the others, which can prevent a failover. Its log says why it could \
              not renew.",
             programs.join(", ")

@@ -20,7 +20,7 @@ impl Fleet {
         let service = self.services.get(id).ok_or_else(|| no_service(id))?;
         // The request may be a repeat of one whose reply was lost.
         if service.drill().is_some_and(|drill| (drill.kind, &drill.away) == (kind, to)) {
-            let text = format!("a drill of {id} does this already");
+            let text = format!("the same drill of {id} is already in progress");
             return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
         }
         if !service.manifest.regions.contains_key(to) {
@@ -30,7 +30,7 @@ impl Fleet {
             return Err(precondition(format!("{id} is active in {to}: a drill moves it to another region and back")));
         }
         if until <= now || until.since(now) > WITHIN_MAX {
-            return Err(invalid("a drill starts within the next 24 hours"));
+            return Err(invalid("a drill must start within the next 24 hours"));
         }
         if let Some(freeze) = self.frozen(id, now) {
             return Err(precondition(format!("{id} is frozen until {}: {}", freeze.until, quoted(&freeze.reason))));
@@ -49,10 +49,10 @@ impl Fleet {
         let now = self.now;
         let service = self.services.get_mut(id).ok_or_else(|| no_service(id))?;
         let Some(drill) = service.drill() else {
-            return Err(precondition(format!("no drill of {id} is going: see `meshctl drills {id}`")));
+            return Err(precondition(format!("no drill of {id} is in progress: see `meshctl drills {id}`")));
         };
         if result == drill::Outcome::Passed && drill.kind != Kind::Rehearse {
-            return Err(invalid("a drill that moves the service passes by its runs alone"));
+            return Err(invalid("a drill that moves the service can pass only by completing its runs"));
         }
         service.end_drill(result, quoted(reason), now);
         Ok(changed(id, format!("the drill of {id} {}: {reason}", result.name())))

@@ -48,7 +48,7 @@ impl Fleet {
             return Err(precondition(format!("coordinator {id} has had {NAMES_MAX} certificates of different names")));
         }
         known.insert(name.to_owned());
-        let text = format!("coordinator {id} has a certificate of the name {name}");
+        let text = format!("coordinator {id} has a certificate named {name}");
         Ok(Change { reply: Reply::Ok, touched: Vec::new(), text })
     }
 

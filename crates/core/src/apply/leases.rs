@@ -51,14 +51,14 @@ impl Fleet {
         let (service_id, plan, wanted) = (run.plan.service.clone(), run.plan.clone(), run.generation());
         let unwinding = run.unwind.is_some();
         if *region != *(if unwinding { &plan.to } else { &plan.from }) {
-            return Err(invalid(format!("it is not {region} that run {id} closes")));
+            return Err(invalid(format!("run {id} does not close {region}")));
         }
         if !unwinding && matches!(proof, Proof::Fenced { .. }) && !fence_seen(run) {
             return Err(precondition(format!("the fence of {region} was not seen closed")));
         }
         if !unwinding && matches!(proof, Proof::LeaseEnded { .. }) && self.needs_agent_to_close(id) {
             return Err(precondition(format!(
-                "{region} has a fence that does not close by itself and was not seen closed"
+                "{region} has a fence that does not close automatically and was not seen closed"
             )));
         }
         let service = self.leased(&service_id)?;
@@ -107,7 +107,7 @@ impl Fleet {
         }
         let service = self.leased(id)?;
         if service.asks.last().is_some_and(|list| list.members == *members) {
-            let text = format!("{id}: these are asked already");
+            let text = format!("{id}: the ask list already has these agents");
             return Ok(Change { reply: Reply::Ok, touched: Vec::new(), text });
         }
         let mut version = service.next_ask_version();

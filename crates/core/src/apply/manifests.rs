@@ -43,7 +43,7 @@ impl Fleet {
         if version != expected_version {
             return Err(conflict(format!(
                 "{id} is now at version {version}, but you were shown the difference to version {expected_version}: \
-                 give the command again"
+                 run the command again"
             )));
         }
         if let Some((record, other)) = self.answered_already(manifest) {
@@ -102,7 +102,7 @@ impl Fleet {
         let service =
             self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))?;
         if let (false, Some(run)) = (armed, service.current_run.as_ref().or(service.procedure.as_ref())) {
-            return Err(conflict(format!("run {run} of {id} is still going: pause or abort it, then disarm")));
+            return Err(conflict(format!("run {run} of {id} is still in progress: pause or abort it, then disarm")));
         }
         if armed && service.unconfirmed {
             return self.name_writer(id, writer);
@@ -246,7 +246,7 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
     match run.map(|run| &run.id) {
         Some(run) if !is_held => {
             return Err(conflict(format!(
-                "run {run} of {id} is still going: apply the manifest when it has ended (`meshctl watch {run}`)"
+                "run {run} of {id} is still in progress: apply the manifest when it has ended (`meshctl watch {run}`)"
             )));
         }
         Some(run) if !keeps => {
@@ -276,14 +276,14 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
         let goes_on = |new: &RolloutSpec| new.to == spec.to && shares(new) == shares(spec);
         if !manifest.rollout(&rollout.name).is_some_and(goes_on) {
             return Err(conflict(format!(
-                "rollout {name} of {id} is still going: only its soak times, gates and rollback checks can change now. \
+                "rollout {name} of {id} is still in progress: only its soak times, gates and rollback checks can change now. \
                  `meshctl rollout abort {id}` ends it",
                 name = rollout.name
             )));
         }
         if !goes_back_alike(rollout, service, manifest) {
             return Err(conflict(format!(
-                "rollout {name} of {id} is still going, and with the new manifest it could not be rolled back: the \
+                "rollout {name} of {id} is still in progress, and with the new manifest it could not be rolled back: the \
                  records for {before} cannot change until it ends. `meshctl rollout abort {id}` ends it",
                 name = rollout.name,
                 before = rollout.before

@@ -70,7 +70,7 @@ impl Fleet {
     pub(super) fn end_episode(&mut self, id: &ServiceId, kind: Kind) -> Outcome {
         let now = self.now;
         if kind.is_derived() {
-            return Err(invalid("an episode of this kind ends by itself"));
+            return Err(invalid("an episode of this kind ends automatically"));
         }
         let service = self.noting(id)?;
         let episode = service.episodes.get_mut(&kind).filter(|episode| episode.ended.is_none());
@@ -101,7 +101,7 @@ impl Fleet {
         }
         Ok(changed(
             id,
-            format!("{} deals with what people were notified of about {id}: {}", person(by), kinds.join(", ")),
+            format!("{} acknowledged the notices about {id}: {}", person(by), kinds.join(", ")),
         ))
     }
 
@@ -137,7 +137,7 @@ impl Fleet {
             RunState::Running if run.has_moved() => (Kind::Moved, format!("{id} was moved from {from} to {to}.")),
             RunState::Done => (Kind::Moved, format!("{id} was moved from {from} to {to}.")),
             RunState::Compensated => {
-                (Kind::RolledBack, format!("{id} was not moved to {to}: what could be undone is as it was before."))
+                (Kind::RolledBack, format!("{id} was not moved to {to}: every reversible step was undone."))
             }
             RunState::Running | RunState::Unwinding | RunState::Held { .. } | RunState::Refused { .. } => return,
         };
@@ -221,7 +221,7 @@ impl Fleet {
             Telling::Published { agent, topic } => format!("{agent} has published a notice about {id} to {topic}"),
             Telling::Refused { reason } => format!("a notice about {id} was refused by {asked}: {reason}"),
             Telling::Failed { reason } => format!("a notice about {id} failed: {reason}"),
-            Telling::Due | Telling::Asked { .. } => return Err(invalid("that is no outcome of a notice")),
+            Telling::Due | Telling::Asked { .. } => return Err(invalid("this is not a valid outcome of a notice")),
         };
         let by_topic = notice::sent_as(&service.manifest, &step).is_none_or(|notice| notice.topics().is_some());
         self.change_episode(id, kind, event.as_deref(), |episode| {

@@ -292,8 +292,8 @@ impl Fleet {
         let touched = self.settle(id);
         let what = match what {
             Approved::Loss { .. } => "loss accepted".to_owned(),
-            Approved::Proceed { .. } => "going on accepted".to_owned(),
-            Approved::Skip { step } => format!("going on without {step} accepted"),
+            Approved::Proceed { .. } => "continuation accepted".to_owned(),
+            Approved::Skip { step } => format!("continuation without {step} accepted"),
             Approved::Step { step } => format!("{step} approved"),
         };
         Ok(Change { reply: Reply::Ok, touched, text: format!("run {id}: {what} by {owner} ({by})") })

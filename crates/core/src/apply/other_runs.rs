@@ -127,7 +127,7 @@ impl Fleet {
             }
             News::Needless => {
                 work.state = WorkState::Done;
-                "the service is there already".to_owned()
+                "the service is already in the target region".to_owned()
             }
             News::Done => {
                 work.state = WorkState::Done;

@@ -111,9 +111,9 @@ impl Fleet {
             return Err(conflict(format!("run {id} asks nobody to accept a loss")));
         }
         if !loss.exceeds(&run.loss) {
-            return Err(conflict(format!("run {id} expects to lose as much already: {}", run.loss.in_words())));
+            return Err(conflict(format!("run {id} already expects at least this loss: {}", run.loss.in_words())));
         }
-        let text = format!("expected to be lost now: {}; before: {}", loss.in_words(), run.loss.in_words());
+        let text = format!("expected loss now: {}; before: {}", loss.in_words(), run.loss.in_words());
         run.loss = loss.clone();
         super::runs::note(run, now, None, text.clone());
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
@@ -138,7 +138,7 @@ impl Fleet {
             (Cause::Automatic { judgement }, None) => judgement,
         };
         if plan.kind != PlanKind::Failover || judgement.service != *id {
-            return Err(invalid("only a failover of the service that was judged begins by itself"));
+            return Err(invalid("only a failover of the judged service can start automatically"));
         }
         let mode = service.automatic_mode(self.now);
         if cause.mode() != Some(mode) || !matches!(mode, AutomaticMode::Fence | AutomaticMode::Full) {
@@ -148,7 +148,7 @@ impl Fleet {
             )));
         }
         if self.now.since(judgement.at) > JUDGEMENT_AGE_MAX {
-            return Err(conflict(format!("the judgement of {id} is of {}: too long ago", judgement.at)));
+            return Err(conflict(format!("the judgement of {id} is too old: it was made at {}", judgement.at)));
         }
         let blocking = replicated(self, service, self.now).into_iter().find(|rule| rule.state == RuleState::Blocks);
         if let Some(rule) = blocking {

@@ -77,7 +77,7 @@ impl Fleet {
 pub(super) fn begin_again(work: &mut Work, step: &Step, now: Timestamp) {
     let Some(again) = step.again().filter(|_| work.state == WorkState::Done) else { return };
     let until = now.plus(again.every);
-    work.state = WorkState::Backoff { until, reason: "done, and done again later".to_owned() };
+    work.state = WorkState::Backoff { until, reason: "done; it will be repeated".to_owned() };
     // Each execution gets the step's full timeout.
     work.started_at = Some(until);
     super::orders::make_room(work, now);
@@ -109,7 +109,7 @@ pub(super) fn keep_repeats(run: &mut Run, now: Timestamp) {
         let Some(work) = run.steps.get_mut(&id).map(|step| &mut step.forward) else { continue };
         match next {
             Some(until) => {
-                work.state = WorkState::Backoff { until, reason: "done again and again".to_owned() };
+                work.state = WorkState::Backoff { until, reason: "repeats at its interval".to_owned() };
                 work.started_at = Some(until);
             }
             None => {
@@ -146,7 +146,7 @@ pub(super) fn check_asked(run: &Run, id: &StepId, owner: &str) -> Result<(), Ref
         )));
     };
     if !question.by.is_empty() && !question.by.contains(owner) {
-        return Err(precondition(format!("{id} of {} needs an answer of {}, not of {owner}", run.id, question.whom())));
+        return Err(precondition(format!("{id} of {} needs an answer from {}, not from {owner}", run.id, question.whom())));
     }
     Ok(())
 }
@@ -170,7 +170,7 @@ pub(super) fn approved(run: &mut Run, id: &StepId, owner: &str, now: Timestamp) 
 pub(super) fn failure_allowed(step: &Step, state: WorkState) -> WorkState {
     match (state, &step.action) {
         (WorkState::Failed { reason }, Action::RunProgram { program }) if program.on_failure == OnFailure::Continue => {
-            WorkState::Skipped { reason: format!("failed, and the run goes on without it: {reason}") }
+            WorkState::Skipped { reason: format!("failed, and the run continues without it: {reason}") }
         }
         (state, _) => state,
     }

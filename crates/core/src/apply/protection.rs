@@ -31,7 +31,7 @@ impl Fleet {
         let since = known.map_or(since.min(now), |episode| episode.at);
         let is_overdue = is_overdue(service, since, now);
         if is_same && (!is_overdue || open(service, Kind::Overdue).is_some()) {
-            return Err(conflict(format!("that {id} is not protected was noted already")));
+            return Err(conflict(format!("{id} is already recorded as not protected")));
         }
         if known.is_none() {
             // The "protected again" notice has not been sent yet, and is no longer true.

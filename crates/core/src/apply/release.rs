@@ -34,7 +34,7 @@ pub(super) fn stop(run: &mut Run, service: Option<&Service>, now: Timestamp) {
         return;
     }
     let because = match service.manifest.policy.automatic {
-        AutomaticMode::Full => "no drill has passed lately (`drills.required-within`)",
+        AutomaticMode::Full => "no drill has passed recently (`drills.required-within`)",
         AutomaticMode::Off | AutomaticMode::Notify | AutomaticMode::Fence => "`policy.automatic: fence`",
     };
     let reason = format!(
@@ -59,7 +59,7 @@ pub(super) fn proceed(run: &mut Run, service: Option<&Service>, now: Timestamp) 
 
 fn release(run: &mut Run, keys: Vec<KeyId>, now: Timestamp) {
     let names: Vec<&str> = keys.iter().map(KeyId::as_str).collect();
-    note(run, now, None, format!("approved to go on by {}", names.join(" and ")));
+    note(run, now, None, format!("approved to continue by {}", names.join(" and ")));
     run.released = Some(Release { keys, at: now });
 }
 

@@ -28,7 +28,7 @@ impl Fleet {
         if differing.is_empty() {
             let ended = open(self, Kind::Replica);
             if ended.is_empty() {
-                return Err(conflict("people were notified of no difference that still lasts"));
+                return Err(conflict("there is no open notice about differing coordinators"));
             }
             for id in &ended {
                 let service = self.services.get_mut(id);
@@ -86,11 +86,11 @@ fn text(mesh: &str, nodes: &BTreeSet<u64>, unclear: bool) -> String {
     let who = subject(nodes);
     match unclear {
         false => format!(
-            "Coordinator {who} of mesh {mesh} held another state than the majority. It stopped, and takes the state of the \
+            "Coordinator {who} of mesh {mesh} held a different state from the majority. It stopped, and takes the state of the \
              majority when it starts again. Check that it is back, keep its log, and report this: it is a defect of the mesh."
         ),
         true => format!(
-            "Coordinator {who} of mesh {mesh} holds another state than its leader, and no majority holds the same one. Start \
+            "Coordinator {who} of mesh {mesh} holds a different state from its leader, and no majority holds the same one. Start \
              the coordinators that are down. Until a majority agrees, do not trust what the mesh shows or plans."
         ),
     }

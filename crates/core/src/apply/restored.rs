@@ -187,7 +187,7 @@ impl Fleet {
             plan.check().map_err(invalid)?;
             let closes = plan.kind == PlanKind::Fence && plan.service == *id && plan.generation == generation;
             if !closes || !others.contains(&plan.from) || runs.contains_key(&plan.from) {
-                return Err(invalid(format!("this plan closes no other region of {id} than {}", service.active)));
+                return Err(invalid(format!("this plan closes no region of {id} other than {}", service.active)));
             }
             let run = closing_id(id, generation, runs.len()).map_err(|error| invalid(error.to_string()))?;
             runs.insert(plan.from.clone(), (run, plan));

@@ -151,7 +151,7 @@ impl Fleet {
             | RunState::Held { .. }
             | RunState::Done
             | RunState::Compensated
-            | RunState::Refused { .. } => format!("{region} is just being opened again"),
+            | RunState::Refused { .. } => format!("{region} is being reopened"),
         };
         Err(precondition(format!("{why}: try again when run {} is done (`meshctl watch {}`)", run.id, run.id)))
     }

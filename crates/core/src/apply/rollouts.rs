@@ -36,7 +36,7 @@ impl Service {
         let id = &self.manifest.service;
         if let Some((rollout, _)) = self.rolling() {
             return Err(conflict(format!(
-                "rollout {} of {id} is still going (`meshctl rollout status {id}`): wait for its end, or abort it first",
+                "rollout {} of {id} is still in progress (`meshctl rollout status {id}`): wait for it to end, or abort it first",
                 rollout.name
             )));
         }
@@ -88,7 +88,7 @@ impl Service {
     fn going(&mut self) -> Result<&mut Rollout, crate::fleet::Refusal> {
         let id = self.manifest.service.clone();
         let rollout = self.rollout.as_mut().filter(|rollout| !rollout.phase.has_ended());
-        rollout.ok_or_else(|| precondition(format!("no rollout of {id} is going")))
+        rollout.ok_or_else(|| precondition(format!("no rollout of {id} is in progress")))
     }
 
     fn order_rollout(&mut self, order: Order, by: &str, text: &str, now: Timestamp) -> Said {
@@ -102,7 +102,7 @@ impl Service {
                 Ok(format!("rollout {name} is paused"))
             }
             Order::Resume => match rollout.paused.take() {
-                Some(_) => Ok(format!("rollout {name} goes on")),
+                Some(_) => Ok(format!("rollout {name} continues")),
                 None => Err(precondition(format!("rollout {name} is not paused"))),
             },
             Order::Start
@@ -123,7 +123,7 @@ impl Service {
         let shares = self.shares_now();
         let idle = self.current_run.is_none();
         let Some((known, spec)) = self.rolling() else {
-            return Err(conflict("no rollout is going"));
+            return Err(conflict("no rollout is in progress"));
         };
         if let Some(pause) = &known.paused {
             return Err(precondition(format!("rollout {} is paused by {}", known.name, pause.by)));
@@ -132,7 +132,7 @@ impl Service {
         let rollout = self.going()?;
         let soaks = matches!(rollout.phase, Phase::Soaking | Phase::Failing | Phase::Unknown);
         let name = rollout.name.clone();
-        let refused = || conflict(format!("rollout {name} is {}: {} does not fit", rollout.phase.name(), order.name()));
+        let refused = || conflict(format!("rollout {name} is {}: {} is not possible now", rollout.phase.name(), order.name()));
         match order {
             Order::RollBack if rollout.phase != Phase::RollingBack => {
                 rollout.go_back(text.to_owned(), idle && shares == rollout.before, now);

@@ -40,13 +40,13 @@ impl Fleet {
             let what = |plan: &Plan| (plan.kind, plan.to.clone(), plan.procedure.clone(), plan.shares.clone());
             if current.unwind.is_none() && what(&current.plan) == what(plan) {
                 let run = current.id.clone();
-                let text = format!("run {run} does this already");
+                let text = format!("run {run} is already doing this");
                 return Ok(Change { reply: Reply::RunStarted { run, existing: true }, touched: Vec::new(), text });
             }
             let goes_back = plan.kind == PlanKind::Shift && service.rolls_back_over(current);
             if !service.gives_up(current, plan.kind) && !goes_back {
                 return Err(conflict(format!(
-                    "run {} ({} of {id} to {}) is still going: wait for its end (`meshctl watch {}`), or abort it first",
+                    "run {} ({} of {id} to {}) is still in progress: wait for it to end (`meshctl watch {}`), or abort it first",
                     current.id, current.plan.kind, current.plan.to, current.id
                 )));
             }
@@ -362,7 +362,7 @@ fn settle_undo(run: &mut Run, now: Timestamp) -> bool {
     });
     if quiet {
         run.state = RunState::Compensated;
-        note(run, now, None, "compensated: everything reversible is as it was".to_owned());
+        note(run, now, None, "compensated: every reversible step was undone".to_owned());
     }
     quiet
 }

@@ -29,7 +29,7 @@ impl Fleet {
             return Err(invalid(format!("{at} is in the past: it is {now} now")));
         }
         if at.since(now) > AHEAD_MAX {
-            return Err(invalid("a switchover can be scheduled for the next 30 days"));
+            return Err(invalid("a switchover can be scheduled at most 30 days ahead"));
         }
         service.scheduled = Some(Scheduled { to: to.clone(), at, by: by.to_owned(), missed: None });
         Ok(changed(id, format!("switchover of {id} to {to} scheduled for {at}")))
@@ -62,7 +62,7 @@ impl Fleet {
     pub(super) fn set_ttls(&mut self, id: &ServiceId, short: bool) -> Outcome {
         let service = self.scheduling(id)?;
         if service.ttls.short == short {
-            return Err(conflict(format!("the TTLs of {id} are already like that")));
+            return Err(conflict(format!("the TTLs of {id} already have these values")));
         }
         service.ttls = Ttls { short, unwritten: true };
         let why = if short { "are lowered before a planned move" } else { "are those of its manifest again" };

@@ -250,7 +250,7 @@ impl Fleet {
         let run = self.live_run(id)?;
         require_moving(run, step_id, direction)?;
         if run.is_endless(direction) {
-            return Err(precondition(format!("run {id} goes on until {} is closed", run.plan.from)));
+            return Err(precondition(format!("run {id} continues until {} is closed", run.plan.from)));
         }
         let step = run.plan.step(step_id).cloned();
         let is_look = step.as_ref().is_some_and(|step| step.action.looks_at_name());
@@ -288,7 +288,7 @@ impl Fleet {
         self.refuse_held_back(id, step_id, Direction::Forward)?;
         let run = self.live_run(id)?;
         if may_open(run, step_id, Direction::Forward, now)?.action != Action::Grant {
-            return Err(invalid(format!("step {step_id} of {id} is no grant")));
+            return Err(invalid(format!("step {step_id} of {id} is not a grant")));
         }
         let (service_id, from, to, generation) =
             (run.plan.service.clone(), run.plan.from.clone(), run.plan.to.clone(), run.plan.generation);
@@ -473,7 +473,7 @@ pub(crate) fn action_of(step: &Step, direction: Direction) -> Result<&Action, Re
 
 pub(super) fn work_mut<'r>(run: &'r mut Run, step: &StepId, direction: Direction) -> Result<&'r mut Work, Refusal> {
     let id = run.id.clone();
-    let missing = || not_found(format!("run {id} has no step {step} to carry out that way"));
+    let missing = || not_found(format!("run {id} has no step {step} to carry out in that direction"));
     let steps = run.steps.get_mut(step).ok_or_else(missing)?;
     match direction {
         Direction::Forward => Ok(&mut steps.forward),

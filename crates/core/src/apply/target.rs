@@ -55,7 +55,7 @@ impl Fleet {
         self.keep_open_calls(&plan.service, calls_left_open(&dropped, Direction::Forward, now));
 
         let run = self.live_run(id)?;
-        let text = format!("{} cannot take over ({reason}): the run goes on to {}", run.plan.to, plan.to);
+        let text = format!("{} cannot take over ({reason}): the run switches to {}", run.plan.to, plan.to);
         run.former_targets.insert(run.plan.to.clone(), reason.to_owned());
         (run.plan, run.plan_hash, run.loss, run.steps) = (plan.clone(), plan_hash, plan.loss.clone(), steps);
         // People approved the release and the overrides only for the previous plan.
@@ -83,7 +83,7 @@ impl Fleet {
             return Err(precondition(why));
         }
         if !may_change_target(run) {
-            return Err(precondition(format!("run {id} does not go forward, or {} takes over already", run.plan.to)));
+            return Err(precondition(format!("run {id} is not moving forward, or {} is already taking over", run.plan.to)));
         }
         let is_of_run = |plan: &Plan| (plan.service.clone(), plan.kind, plan.from.clone(), plan.generation);
         let is_new = plan.to != run.plan.to && plan.to != plan.from && !run.former_targets.contains_key(&plan.to);
@@ -92,7 +92,7 @@ impl Fleet {
             return Err(conflict(format!("run {id} cannot continue with this plan to {}", plan.to)));
         }
         if !looks_before_the_grant(plan) {
-            return Err(invalid(format!("{} would get write authority before anybody has looked at it", plan.to)));
+            return Err(invalid(format!("{} would get write authority before it has been checked", plan.to)));
         }
         if !bears(service, run, &plan.loss) {
             return Err(precondition(format!(

@@ -127,7 +127,7 @@ fn wait(
             WorkState::Backoff { .. } if step.again().is_some() && !failed_last(work) => return None,
             WorkState::Backoff { reason, .. } => {
                 let failed = work.intents.last().and_then(|intent| intent.closed_at).unwrap_or(ready);
-                (format!("{}; it is tried again", quoted(reason)), failed, limit, Then::NeedsDecision)
+                (format!("{}; it will be retried", quoted(reason)), failed, limit, Then::NeedsDecision)
             }
             WorkState::Waiting => {
                 if let Action::Wait { lasting, gates } = &step.action {

@@ -54,12 +54,12 @@ pub(super) fn check_safety(manifest: &Manifest, found: &mut Problems) {
         let path = format!("safety[{i}]");
         let name = &rule.name;
         let short = name.len() <= 32 && crate::ids::StepId::new(name.as_str()).is_ok();
-        found.unless(short, &format!("{path}.name"), format!("{name:?} is no name"), "1 to 32 of a-z, 0-9, '-'");
+        found.unless(short, &format!("{path}.name"), format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-'");
         found.unless(
             names.insert(name),
             &format!("{path}.name"),
-            format!("{name:?} stands in safety twice"),
-            "give each its own name: it is overridden by it",
+            format!("{name:?} is listed twice in safety"),
+            "give each rule its own name: an override refers to the name",
         );
         check_predicate(manifest, &rule.rule, &format!("{path}.rule"), found);
     }
@@ -70,13 +70,13 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, found: &mu
         Predicate::RegionsOn { at_least } => found.unless(
             *at_least >= 1 && usize::try_from(*at_least).is_ok_and(|least| least < manifest.regions.len()),
             path,
-            format!("{at_least} of {} regions, of which one is being left", manifest.regions.len()),
+            format!("{at_least} of {} regions, and a failover leaves one of them", manifest.regions.len()),
             "at least 1, and less than the number of regions: otherwise it always blocks",
         ),
         Predicate::Lag { resource, .. } => found.unless(
             manifest.resources.iter().any(|known| known.name == *resource),
             path,
-            format!("{resource:?} is no resource of this service"),
+            format!("{resource:?} is not a resource of this service"),
             "name an entry of resources",
         ),
         Predicate::ItemsEqual { resource, table } => {
@@ -101,7 +101,7 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, found: &mu
                 found.unless(
                     order(kind).is_some() || kind.contains('-'),
                     path,
-                    format!("{kind:?} is no kind of step"),
+                    format!("{kind:?} is not a kind of step"),
                     format!("{}, or the id of a step as `meshctl plan` shows it", words()),
                 );
             }

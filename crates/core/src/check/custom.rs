@@ -59,7 +59,7 @@ fn check_procedures(manifest: &Manifest, found: &mut Problems) {
     for procedure in &manifest.procedures {
         let at = format!("procedures.{}", procedure.name);
         let short = procedure.name.len() <= 32 && StepId::new(procedure.name.as_str()).is_ok();
-        found.unless(short, &at, format!("{:?} is no name", procedure.name), "1 to 32 of a-z, 0-9, '-', '.', '_'");
+        found.unless(short, &at, format!("{:?} is not a valid name", procedure.name), "1 to 32 of a-z, 0-9, '-', '.', '_'");
         let is_free = procedure.name != plan::MIGRATION;
         found.unless(is_free, &at, "this name belongs to `migration`", "choose another one, like move");
         let steps = procedure.steps.len();
@@ -67,7 +67,7 @@ fn check_procedures(manifest: &Manifest, found: &mut Problems) {
             (1..=STEPS_MAX).contains(&steps),
             &format!("{at}.steps"),
             format!("{steps} steps"),
-            format!("1 to {STEPS_MAX}: make two procedures of it"),
+            format!("1 to {STEPS_MAX}: split it into two procedures"),
         );
         for (i, step) in procedure.steps.iter().enumerate() {
             let Does::Task(task) = &step.does else { continue };
@@ -100,7 +100,7 @@ pub(super) fn check_steps(
         found.unless(
             short && names.insert(step.name.as_str()),
             &format!("{at}.name"),
-            format!("{:?} is no name, or stands here twice", step.name),
+            format!("{:?} is not a valid name, or is listed twice", step.name),
             "1 to 32 of a-z, 0-9, '-', '.', '_', each once",
         );
         match &step.does {
@@ -151,7 +151,7 @@ pub(super) fn check_task(task: &Task, at: &str, saved: &BTreeSet<String>, found:
         task.run.is_some() || task.check.is_some(),
         at,
         "does nothing",
-        "add `run: COMMAND`, or a `check` that is waited for",
+        "add `run: COMMAND`, or a `check` to wait for",
     );
     found.unless(
         task.expect.is_none() || task.check.is_some(),
@@ -170,13 +170,13 @@ pub(super) fn check_task(task: &Task, at: &str, saved: &BTreeSet<String>, found:
         found.unless(
             words::is_name(name),
             &at,
-            format!("{name:?} is no name of an output"),
+            format!("{name:?} is not a valid output name"),
             "1 to 32 of A-Z, 0-9 and _, like ZONE_ID",
         );
         found.unless(
             task.repeatable && task.check.is_none() && task.run.is_some(),
             &at,
-            "only a command that may be run again can hand its output on",
+            "only a command that may be run again can save its output",
             "say `repeatable: true` and leave `check` out: such a command reads something",
         );
         found.unless(!saved.contains(name), &at, format!("{name} is saved twice"), "give each output its own name");
@@ -198,17 +198,17 @@ fn check_words(words: &[String], key: &str, task: &Task, at: &str, saved: &BTree
             "write its name alone: `[programs.NAME]` of the agents' configuration has its path"
         }
         program if program.contains('=') => {
-            "variables stand in `environment` of `[programs.NAME]` in the agents' configuration"
+            "set variables in `environment` of `[programs.NAME]` in the agents' configuration"
         }
         _ => "begin with the name of a program, like aws: 1 to 32 of a-z, 0-9, '-', '.', '_'",
     };
     let is_name = program.len() <= 32 && StepId::new(program).is_ok();
-    found.unless(is_name, at, format!("{program:?} is no name of a program"), hint);
+    found.unless(is_name, at, format!("{program:?} is not a valid program name"), hint);
     if let Some(blank) = words.iter().find_map(|word| blank(word)) {
         found.add(
             at,
             format!("<{blank}> is not filled in yet"),
-            "put there what it says; the comment above may say more",
+            "replace it with the real value; the comment above may have details",
         );
     }
     for name in words::names(words) {
@@ -275,9 +275,9 @@ mod tests {
         assert_eq!(problems(task("aws s3 sync s3://a s3://b")), Vec::<String>::new());
         for (bad, says) in [
             ("aws s3 ls | wc -l", "a pipe"),
-            ("/usr/bin/aws s3 ls", "no name of a program"),
-            ("AWS_REGION=x aws s3 ls", "no name of a program"),
-            ("", "no name of a program"),
+            ("/usr/bin/aws s3 ls", "not a valid program name"),
+            ("AWS_REGION=x aws s3 ls", "not a valid program name"),
+            ("", "not a valid program name"),
             ("aws s3 ls $BUCKET", "no earlier step saves BUCKET"),
         ] {
             let found = problems(task(bad));

@@ -38,7 +38,7 @@ fn check_environment(manifest: &Manifest, environment: &Environment, found: &mut
     found.unless(
         account.len() == ACCOUNT_DIGITS && account.bytes().all(|byte| byte.is_ascii_digit()),
         &format!("{at}.account"),
-        format!("{account:?} is no AWS account"),
+        format!("{account:?} is not an AWS account"),
         "its number has 12 digits: write it in quotes",
     );
     found.unless(
@@ -51,9 +51,9 @@ fn check_environment(manifest: &Manifest, environment: &Environment, found: &mut
         let is_of_it =
             role.starts_with("arn:") && role.contains(&format!(":iam::{account}:role/")) && role.len() <= TEXT_MAX;
         let like = format!("like arn:aws:iam::{account}:role/deploy");
-        found.unless(is_of_it, &format!("{at}.role"), format!("{role:?} is no role of the account"), like);
+        found.unless(is_of_it, &format!("{at}.role"), format!("{role:?} is not a role of the account"), like);
     }
-    found.unless(!mfa || role.is_some(), &format!("{at}.mfa"), "a code is given for a role", "name the `role`");
+    found.unless(!mfa || role.is_some(), &format!("{at}.mfa"), "an MFA code can only be used with a role", "name the `role`");
     let known = procedure.as_ref().map(|name| (name, manifest.procedures.iter().find(|one| one.name == *name)));
     match known {
         Some((_, Some(deploys))) => {
@@ -85,7 +85,7 @@ fn check_name(name: &str, at: &str, found: &mut Problems) {
     found.unless(
         (1..=255).contains(&name.len()) && bare.chars().all(fits),
         at,
-        format!("{name:?} is no name"),
+        format!("{name:?} is not a valid name"),
         format!("letters, digits, '-', '.', '_', and {}", PLACEHOLDERS.join(", ")),
     );
 }

@@ -23,7 +23,7 @@ pub(super) fn check_migration(manifest: &Manifest, found: &mut Problems) {
     found.unless(
         decided_by.is_empty() || decided_by.len() >= DECIDING_MIN,
         "migration.decided-by",
-        "one person cannot decide alone that the old region goes",
+        "one person alone cannot decide to remove the old region",
         "name at least two, or leave it out",
     );
     let mut saved = BTreeSet::new();
@@ -62,7 +62,7 @@ fn check_data(manifest: &Manifest, data: &[Copied], found: &mut Problems) {
         found.unless(
             short && names.insert(of.name.as_str()),
             &format!("{at}.name"),
-            format!("{:?} is no name, or stands here twice", of.name),
+            format!("{:?} is not a valid name, or is listed twice", of.name),
             "1 to 32 of a-z, 0-9, '-', '.', '_', each once",
         );
         let others = [("verify", &of.verify), ("back", &of.back)];

@@ -53,7 +53,7 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
                 lag_max.is_none_or(|lag| !lag.is_zero()),
                 &format!("{at}.lag-max"),
                 "zero",
-                "no replica is without any lag",
+                "every replica has some lag",
             );
         }
         Probe::AwsStatus { resource } => {
@@ -95,7 +95,7 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
                 token_file.is_none() || urls.values().all(|url| is_private(url)),
                 &at,
                 "the token would be sent over a connection that nobody verified",
-                "ask over https://",
+                "use https://",
             );
         }
     }
@@ -124,7 +124,7 @@ fn check_latency(check: &Check, latency_max: Option<Duration>, path: &str, found
         latency_max.is_none_or(|max| !max.is_zero() && max <= check.timeout),
         &format!("{path}.latency-max"),
         "longer than the timeout, or zero",
-        "an answer after the timeout is not waited for",
+        "the probe does not wait beyond the timeout",
     );
 }
 
@@ -132,7 +132,7 @@ fn check_host(host: Option<&str>, path: &str, found: &mut Problems) {
     found.unless(
         host.is_none_or(is_host),
         path,
-        format!("{:?} is no host name", host.unwrap_or_default()),
+        format!("{:?} is not a host name", host.unwrap_or_default()),
         "a name alone, in lower case, as the certificate has it: shop.example.com",
     );
 }
@@ -149,7 +149,7 @@ fn check_addresses(addresses: &BTreeMap<RegionId, String>, path: &str, found: &m
         let good = address.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && host.len() <= 255 && port.parse::<u16>().is_ok_and(|port| port > 0)
         });
-        found.unless(good, &format!("{path}.{region}"), format!("{address:?} is no address"), "write HOST:PORT");
+        found.unless(good, &format!("{path}.{region}"), format!("{address:?} is not an address"), "write HOST:PORT");
     }
 }
 
@@ -165,7 +165,7 @@ fn check_names(
         found.unless(
             is_host(name),
             &format!("{path}.names.{region}"),
-            format!("{name:?} is no fully qualified name"),
+            format!("{name:?} is not a fully qualified name"),
             "lower case, at least two labels, without the final dot",
         );
     }
@@ -192,8 +192,8 @@ fn check_named(
     found.unless(
         named.is_some_and(|one| is_one(&one.kind)),
         path,
-        format!("{resource:?} is no resource of the kind {kinds}"),
-        "give the name of one that stands under resources",
+        format!("{resource:?} is not a resource of the kind {kinds}"),
+        "give the name of one that is listed under resources",
     );
 }
 
@@ -230,7 +230,7 @@ fn check_statistics(statistic: &str, period: Duration, datapoints: u32, path: &s
     found.unless(
         matches!(statistic, "Average" | "Sum" | "Maximum" | "Minimum" | "SampleCount") || percentile().is_some(),
         &format!("{path}.statistic"),
-        format!("{statistic:?} is no statistic"),
+        format!("{statistic:?} is not a statistic"),
         "Average, Sum, Maximum, Minimum, SampleCount, or a percentile like p99",
     );
     let seconds = period.as_secs();
@@ -239,7 +239,7 @@ fn check_statistics(statistic: &str, period: Duration, datapoints: u32, path: &s
             && (matches!(seconds, 1 | 5 | 10 | 20 | 30)
                 || (seconds > 0 && seconds.is_multiple_of(60) && seconds <= 3600)),
         &format!("{path}.period"),
-        "no period of CloudWatch",
+        "not a CloudWatch period",
         "1s, 5s, 10s, 20s, 30s, or whole minutes up to 1h",
     );
     found.unless(
@@ -269,7 +269,7 @@ fn check_file(name: Option<&str>, path: &str, found: &mut Problems) {
     found.unless(
         name.is_none_or(is_file_name),
         path,
-        format!("{:?} is no file name", name.unwrap_or_default()),
+        format!("{:?} is not a file name", name.unwrap_or_default()),
         "the name alone: agents look for it in the directory that their configuration names",
     );
 }

@@ -15,7 +15,7 @@ pub(super) fn check_rollout(manifest: &Manifest, spec: &RolloutSpec, path: &str,
     found.unless(
         region.is_some(),
         &format!("{path}.to"),
-        format!("{:?} is no region and no variant of this service", spec.to),
+        format!("{:?} is neither a region nor a variant of this service", spec.to),
         "name a region, or a variant of `traffic`",
     );
     found.unless(
@@ -37,7 +37,7 @@ pub(super) fn check_rollout(manifest: &Manifest, spec: &RolloutSpec, path: &str,
             };
             let asked = region.is_none_or(|region| check.regions(manifest).contains(&region));
             let to = region.map(ToString::to_string).unwrap_or_default();
-            found.unless(asked, &at, format!("{name:?} says nothing about {to}"), "give the check that region, too");
+            found.unless(asked, &at, format!("{name:?} does not cover {to}"), "add that region to the check");
         }
     }
     // The shift is checked as if the primary were active, whichever region is active now.

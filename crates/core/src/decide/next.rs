@@ -130,7 +130,7 @@ fn left_to_people(service: &Service, judgement: &Judgement) -> String {
     let id = &service.manifest.service;
     let text =
         format!("{} is down. With `automatic: off`, {id} moves only if a person starts a failover", service.active);
-    if others.is_empty() { text } else { format!("{text}. In the way: {}", others.join(". ")) }
+    if others.is_empty() { text } else { format!("{text}. Blocked by: {}", others.join(". ")) }
 }
 
 fn starts(

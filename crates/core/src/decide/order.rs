@@ -29,7 +29,7 @@ pub fn full(fleet: &Fleet, from: &RegionId) -> Option<String> {
     }
     (moving.len() >= WAVE_SIZE).then(|| {
         let names: Vec<&str> = moving.iter().map(|run| run.id.as_str()).collect();
-        format!("{} services move already, {WAVE_SIZE} at a time: {}", moving.len(), names.join(", "))
+        format!("{} services are already moving, {WAVE_SIZE} at a time: {}", moving.len(), names.join(", "))
     })
 }
 

@@ -73,7 +73,7 @@ fn automatic(service: &Service, now: Timestamp) -> RuleResult {
 
 fn idle(fleet: &Fleet, service: &Service) -> RuleResult {
     match service.current_run.as_ref().and_then(|run| fleet.runs.get(run)) {
-        None => result("idle", RuleState::Held, "no run of it is going"),
+        None => result("idle", RuleState::Held, "no run of the service is in progress"),
         Some(run) if service.gives_up_unasked(run) => {
             let text = format!("run {} {}, and a failover ends it", run.id, run.yields_what());
             result("idle", RuleState::Held, text)
@@ -154,7 +154,7 @@ fn wave(fleet: &Fleet, service: &Service) -> RuleResult {
         Some(text) => result("wave", RuleState::Blocks, text),
         None => {
             let text =
-                format!("{} of {} places of the wave are taken", order::moving(fleet).len(), crate::fleet::WAVE_SIZE);
+                format!("{} of {} slots in the wave are in use", order::moving(fleet).len(), crate::fleet::WAVE_SIZE);
             result("wave", RuleState::Held, text)
         }
     }
@@ -294,7 +294,7 @@ pub(super) fn dependencies(fleet: &Fleet, service: &Service, evidence: &Evidence
     }
     let dependencies = order::dependencies_in(fleet, service, from);
     if dependencies.contains(id) {
-        let text = format!("{id} depends on itself via other services: remove one `depends-on` of the circle");
+        let text = format!("{id} depends on itself via other services: remove one `depends-on` from the cycle");
         return result("order", RuleState::Blocks, text);
     }
     for other in &dependencies {

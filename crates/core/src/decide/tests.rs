@@ -203,10 +203,10 @@ fn mode_notify_says_what_it_would_do_once_an_episode_and_what_is_in_the_way() {
     stand.maip().manifest.policy.automatic = AutomaticMode::Notify;
     let Conclusion::Notify { to, text } = stand.judged().conclusion else { panic!("{:?}", stand.judged()) };
     assert_eq!(to, region(WEST));
-    assert!(text.contains("meshctl failover maip --to us-west-2") && !text.contains("In the way"), "{text}");
+    assert!(text.contains("meshctl failover maip --to us-west-2") && !text.contains("Blocked by"), "{text}");
     stand.maip().armed = false;
     let Conclusion::Notify { text, .. } = stand.judged().conclusion else { panic!("an outage is told all the same") };
-    assert!(text.contains("In the way: armed"), "{text}");
+    assert!(text.contains("Blocked by: armed"), "{text}");
     let due = stand.due();
     let [command] = due.as_slice() else { panic!("{due:?}") };
     let applied = stand.fleet.apply(at(NOW), command);

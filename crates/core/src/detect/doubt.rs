@@ -27,7 +27,7 @@ pub enum Doubt {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TimersSlip => f.write_str("its timers slip"),
+            Self::TimersSlip => f.write_str("its timers run late"),
             Self::PeersLookDead { dead, of } => write!(f, "{dead} of {of} regions look dead from there"),
         }
     }

@@ -22,10 +22,10 @@ fn suspect(tally: &Tally<'_, '_>, pattern: Pattern) -> Vec<String> {
     let mut missing = Vec::new();
     if tally.failing.is_empty() && tally.joining.is_empty() {
         missing.push(match pattern {
-            Pattern::Flapping => format!("a steady {check}: it passes now, and has alternated lately"),
+            Pattern::Flapping => format!("a steady {check}: it passes now, but has flapped recently"),
             Pattern::Blind => view_from_outside(tally),
             _ if tally.check.from == Vantage::Own => {
-                format!("{check} to be asked from outside {about}: its own word does not count")
+                format!("{check} to be run from outside {about}: the region's own view does not count")
             }
             Pattern::Well
             | Pattern::Outage
@@ -34,7 +34,7 @@ fn suspect(tally: &Tally<'_, '_>, pattern: Pattern) -> Vec<String> {
             | Pattern::Asymmetric
             | Pattern::Grey
             | Pattern::MostRegionsDown => format!(
-                "{} outside {about} to see {check} fail: only its own region does, {} see it well",
+                "{} outside {about} to see {check} fail: only its own region does, {} see it pass",
                 observers(tally.needed),
                 observers(tally.passing.len())
             ),
@@ -54,7 +54,7 @@ fn suspect(tally: &Tally<'_, '_>, pattern: Pattern) -> Vec<String> {
     }
     missing.extend(time(tally));
     if tally.own_contradicts() {
-        missing.push(format!("{about} itself sees {check} pass: it may be the way to it that fails"));
+        missing.push(format!("{about} itself sees {check} pass: the network path to it may be failing"));
     }
     if pattern == Pattern::Asymmetric {
         missing.push(links(tally));
@@ -65,7 +65,7 @@ fn suspect(tally: &Tally<'_, '_>, pattern: Pattern) -> Vec<String> {
             New::Leader => "this leader",
             New::Checks => "the check",
         };
-        missing.push(format!("word of {unheard} yet unheard, or {} more: {new} is new", words(left)));
+        missing.push(format!("a first report from {unheard}, or {} more: {new} is new", words(left)));
     }
     missing
 }
@@ -82,7 +82,7 @@ fn time(tally: &Tally<'_, '_>) -> Option<String> {
         return None;
     }
     let (seen, whole) = (vote.seen_failing_for(), vote.wanted(sustained));
-    let why = if whole > sustained { ": it alternates, and must fail for longer" } else { "" };
+    let why = if whole > sustained { ": it is flapping, and must fail for longer" } else { "" };
     Some(format!("{} of {}{why}", words(seen.min(whole.saturating_sub(Duration::from_millis(1)))), words(whole)))
 }
 

@@ -49,7 +49,7 @@ pub fn doubt_ourselves(verdicts: &mut BTreeMap<RegionId, RegionVerdict>, service
         verdict.pattern = Pattern::MostRegionsDown;
         verdict
             .missing
-            .push(format!("most regions to look alive: {dead} of {of} look dead, so our own sight is in doubt"));
+            .push(format!("most regions to look alive: {dead} of {of} look dead, so the observers may be cut off"));
     }
 }
 
@@ -146,7 +146,7 @@ fn first<'f, 'a>(findings: &[&'f Finding<'a>], verdict: Verdict) -> Option<&'f F
 
 fn requests_fail(failing: &Finding<'_>, about: &RegionId) -> RegionVerdict {
     let check = &failing.check.name;
-    let missing = format!("a probe of {about} that fails for as long: {check} alone is one source for all observers");
+    let missing = format!("a probe of {about} that also fails for the whole period: {check} alone is one source for all observers");
     RegionVerdict { missing: vec![missing], ..of(failing, Verdict::Suspect, Pattern::Grey) }
 }
 
@@ -172,7 +172,7 @@ fn unasked(about: &RegionId) -> RegionVerdict {
         quorum: Quorum { regions_needed: REGIONS_NEEDED, ..Quorum::default() },
         short: None,
         views: Vec::new(),
-        missing: vec![format!("a check that is asked about {about}")],
+        missing: vec![format!("a check that covers {about}")],
     }
 }
 

@@ -125,19 +125,19 @@ impl<'a> Vote<'a> {
         match self.standing {
             Standing::Votes if !self.outside => "the region's own view is compared, not counted".to_owned(),
             Standing::Votes if self.fails() && self.sight.failing_since.is_none() => {
-                "fresh; its last answer was a pass, too few to be well again".to_owned()
+                "fresh; its last answer was a pass, but recovery needs more passes".to_owned()
             }
             Standing::Votes if self.fails() => format!("fresh; failures seen over {}", words(self.seen_failing_for())),
             Standing::Votes => "fresh".to_owned(),
             Standing::ObserveOnly => "the check is observed only".to_owned(),
-            Standing::NotAsked => "the check is not asked from there any more".to_owned(),
+            Standing::NotAsked => "the check no longer runs from that region".to_owned(),
             Standing::Unregistered => "the observer is not registered".to_owned(),
             Standing::Silent(Some(silence)) => format!("the observer has been silent for {}", words(silence)),
-            Standing::Silent(None) => "the observer has not been heard of by this leader".to_owned(),
+            Standing::Silent(None) => "this leader has not heard from the observer".to_owned(),
             Standing::Doubts(doubt) => format!("the observer doubts itself: {doubt}"),
             Standing::Stale(age) => format!("seen {} ago, too old", words(age)),
             Standing::Superseded => "seen before the checks were changed".to_owned(),
-            Standing::NoOpinion => "the observer could not find out".to_owned(),
+            Standing::NoOpinion => "the observer could not determine a result".to_owned(),
         }
     }
 }

@@ -47,7 +47,7 @@ impl Offered {
             return Self::Known;
         }
         if running >= JOBS_MAX || entries >= ENTRIES_MAX {
-            let detail = format!("{running} intents in hand, {entries} in the journal: no more are taken");
+            let detail = format!("{running} intents running, {entries} in the journal: the agent accepts no more");
             return Self::refused(job, detail, true);
         }
         Self::Taken

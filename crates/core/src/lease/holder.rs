@@ -73,7 +73,7 @@ pub enum StandingKind {
 /// Why a promise is not given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Refused {
-    #[error("generation {0} was heard of")]
+    #[error("generation {0} is already known")]
     Newer(Generation),
     /// No leader has reported this generation yet. The asker must not raise the floor, because a floor that is too high
     /// ends every right permanently.
@@ -83,20 +83,20 @@ pub enum Refused {
     UnknownService,
     #[error("the service does not run in the region that asks")]
     OtherRegion,
-    #[error("a promise at generation {0} has not run out")]
+    #[error("a promise at generation {0} has not expired")]
     Promised(Generation),
-    #[error("a call of generation {0} is out")]
+    #[error("a call of generation {0} is in flight")]
     CallOpen(Generation),
 }
 
 /// Why a call that enables writes may not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoRight {
-    #[error("generation {0} was heard of")]
+    #[error("generation {0} is already known")]
     Newer(Generation),
-    #[error("a promise at generation {0} has not run out")]
+    #[error("a promise at generation {0} has not expired")]
     Promised(Generation),
-    #[error("neither lease nor hold lasts as long as the call can")]
+    #[error("the call could outlast both the lease and the hold")]
     TooShort,
 }
 

@@ -79,7 +79,7 @@ fn given_up(case: &Case<'_>, ledger: &Ledger, now: Mono) -> Closing {
                 over = over.max(acked.since);
                 agents.insert(agent.clone());
             }
-            (Some(_), _) => return waiting(None, format!("{agent} has a call out")),
+            (Some(_), _) => return waiting(None, format!("{agent} has a call in flight")),
             (None, Some(ended)) => over = over.max(ended),
             (None, None) => return waiting(None, format!("{agent} has not acknowledged")),
         }

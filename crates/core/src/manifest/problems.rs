@@ -71,7 +71,7 @@ pub(crate) fn check_regions<'a>(
         found.unless(
             manifest.regions.contains_key(region),
             &format!("{path}.{region}"),
-            format!("{region} is no region of this service"),
+            format!("{region} is not a region of this service"),
             "list it under regions, or correct the name",
         );
     }

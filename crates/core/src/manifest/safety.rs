@@ -44,7 +44,7 @@ const TABLE_PART_MAX: usize = 63;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{given:?} is no rule: write `regions-on >= N`, `KIND after KIND`, `lag(RESOURCE) < 5s`, `items-equal(TABLE)` or `items-equal(DATABASE, TABLE)`"
+    "{given:?} is not a rule: write `regions-on >= N`, `KIND after KIND`, `lag(RESOURCE) < 5s`, `items-equal(TABLE)` or `items-equal(DATABASE, TABLE)`"
 )]
 pub struct PredicateError {
     pub given: String,

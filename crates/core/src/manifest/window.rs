@@ -26,7 +26,7 @@ pub struct Window {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is no window: write DAYS HH:MM-HH:MM in UTC, like `mon-fri 08:00-18:00` or `daily 22:00-02:00`")]
+#[error("{given:?} is not a window: write DAYS HH:MM-HH:MM in UTC, like `mon-fri 08:00-18:00` or `daily 22:00-02:00`")]
 pub struct WindowError {
     pub given: String,
 }

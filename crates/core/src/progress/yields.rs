@@ -42,7 +42,7 @@ impl Run {
         }
         match self.plan.kind {
             PlanKind::Shift => "shifts traffic".to_owned(),
-            PlanKind::TrafficSetup => "sets traffic records up".to_owned(),
+            PlanKind::TrafficSetup => "sets up traffic records".to_owned(),
             PlanKind::TrafficRepair => "repairs traffic records".to_owned(),
             PlanKind::Rejoin | PlanKind::Protect => format!("makes {to} a standby"),
             PlanKind::Failover | PlanKind::Switchover => format!("moves the service to {to}"),

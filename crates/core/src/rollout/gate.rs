@@ -48,7 +48,7 @@ fn ask(service: &Service, region: Option<&RegionId>, name: &str, evidence: &Evid
         format!("{name}: {reason}")
     };
     match (failing, passing) {
-        (0, 0) if seen.is_empty() => Verdict::Unknown(format!("{name}: no agent has answered it lately")),
+        (0, 0) if seen.is_empty() => Verdict::Unknown(format!("{name}: no agent has reported a result recently")),
         (0, 0) => Verdict::Unknown(why(|sees| matches!(sees, Sees::Unknown { .. }))),
         (failing, passing) if failing > passing => Verdict::Fails(why(|sees| matches!(sees, Sees::Failing { .. }))),
         (0, _) => Verdict::Passes,

@@ -68,7 +68,7 @@ impl<T> Sight<Vec<T>> {
 /// Nobody has looked.
 impl<C: Default> Default for Sight<C> {
     fn default() -> Self {
-        Self::partial(C::default(), Finding::unknown("this list", "was not looked at", "ask again"))
+        Self::partial(C::default(), Finding::unknown("this list", "was not checked", "ask again"))
     }
 }
 

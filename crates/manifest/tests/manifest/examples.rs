@@ -89,7 +89,7 @@ fn standbys_have_a_rank_and_the_writer_a_name() {
     assert_eq!(instances[&europe].placement.subnet_group.as_deref(), Some("shop-private"));
     let text = example("three-regions.yaml").replace("shares-fate-with: [me-central-1]", "shares-fate-with: [mars]");
     let refused = parse(&text, "").expect_err("no such region");
-    assert!(refused.iter().any(|found| found.to_string().contains("mars is no other region")), "{refused:?}");
+    assert!(refused.iter().any(|found| found.to_string().contains("mars is not another region")), "{refused:?}");
 }
 
 #[test]

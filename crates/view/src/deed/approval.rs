@@ -58,8 +58,8 @@ fn answer(run: &Run, named: Option<&StepId>, owner: &str) -> Result<Offer, NotNo
     let fits =
         |(step, question): &(&StepId, &Question)| named.map_or_else(|| may_answer(question), |named| named == *step);
     let Some((step, question)) = questions(run).find(fits) else {
-        let asked = questions(run).map(|(step, question)| format!("{step} needs an answer of {}", question.whom()));
-        let message = format!("{} does not need an answer of {owner} now", run.id);
+        let asked = questions(run).map(|(step, question)| format!("{step} needs an answer from {}", question.whom()));
+        let message = format!("{} does not need an answer from {owner} now", run.id);
         return Err(NotNow { details: asked.collect(), ..NotNow::new(message) });
     };
     Ok(Offer {

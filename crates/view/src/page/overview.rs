@@ -91,8 +91,8 @@ impl Headline {
             _ if view.services.is_empty() => (Mark::Unknown, "No service is watched yet".to_owned()),
             // Without a quorum no run goes on, whatever this coordinator last heard.
             _ if !is_confirmed => (Mark::Unknown, "Not known whether all is well".to_owned()),
-            ([], [one]) => (Mark::Busy, format!("The mesh is at work on {one}")),
-            ([], [_, _, ..]) => (Mark::Busy, format!("The mesh is at work on {} services", busy.len())),
+            ([], [one]) => (Mark::Busy, format!("The mesh is working on {one}")),
+            ([], [_, _, ..]) => (Mark::Busy, format!("The mesh is working on {} services", busy.len())),
             ([], []) if !unknown.is_empty() => (Mark::Unknown, "Not known whether all is well".to_owned()),
             ([], []) if watched.is_empty() && amiss == 0 => (Mark::Good, "Everything is all right".to_owned()),
             ([], []) => (Mark::Watch, "No service needs you".to_owned()),
@@ -108,7 +108,7 @@ impl Headline {
             count(unknown.len(), "is not judged", "are not judged"),
             count(gone, "agent is not connected", "agents are not connected"),
             count(silent, "coordinator does not answer", "coordinators do not answer"),
-            count(differing, "coordinator holds another state", "coordinators hold another state"),
+            count(differing, "coordinator holds a different state", "coordinators hold a different state"),
         ];
         Self { mark, said, notes: notes.into_iter().flatten().collect(), amiss }
     }

@@ -83,7 +83,7 @@ pub fn page(seen: &Going, now: Timestamp, rights: Rights) -> Markup {
                     }
                 }
             }
-            (command("See the evidence that it came of", &format!("meshctl why {}", run.id)))
+            (command("See the evidence that started it", &format!("meshctl why {}", run.id)))
         }
     }
 }

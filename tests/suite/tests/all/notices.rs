@@ -124,5 +124,5 @@ async fn what_only_a_person_can_move_is_told_as_down_until_somebody_deals_with_i
     );
     rig.ctl(&["notices", "ack", WEB]).await.expect(0);
     let listed = rig.ctl(&["--json", "notices", WEB]).await;
-    assert!(listed.json()["notices"].to_string().contains("deals with it"), "{}", listed.stdout);
+    assert!(listed.json()["notices"].to_string().contains("acknowledged it"), "{}", listed.stdout);
 }

@@ -108,7 +108,7 @@ fn an_observer_that_doubts_itself_has_no_vote() {
     ]);
     let view = Scene::east("w1-30!").of(EAST).views.remove(0);
     assert!(!view.counts);
-    assert_eq!(view.because, "the observer doubts itself: its timers slip");
+    assert_eq!(view.because, "the observer doubts itself: its timers run late");
 }
 
 #[test]
@@ -305,18 +305,18 @@ fn what_is_missing_is_said_in_words() {
         ["a failing view from 1 more region outside us-east-1"],
         "both of those that are there"
     );
-    assert_eq!(missing("w1-59~2 x1-70~2"), ["59 s of 60 s: it alternates, and must fail for longer"]);
+    assert_eq!(missing("w1-59~2 x1-70~2"), ["59 s of 60 s: it is flapping, and must fail for longer"]);
     assert_eq!(missing("w1/ x1/"), ["0 s of 30 s"]);
     assert_eq!(missing(""), ["a fresh answer to api from outside us-east-1"]);
-    assert_eq!(missing("e1+ w1-40 x1-40"), ["us-east-1 itself sees api pass: it may be the way to it that fails"]);
+    assert_eq!(missing("e1+ w1-40 x1-40"), ["us-east-1 itself sees api pass: the network path to it may be failing"]);
     assert_eq!(
         missing("e1-40 w1+ x1+"),
-        ["2 observers outside us-east-1 to see api fail: only its own region does, 2 observers see it well"]
+        ["2 observers outside us-east-1 to see api fail: only its own region does, 2 observers see it pass"]
     );
     let new = Scene { led_since: ago(2), ..Scene::east("w1-40 x1-40").with_unheard("w2 x2") };
     assert_eq!(
         new.of(EAST).missing,
-        ["1 more observer outside us-east-1", "word of 2 observers yet unheard, or 4 s more: this leader is new"]
+        ["1 more observer outside us-east-1", "a first report from 2 observers, or 4 s more: this leader is new"]
     );
 }
 
@@ -340,9 +340,9 @@ fn a_view_says_why_it_counts() {
     assert_eq!(because["w1"], (true, "fresh; failures seen over 30 s"));
     assert_eq!(because["w2"], (true, "fresh"));
     assert_eq!(because["x1"], (false, "seen 9 s ago, too old"));
-    assert_eq!(because["x2"], (false, "the observer could not find out"));
+    assert_eq!(because["x2"], (false, "the observer could not determine a result"));
     assert_eq!(because["e1"], (false, "the region's own view is compared, not counted"));
-    assert_eq!(because["y1"], (true, "fresh; its last answer was a pass, too few to be well again"));
+    assert_eq!(because["y1"], (true, "fresh; its last answer was a pass, but recovery needs more passes"));
     assert_eq!(because["y2"], (false, "the observer has been silent for 7 s"));
 }
 

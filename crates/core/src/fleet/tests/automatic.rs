@@ -297,7 +297,7 @@ fn services_that_depend_on_each_other_in_a_circle_are_said_to() {
     stand.of("db").manifest.depends_on = [service("maip")].into();
     let (state, text) = stand.rule("order");
     assert_eq!(state, RuleState::Blocks);
-    assert!(text.contains("circle"), "{text}");
+    assert!(text.contains("cycle"), "{text}");
 }
 
 #[test]
@@ -321,7 +321,7 @@ fn a_start_is_refused_if_what_it_was_judged_by_has_changed() {
     }
     let mut stand = Stand::outage();
     let begin = the(stand.starts());
-    assert!(refusal(&mut stand.fleet, NOW + 31, &begin).contains("too long ago"));
+    assert!(refusal(&mut stand.fleet, NOW + 31, &begin).contains("is too old"));
 }
 
 // ---- mode fence ----

@@ -51,7 +51,7 @@ fn a_difference_is_one_notification_while_it_lasts() {
     assert_eq!(jobs.len(), 1);
     let (_, job) = notice::jobs(&fleet, at(11)).remove(0);
     let said = format!("{:?}", job.action);
-    assert!(said.contains("Coordinator 3 of mesh test held another state than the majority"), "{said}");
+    assert!(said.contains("Coordinator 3 of mesh test held a different state from the majority"), "{said}");
     assert!(said.contains("meshctl doctor"), "{said}");
     assert!(!noted(&mut fleet, 12, &[3]) && asked(&mut fleet, 12).is_empty());
     let again = Command::NoteReplicas { differing: nodes(&[3]), unclear: false };
@@ -134,7 +134,7 @@ fn people_are_notified_once_before_the_issuing_authority_ends() {
     });
     let (_, job) = notice::jobs(&fleet, at(61 * DAY + 1)).remove(0);
     let said = format!("{:?}", job.action);
-    assert!(said.contains("ends at 1970-04-01") && said.contains("meshctl doctor"), "{said}");
+    assert!(said.contains("expires at 1970-04-01") && said.contains("meshctl doctor"), "{said}");
     assert_eq!(attention::items(&fleet, at(61 * DAY)), [], "it concerns no service");
     let renewed = certificate_due(&fleet, at(400 * DAY), &BTreeMap::new(), at(71 * DAY)).expect("it was renewed");
     accepted(&mut fleet, at(71 * DAY), &renewed);
@@ -157,7 +157,7 @@ fn people_are_notified_once_of_programs_whose_certificates_were_not_renewed() {
     assert_eq!(certificate_due(&fleet, authority, &overdue, at(22 * HOUR)), None, "it is the same trouble");
     let episode = &fleet.services[&service("maip")].episodes[&Kind::Certificate];
     let named =
-        "coordinator 2, agent a1, agent a2, agent a3, agent a4, 2 more. The first certificate ends at 1970-01-02 00:";
+        "coordinator 2, agent a1, agent a2, agent a3, agent a4, 2 more. The first certificate expires at 1970-01-02 00:";
     assert!(episode.text.contains(named), "{}", episode.text);
     assert!(!episode.told.is_empty());
     let renewed = certificate_due(&fleet, at(9_000 * HOUR), &BTreeMap::new(), at(22 * HOUR));

@@ -33,7 +33,7 @@ impl Decimal {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("is no number with at most six digits behind the point, up to 1000000000")]
+#[error("is not a number with at most six decimal places, up to 1000000000")]
 pub struct DecimalError;
 
 impl FromStr for Decimal {

@@ -79,7 +79,7 @@ fn a_name_on_another_server_is_looked_at_first_and_changed_after_the_promotion()
     assert_eq!(names(plan_traffic_repair(&service).expect("a plan")), ["dns-replace-api"]);
     let shares = crate::shift::Shares::split(WEST, 10, EAST);
     let refused = crate::planner::plan_shift(&service, &shares).expect_err("it knows no weights");
-    assert!(refused.to_string().contains("knows no weights"), "{refused}");
+    assert!(refused.to_string().contains("does not support weights"), "{refused}");
     assert!(refused.to_string().contains("steer: mesh-dns"), "it names a way that can shift: {refused}");
 }
 
