@@ -1,4 +1,4 @@
-//! Who may call what. One table; whatever it does not allow is refused.
+//! Who may call which RPC. Every call that the table does not allow is refused.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -191,7 +191,7 @@ pub const OWNERS_BEFORE_TWO_PERSON: usize = 2;
 /// Signatures that a two-person decision needs, of different owners.
 pub const APPROVALS_NEEDED: usize = 2;
 
-/// Signatures that let a run of mode `fence` go on, where nothing beyond the objective is expected to be lost.
+/// The signatures that let a run of mode `fence` continue if the expected loss is within the objective.
 pub const APPROVALS_TO_PROCEED: usize = 1;
 
 /// What two people sign to accept that a run's old region is not proven closed and may lose its last writes. It holds
@@ -210,12 +210,12 @@ pub fn override_subject(rule: &str, service: &ServiceId, plan_hash: &Hash32) -> 
     format!("override-rule {rule} {service} {plan_hash}")
 }
 
-/// What two people sign to let a held run go on without one of its steps.
+/// What two people sign to let a held run continue without one of its steps.
 pub fn skip_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
     format!("skip-step {run} {step} {plan_hash}")
 }
 
-/// What a person signs to let a procedure go on from a step that asks for an approval.
+/// What a person signs to let a procedure continue past a step that asks for an approval.
 pub fn step_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
     format!("approve-step {run} {step} {plan_hash}")
 }

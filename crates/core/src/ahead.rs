@@ -25,7 +25,7 @@ pub fn after(
         // Refused if it is applied already.
         apply(&mut ahead, &mut view, command);
     }
-    // Those are proposed already, by the leader's ordinary round.
+    // The leader's ordinary round has already proposed those.
     let due_before = next(&ahead, &view);
     if let Command::StartRun { cause: Cause::Automatic { .. }, .. } = command {
         // The leader decided it a moment ago.
@@ -47,12 +47,12 @@ pub fn after(
     commands
 }
 
-/// False if it is refused.
+/// Returns false if the command is refused.
 fn apply(ahead: &mut Fleet, view: &mut View, command: &Command) -> bool {
     if matches!(ahead.apply(view.now, command).reply, Reply::Refused(_)) {
         return false;
     }
-    // So that of several steps which become due at once each agent of a region gets its share.
+    // Spreads steps that become due at once over the agents of a region.
     if let Command::OpenIntent { agent, .. } = command
         && let Some(presence) = view.agents.get_mut(agent)
     {
@@ -75,8 +75,8 @@ fn opens_same(one: &Command, other: &Command) -> bool {
     }
 }
 
-/// The service that a command is about, if it can make a step due. What people order is followed by the leader's
-/// ordinary round.
+/// The service that a command is about, if it can make a step due. The leader's ordinary round follows up on people's
+/// orders.
 pub fn service_of(fleet: &Fleet, command: &Command) -> Option<ServiceId> {
     if let Command::StartRun { plan, .. } = command {
         return Some(plan.service.clone());
@@ -85,7 +85,7 @@ pub fn service_of(fleet: &Fleet, command: &Command) -> Option<ServiceId> {
     fleet.runs.get(run).map(|run| run.plan.service.clone())
 }
 
-/// The part of the state that decides about one service.
+/// The part of the state that decisions about one service depend on.
 fn only(fleet: &Fleet, id: &ServiceId, view: &View) -> Fleet {
     let service = fleet.services.get(id);
     let run = service.and_then(|service| fleet.runs.get(service.current_run.as_ref()?));

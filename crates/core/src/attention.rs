@@ -35,7 +35,7 @@ pub struct Item {
     pub service: ServiceId,
     /// The run or the step that it is about: the same kind with another subject is another episode.
     pub subject: String,
-    /// Where the service goes, or should go.
+    /// The region that the service moves to, or should move to.
     pub to: RegionId,
     pub since: Timestamp,
     /// What is wrong, and the consequence.
@@ -58,7 +58,7 @@ impl Remedy {
 }
 
 impl Item {
-    /// The sentence and the commands, as a notification has them.
+    /// The text and the commands, as they appear in a notification.
     pub fn in_full(&self) -> String {
         in_full(&self.text, &self.remedies)
     }
@@ -101,9 +101,9 @@ pub fn of_service(fleet: &Fleet, id: &ServiceId, now: Timestamp) -> Vec<Item> {
     items
 }
 
-/// What follows from the replicated state alone.
+/// The items that are derived from the replicated state alone.
 pub(crate) fn derived(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<Item> {
-    // An abort opens again what was closed on a region's return: that can be held, too.
+    // An abort reopens what was closed when a region returned. That run can be held, too.
     let beside = service.closing.values().map(|closing| &closing.run);
     let runs = service.current_run.iter().chain(beside).chain(&service.procedure);
     let runs = runs.filter_map(|run| fleet.runs.get(run));
@@ -150,7 +150,7 @@ pub(crate) fn noted_remedies(kind: Kind, service: &ServiceId, episode: &Episode)
     }
 }
 
-/// What the run `id` needs of people.
+/// The items of run `id` that need a person.
 pub fn of_run(fleet: &Fleet, id: &RunId, now: Timestamp) -> Vec<Item> {
     let service = fleet.runs.get(id).and_then(|run: &Run| fleet.services.get(&run.plan.service));
     let items = service.map(|service| derived(fleet, service, now)).unwrap_or_default();

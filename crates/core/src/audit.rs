@@ -1,4 +1,4 @@
-//! What the audit chain says of each committed command, in words.
+//! The description of each committed command in the audit chain.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
-//! Events of AWS Health, each once, whichever region hears of it first.
+//! AWS Health events. Each is recorded once, whichever region receives it first.
 //!
-//! AWS sends an event to its own region and to a second one, with one `communicationId`. People are notified when the first
-//! agent reports it; a later report only says that the other region's way works, too. It is evidence for people and decides
-//! nothing.
+//! AWS sends an event to its own region and to a second one, with one `communicationId`. People are notified when the
+//! first agent reports it; a later report only shows that delivery to the other region also works. It is evidence for
+//! people and decides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,21 +38,21 @@ pub const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The most events that are remembered; others wait in the queues. Events that people were notified of are dropped
 /// early to make room.
 pub const EVENTS_MAX: usize = 2_000;
-/// By then the second region has reported it, too, or does not hear of events.
+/// After this time, the second region has also reported the event, or it receives no events.
 const HEARD_TWICE_WITHIN: Duration = Duration::from_secs(3600);
 /// The most services whose channels carry one event. More do not fit in its record.
 pub const CARRIERS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwsEvent {
-    /// When the mesh heard of it first.
+    /// When the event was first reported to the mesh.
     pub at: Timestamp,
     /// The regions whose agents reported it.
     pub heard_in: BTreeSet<RegionId>,
     pub facts: AwsFacts,
     /// An agent notified people itself, while there was no quorum: see [`sent_by`].
     pub sent_by: Option<String>,
-    /// By the service whose channels carry it.
+    /// Keyed by the service whose channels carry the event.
     pub notes: BTreeMap<ServiceId, Episode>,
 }
 
@@ -65,7 +65,7 @@ pub struct Ask {
     pub agent: AgentId,
 }
 
-/// What AWS says of it.
+/// The event as AWS describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwsFacts {
     /// The affected region; `global` for some services.
@@ -76,7 +76,7 @@ pub struct AwsFacts {
     pub code: String,
     /// `issue`, `investigation`, `accountNotification` or `scheduledChange`.
     pub category: String,
-    /// `open`, `closed` or `upcoming`; empty where AWS says none.
+    /// `open`, `closed` or `upcoming`; empty if AWS gives none.
     pub status: String,
     pub text: String,
     /// AWS reports one event several times, each time under another `communicationId` and with this ARN.
@@ -126,7 +126,7 @@ pub fn is_marked_as_repeat(message: &str) -> bool {
 }
 
 impl AwsEvent {
-    /// Does a further report of the event say anything new?
+    /// Whether a further report of the event contains anything new.
     pub fn is_news(&self, region: &RegionId, sent_by: Option<&str>) -> bool {
         !self.heard_in.contains(region) || (self.sent_by.is_none() && sent_by.is_some())
     }
@@ -218,7 +218,7 @@ fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, subjec
         region: region.clone(),
         action,
         time_left: Duration::from_secs(30),
-        // For a minute and a half: the message comes again after two.
+        // Lasts a minute and a half, since the message is redelivered after two minutes.
         retry: Retry { attempts_max: 11, backoff_min: Duration::from_secs(1), backoff_max: Duration::from_secs(10) },
         maybe_sent_since: None,
         mesh_time: None,

@@ -1,4 +1,4 @@
-//! The rules of a manifest that need no position in a file. Everything that is wrong is reported, not the first thing.
+//! The rules of a manifest that need no position in a file. All problems are reported, not only the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -222,7 +222,7 @@ fn check_notice(manifest: &Manifest, notice: &Notice, path: &str, found: &mut Pr
     }
 }
 
-/// Between reminders: a channel that gets them more often is muted.
+/// The shortest interval between reminders. People mute a channel that gets them more often.
 const REPEAT_MIN: Duration = Duration::from_secs(60);
 const REPEAT_MAX: Duration = Duration::from_secs(24 * 3600);
 const ADDRESS_HINT: &str = "like oncall@example.com, without a name";
@@ -234,7 +234,7 @@ fn is_address(text: &str) -> bool {
     parts.is_some() && text.len() <= 254 && text.chars().all(allowed)
 }
 
-/// The value of a secret must never be here: a URL in this place is one that somebody pasted.
+/// A secret must never appear here. A URL in this field was pasted by mistake.
 fn check_secret(file: &str, path: &str, found: &mut Problems) {
     let good = !file.is_empty() && file.len() <= 128 && !file.starts_with('.') && !file.contains(['/', '\0', ':']);
     // It is not quoted: it may be the secret itself.

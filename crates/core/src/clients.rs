@@ -1,7 +1,8 @@
-//! What clients do when a service moves, and what the manifest says of them.
+//! What clients do when a service moves, and how the manifest declares them.
 //!
-//! A changed record moves nobody who is connected. How long each kind of client takes was measured against names with a TTL of
-//! 5 s, on Linux and with the client's own defaults (docs/clients.md has the whole table and how it was made).
+//! A DNS change does not move clients that are already connected. How long each kind of client takes was measured
+//! against names with a TTL of 5 s, on Linux and with the client's own defaults (docs/clients.md has the whole table
+//! and how it was made).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::manifest::{Manifest, RecordData, ResourceKind, TrafficRecord, WriterM
 
 pub use crate::manifest::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, Moved};
 
-/// Beyond this, people ask what is wrong: a client that takes longer is worth a warning.
+/// A client that takes longer than this gets a warning, since people will suspect a fault.
 pub const SOON: Duration = Duration::from_secs(60);
 /// Route 53 answers an alias of a load balancer with this TTL.
 const ALIAS_TTL: Duration = Duration::from_secs(60);
@@ -27,7 +28,7 @@ const MEASURED_TTL: Duration = Duration::from_secs(5);
 pub struct Client {
     pub name: &'static str,
     pub measured: Measured,
-    /// What makes it faster.
+    /// The settings that make the client follow sooner.
     pub setting: &'static str,
 }
 
@@ -36,7 +37,7 @@ pub struct Client {
 pub enum Measured {
     /// An HTTP or gRPC client, or a proxy.
     Web {
-        /// The old region goes on serving, as after a planned move.
+        /// The old region continues to serve, as after a planned move.
         planned: Option<u64>,
         /// The old address falls silent, as when a region is lost.
         silent: Option<u64>,
@@ -137,11 +138,11 @@ pub const NAMES: [&str; CLIENTS.len()] = {
 #[serde(rename_all = "kebab-case")]
 pub enum Reach {
     Within(Duration),
-    /// Not before somebody ends its connections, or starts it again.
+    /// Not until somebody ends its connections or restarts it.
     Never,
 }
 
-/// What the clients of one kind will see of a move.
+/// How a move affects the clients of one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
     pub client: &'static str,
@@ -161,7 +162,7 @@ impl Reach {
         matches!(self, Self::Within(time) if time <= SOON)
     }
 
-    /// `up to 15 min 38 s`, or what stands for never.
+    /// `up to 15 min 38 s`, or the given text for "never".
     pub fn in_words(self, never: &str) -> String {
         match self {
             Self::Within(time) => format!("up to {}", words(time)),
@@ -171,7 +172,7 @@ impl Reach {
 }
 
 impl Forecast {
-    /// Nobody will notice much.
+    /// Whether the interruption is too short to matter.
     pub fn is_well(&self) -> bool {
         self.planned.is_soon() && self.lost.is_soon()
     }
@@ -189,7 +190,7 @@ impl Forecast {
     }
 }
 
-/// What each kind of client that the manifest names will see.
+/// How a move affects each kind of client that the manifest names.
 pub fn forecast(manifest: &Manifest) -> Vec<Forecast> {
     let named = manifest.clients.kinds.iter();
     let known = named.filter_map(|name| CLIENTS.iter().find(|client| client.name == name));
@@ -214,12 +215,12 @@ pub fn drops_packets(manifest: &Manifest) -> bool {
     manifest.writer == WriterMode::Single && manifest.resources.iter().any(|resource| is_rds(&resource.kind))
 }
 
-/// For how long resolvers may keep the answers of the service's names.
+/// How long resolvers may cache the answers for the service's names.
 pub fn ttl(manifest: &Manifest) -> Duration {
     longest_ttl(manifest.traffic.iter())
 }
 
-/// For how long resolvers may keep the answers of these names.
+/// How long resolvers may cache the answers for these names.
 pub fn longest_ttl<'a>(names: impl Iterator<Item = &'a TrafficRecord>) -> Duration {
     let sets = names.flat_map(|record| record.active.values().flatten());
     let ttl = sets.map(|set| match &set.data {

@@ -33,7 +33,7 @@ pub use crate::judgement::{Conclusion, Judgement, RuleResult, RuleState};
 pub use next::{commands, may_command, next};
 pub use target::{left_standing, recommended};
 
-/// What should be done about one service, by its present verdicts. Pure.
+/// Decides what to do about one service, based on its current verdicts. Pure.
 pub fn judge(
     fleet: &Fleet,
     service: &ServiceId,

@@ -1,4 +1,4 @@
-//! A drill: a switchover out and home again, or a look at every step of a failover, with one result.
+//! A drill: a switchover and back, or a check of every step of a failover, with one result.
 //!
 //! A drill consists of ordinary runs. The replicated state says which run is due next. The drill adopts the next run of that kind
 //! and target, started by the leader or by a person. So a new leader repeats nothing, and a person can take over at any point.
@@ -19,13 +19,13 @@ pub use crate::wording::days;
 
 /// How long a drill may wait before it leaves its region.
 pub const WITHIN_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How long a later run may not be able to start, as during a freeze. After that people bring the service home.
+/// How long a later run may be blocked, for example by a freeze. After that, people have to bring the service home.
 pub const STAGE_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// What the leader does next for a drill.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// Has agents look at the plan of a failover to this region.
+    /// Agents check the plan of a failover to this region.
     Look {
         to: RegionId,
     },
@@ -55,15 +55,15 @@ fn next(service: &Service, drill: &Drill, now: Timestamp) -> Option<Due> {
     match drill.wanted() {
         _ if is_going => None,
         _ if is_late => Some(Due::GiveUp),
-        // Somebody does something else for the service.
+        // Another run of the service is in progress.
         _ if service.current_run.is_some() => None,
         Some((kind, to)) => Some(Due::Start { kind, to: to.clone() }),
         None => Some(Due::Look { to: drill.away.clone() }),
     }
 }
 
-/// The services whose manifest wants a drill now, with its kind and the end of its window. First the one whose last drill began
-/// longest ago.
+/// The services whose manifest wants a drill now, with its kind and the end of its window. The service whose last drill
+/// is oldest comes first.
 pub fn scheduled(fleet: &Fleet, now: Timestamp) -> Vec<(ServiceId, Kind, Timestamp)> {
     let due = fleet.services.iter().filter_map(|(id, service)| {
         let policy = service.manifest.drills.as_ref().filter(|_| service.armed && service.drill().is_none())?;

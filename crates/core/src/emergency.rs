@@ -23,13 +23,15 @@ use crate::time::Timestamp;
 pub const PLAN_AGE_MAX: Duration = Duration::from_secs(3600);
 /// The greatest accepted difference between the clocks of a laptop and of an agent.
 const CLOCKS_APART_MAX: Duration = Duration::from_secs(300);
-/// Nobody may have heard a leader for this long. An election takes 1.5 s, a restart of all coordinators less than this.
+/// No leader may have been heard within this time. An election takes 1.5 s, and a restart of all coordinators takes
+/// less than this.
 pub const SILENCE_MIN: Duration = Duration::from_secs(30);
-/// Intents of these runs are numbered from here, and by the time: no mesh ever gives out as many, and no two attempts the same.
+/// Intents of emergency runs are numbered from this value plus the time. No mesh reaches these numbers, and no two
+/// attempts share one.
 pub const INTENTS_FROM: IntentSeq = IntentSeq(1 << 50);
 const BY: &str = "two people";
 
-/// What an agent last heard of a service.
+/// The last state of a service that was reported to an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known {
     pub manifest: Manifest,
@@ -47,7 +49,7 @@ pub struct Order {
     pub made_at: Timestamp,
 }
 
-/// Why an order is not carried out. Each says what to do.
+/// Why an order is refused. Each message says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     #[error("it is not a failover, and agents do nothing else without coordinators")]
@@ -136,7 +138,7 @@ pub fn check(known: &Known, order: &Order, begun: bool, now: Timestamp) -> Resul
     }
 }
 
-/// The state in which the run goes on. The same arguments give the same state.
+/// The state in which the run is carried out. The same arguments give the same state.
 pub fn begin(
     mesh: &str,
     known: &Known,
@@ -164,7 +166,7 @@ pub fn begin(
     Ok(fleet)
 }
 
-/// How long the old region may go on writing by a lease, counted from the moment when nobody renewed one any more.
+/// How long the old region may still write under a lease, counted from when renewals stopped.
 pub fn leases_end_after(manifest: &Manifest) -> Duration {
     let fencing = &manifest.fence;
     if !fencing.is_leased() {
@@ -252,7 +254,7 @@ fn carried_out(manifest: &Manifest) -> Manifest {
     manifest
 }
 
-/// Can an agent move such a name, without others that learn of it from a leader?
+/// Whether one agent can move such a name alone, without other agents that need a leader's report.
 const fn moves_alone(steer: Steer) -> bool {
     match steer {
         Steer::Route53Records | Steer::Rfc2136 => true,

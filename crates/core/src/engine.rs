@@ -1,8 +1,8 @@
 //! What the leader should propose next, and what an agent is offered. Pure: the driver in the coordinator is its shell.
 //!
-//! `next` starts from the full replicated state each time, so a new leader goes on where the old one stopped and a lost
-//! trigger costs nothing. Every command that it returns is checked again when it is applied: proposing one twice, or
-//! one that has become wrong, changes nothing.
+//! `next` starts from the full replicated state each time, so a new leader continues where the old one stopped and a
+//! lost trigger costs nothing. Every command that it returns is checked again when it is applied: proposing one twice,
+//! or one that has become wrong, changes nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub mod procedures;
 /// few seconds to see that the target is lost, and after the grant the run can only go forward.
 const GRANT_HELD_BACK: Duration = Duration::from_secs(30);
 
-/// How soon to look again at a region that an automatic run is about to leave.
+/// How soon to recheck a region that an automatic run is about to leave.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The leader's soft state.
@@ -191,7 +191,7 @@ pub fn needless(fleet: &Fleet) -> Vec<(ServiceId, AgentId, IntentSeq)> {
     open.chain(commands).map(|(service, intent)| (service, intent.agent.clone(), intent.seq)).collect()
 }
 
-/// Intents whose agent has been silent for so long that it can no longer start a call.
+/// Intents whose agent has been silent long enough that it can no longer start a call.
 fn lost_intents(run: &Run, view: &View) -> Vec<Command> {
     let mut lost = Vec::new();
     for (step, direction, intent) in run.open_intents() {

@@ -1,4 +1,4 @@
-//! Troubles and events that people are notified of, as the replicated state keeps them, and how far each notice has got.
+//! The replicated record of problems and events that people are notified of, and the delivery state of each notice.
 //! [`crate::notice`] decides who sends what next.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use crate::manifest::{Channel, Manifest, Notice, Outlet, Severity};
 use crate::plan::Action;
 use crate::time::{Timestamp, duration_millis};
 
-/// An agent that was restarted goes on with its notice within this time.
+/// A restarted agent resumes its notice within this time.
 pub(crate) const HANDED_ON_AFTER: Duration = Duration::from_secs(20);
 /// A FIFO topic drops repeats for five minutes. By clocks that may be wrong an agent repeats a notice for two
 /// ([`crate::execute::repeat`]), and waits for some seconds before it does.
@@ -19,7 +19,7 @@ const HANDED_ON_WITHIN: Duration = Duration::from_secs(100);
 /// A notice that every agent or topic refused is tried again after this time: a receiver may be down for longer than the attempts
 /// of [`AGENTS_MAX`] agents take.
 pub(crate) const ROUND: Duration = Duration::from_secs(300);
-/// What comes back within this time after its end is the same episode: a link that flaps pages once.
+/// A problem that returns within this time after its end is the same episode, so a flapping link pages only once.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
 /// The most reminders of one notice. If this many go unanswered, nobody reads the channel.
 const REMINDERS_MAX: u64 = 100;
@@ -58,13 +58,13 @@ impl<'a> Delivery<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Nobody may write before a person has said which region does.
+    /// No region may write until a person names the writer.
     Unconfirmed,
     /// The old region is not proven closed, and the run needs two people for it: now, or soon.
     Consent,
     /// A run of mode `fence` waits before its first step that cannot be undone.
     Approval,
-    /// A step failed, and a person decides how the run goes on.
+    /// A step failed, and a person decides how the run continues.
     Decision,
     /// A region that lost its write authority without proof may still accept writes.
     Unclosed,
@@ -86,20 +86,21 @@ pub enum Kind {
     Began,
     /// A run has moved the service. People are notified; nobody has to act.
     Moved,
-    /// A run was given up, and what could be undone is as it was. People are notified; nobody has to act.
+    /// A run was given up, and its reversible steps were undone. People are notified; nobody has to act.
     RolledBack,
     /// A standby could take over again. People are notified; nobody has to act.
     ProtectedAgain,
     /// The service is healthy again in the region that was down, and was not moved. Nobody has to act.
     Recovered,
-    /// A coordinator held another state than the others. It concerns no service: `status` shows it with the coordinators.
+    /// A coordinator held a different state from the others. It concerns no service: `status` shows it with the
+    /// coordinators.
     Replica,
     /// The mesh's certificate authority expires soon, or a program's certificate was not renewed. It concerns no
     /// service: `doctor` shows it.
     Certificate,
     /// AWS Health has an event. People are notified; nobody has to act.
     Health,
-    /// A person tries every channel.
+    /// A person tests every channel.
     Test,
 }
 
@@ -154,7 +155,8 @@ impl Kind {
         }
     }
 
-    /// Does it follow from the replicated state alone? Others begin and end by a leader's command.
+    /// Whether this kind is derived from the replicated state alone. A leader's command begins and ends the other
+    /// kinds.
     pub const fn is_derived(self) -> bool {
         match self {
             Self::Unconfirmed
@@ -226,7 +228,7 @@ pub type Episodes = BTreeMap<Kind, Episode>;
 pub struct Episode {
     pub at: Timestamp,
     pub subject: String,
-    /// Where the service goes, or should go: agents there are asked first.
+    /// The region that the service moves to, or should move to. Its agents are asked first.
     pub to: RegionId,
     /// What is wrong, and the consequence.
     pub text: String,
@@ -236,7 +238,7 @@ pub struct Episode {
     /// have arrived, and are sent again with a mark.
     pub refused: BTreeSet<String>,
     pub ended: Option<Timestamp>,
-    /// The person who has said that they deal with it: nobody is reminded any more.
+    /// The person who acknowledged the episode, which stops the reminders.
     pub acknowledged: Option<String>,
 }
 
@@ -318,7 +320,7 @@ impl Episode {
         is_due.then_some(telling)
     }
 
-    /// Reminders that are due: the trouble lasts, and nobody has acknowledged it.
+    /// The reminders that are due because the problem persists and nobody has acknowledged it.
     pub(crate) fn reminders_due<'a>(
         &'a self,
         kind: Kind,
@@ -351,14 +353,14 @@ impl Episode {
         notices.filter_map(|notice| Some((notice, notice.repeat.filter(|every| !every.is_zero())?)))
     }
 
-    /// It takes the place of the reminder before it.
+    /// A reminder replaces the previous one.
     fn begin_reminder(&mut self, step: &StepId) {
         let notice = reminds(step).map(|(_, name)| name);
         self.told.retain(|known, _| reminds(known).is_none_or(|(_, name)| Some(name) != notice));
         self.told.insert(step.clone(), Telling::Due);
     }
 
-    /// While a notice was refused everywhere, all are asked anew in each round.
+    /// If a notice was refused everywhere, each round tries all agents and topics again.
     pub(crate) fn round(&self, now: Timestamp) -> u64 {
         times_passed(self.at, ROUND, now)
     }
@@ -386,7 +388,7 @@ impl Episode {
         self.refused.contains(&format!("{place}#{}", self.round(now)))
     }
 
-    /// Alerts of this episode that are open at their receivers though it is over.
+    /// The alerts of this episode that are still open at their receivers although it has ended.
     pub(crate) fn closing_due<'a>(
         &'a self,
         manifest: &'a Manifest,
@@ -406,7 +408,7 @@ impl Episode {
         steps.filter(|step| !self.told.contains_key(step))
     }
 
-    /// Has no agent had any notice of it yet?
+    /// Whether none of its notices has been assigned to an agent yet.
     pub(crate) fn is_unheard(&self) -> bool {
         self.told.values().all(|telling| *telling == Telling::Due)
     }
@@ -415,17 +417,17 @@ impl Episode {
         self.subject == subject
     }
 
-    /// Has it not ended, or so recently that the same trouble would be a part of it?
+    /// Whether the episode is open, or ended so recently that the same problem would belong to it.
     pub fn lasts(&self, now: Timestamp) -> bool {
         self.ended.is_none_or(|ended| now.since(ended) < SAME_WITHIN)
     }
 
-    /// When the same trouble would be a new episode.
+    /// From when the same problem would start a new episode.
     pub fn over_at(&self) -> Option<Timestamp> {
         self.ended.map(|ended| ended.plus(SAME_WITHIN))
     }
 
-    /// For people: who was notified.
+    /// Who was notified, as text for people.
     pub fn telling(&self) -> String {
         let one = |(step, telling): (&StepId, &Telling)| match telling {
             Telling::Due => format!("{step} is due"),
@@ -512,7 +514,7 @@ pub fn sent_as<'m>(manifest: &'m Manifest, step: &StepId) -> Option<&'m Notice> 
     })
 }
 
-/// Where it arrives, as far as the manifest says so: two notices with an equal place reach the same people.
+/// The destination, as far as the manifest shows it. Two notices with the same destination reach the same people.
 pub(crate) fn places(notice: &Notice) -> Vec<String> {
     match &notice.channel {
         Channel::Sns(topics) => topics.values().cloned().collect(),
@@ -533,7 +535,7 @@ pub(crate) fn attempt(step: &StepId, agent: &AgentId) -> String {
     format!("{step} {agent}")
 }
 
-/// Does the receiver know a repeat of this notice by its key?
+/// Whether the receiver detects a repeat of this notice by its key.
 pub fn drops_repeats(action: &Action) -> bool {
     matches!(action, Action::SnsNotify { topic_arn, .. } if is_fifo(topic_arn))
         || matches!(action, Action::Notify { outlet, .. } if outlet.knows_keys())

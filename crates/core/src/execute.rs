@@ -77,7 +77,7 @@ pub(crate) fn cause_of_timeout(reason: &str) -> Option<&str> {
     reason.strip_prefix(OUT_OF_TIME)
 }
 
-/// What the provider shows of the thing a job acts on.
+/// The state of a job's resource, as the provider shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
     /// The resource was read back in the desired terminal state. `read_back` is JSON.
@@ -186,13 +186,13 @@ const POLL_SHARE: u32 = 100;
 const POLL_LOOKS: u32 = 2;
 /// One slow answer delays the next observation by at most this long.
 const POLL_LOOKS_MAX: Duration = Duration::from_secs(1);
-/// RDS and Route 53 state changes take seconds to minutes: looking more often would only use up API quota.
+/// RDS and Route 53 state changes take seconds to minutes: polling more often would only use up API quota.
 pub const POLL_MAX: Duration = Duration::from_secs(5);
 /// After an accepted or unknown call the provider's reads may lag its writes: a repeat waits at least this long.
 pub const SETTLE: Duration = Duration::from_secs(10);
 /// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
 const SETTLE_POSTGRES: Duration = Duration::from_millis(250);
-/// A job that only waits for permission looks again at least this often.
+/// A job that only waits for permission polls at least this often.
 const UNPERMITTED_POLL_MAX: Duration = Duration::from_secs(1);
 
 /// Decides after an observation. `permitted`: mutating calls are allowed at this moment (not paused, leader heard).

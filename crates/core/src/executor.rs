@@ -1,5 +1,5 @@
-//! What an agent remembers about an intent beside its journal, and the decisions around each look. The agent's executor and the
-//! simulator's do the looking, journalling, calling and sleeping.
+//! What an agent remembers about an intent beside its journal, and the decisions around each observation. The agent's
+//! executor and the simulator's do the observing, journalling, calling and sleeping.
 //!
 //! ```text
 //! Offered::Taken → journal → Work::new → ( give_up? → record_look → look → next → wait, or call → record_call_ended )* → finish
@@ -29,15 +29,15 @@ pub struct Work {
     job: Job,
     started: Since,
     last_call: Option<Since>,
-    /// Since the first accepted call, or since the thing was first seen changing.
+    /// Time since the first accepted call, or since the resource was first seen changing.
     provider_wait: Option<Since>,
-    /// Looks without an answer, in a row.
+    /// The number of consecutive observations without an answer.
     unreadable: u32,
     look_began: Since,
     permitted_before_look: bool,
 }
 
-/// What the gate and the journal say when a look has ended.
+/// The state of the gate and the journal at the end of an observation.
 #[derive(Clone, Copy, Debug)]
 pub struct Checks {
     pub permitted: bool,
@@ -84,7 +84,8 @@ impl Work {
         (is_older && !outlives) || book.is_replaced(&self.job)
     }
 
-    /// The outcome, if the intent ends without another look. A stale intent that has made a call looks for its effect first.
+    /// The outcome, if the intent ends without another observation. A stale intent that has made a call looks for its
+    /// effect first.
     pub fn give_up(&self, entry: &Entry, stale: bool, withdrawn: bool) -> Option<Outcome> {
         let reason = if stale && entry.progress.calls == 0 {
             "stale generation"
@@ -96,19 +97,20 @@ impl Work {
         Some(execute::give_up(&self.job, &entry.progress, reason))
     }
 
-    /// A look begins. `permitted`: the gate permits a call now.
+    /// Records the start of an observation. `permitted`: the gate permits a call now.
     pub const fn record_look(&mut self, permitted: bool, now: Stamp) {
         self.look_began = Since::now(now);
         self.permitted_before_look = permitted;
     }
 
-    /// A call that may be out already is repeated only while it is young. Its age is counted in the mesh's time, which comes with
-    /// an offer: a look that began before the offer, as after a restart, could not check it.
+    /// A call that may already have been sent is repeated only while it is recent. Its age is counted in the mesh's
+    /// time, which comes with an offer. An observation that began before the offer, as after a restart, could not check
+    /// that age.
     pub const fn may_call(&self, entry: &Entry, permitted: bool) -> bool {
         permitted && (self.permitted_before_look || entry.doubtful_since.is_none())
     }
 
-    /// The look has ended.
+    /// Decides what to do after an observation.
     pub fn next(&mut self, entry: &Entry, observation: &Observation, checks: Checks, now: Stamp) -> Next {
         self.record_observation(observation, now);
         let progress = Progress {

@@ -1,4 +1,4 @@
-//! What a step found that the mesh decides on.
+//! The results of a step that the mesh bases decisions on.
 //!
 //! A read-back is a JSON object. Most of it is for people. [`Findings`] are the keys that providers write and the coordinators
 //! read through this one type, so that no decision depends on how a message is worded.

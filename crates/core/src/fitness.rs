@@ -1,4 +1,4 @@
-//! Whether a standby could take over, and what is in the way. [`crate::protection`] finds that out.
+//! Whether a standby could take over, and what prevents it. [`crate::protection`] finds that out.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::verdict::Verdict;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
-    /// The region gave its write authority up without proof, and is not closed since.
+    /// The region lost its write authority without proof, and has not been closed since.
     Unclosed,
     /// There is no replica of the database, or it does not replicate.
     Replica,
@@ -66,24 +66,24 @@ impl Cause {
         } else if action.looks_at_name() {
             Self::Names
         } else {
-            // The planner's other looks are at nodes, pods, tasks and brokers.
+            // The planner's other checks concern nodes, pods, tasks and brokers.
             Self::Capacity
         }
     }
 }
 
-/// One round of looks at the regions that a service could move to.
+/// One round of checks of the regions that a service could move to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Looks {
-    /// Version of the manifest, and the active region, that they were taken for.
+    /// The manifest version and the active region at the time of the checks.
     pub version: u64,
     pub active: RegionId,
     pub regions: BTreeMap<RegionId, Fitness>,
 }
 
 impl Fitness {
-    /// Nobody can look at a region that is lost: there the observers' verdict counts. A standby whose looks pass may be down only
-    /// because it is idle.
+    /// A lost region cannot be checked, so the observers' verdict counts there. A standby whose checks pass may be down
+    /// only because it is idle.
     #[must_use]
     pub fn with_verdict(self, region: &RegionId, verdict: Option<Verdict>) -> Self {
         match self {

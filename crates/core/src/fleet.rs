@@ -358,7 +358,7 @@ pub enum Command {
         /// Overrides of safety rules, each by its name.
         approvals: Vec<Approval>,
     },
-    /// Leader: the target of a failover cannot take over, and the run goes on with this plan.
+    /// Leader: the target of a failover cannot take over, and the run continues with this plan.
     ChangeTarget {
         run: RunId,
         plan: Box<Plan>,

@@ -110,7 +110,7 @@ impl Gate {
         self.heard.is_some_and(|sent| now.since(sent) < PERMIT_FOR)
     }
 
-    /// For how long no leader has answered this agent, in this process.
+    /// How long ago a leader last answered this agent, in this process.
     pub fn silent_for(&self, now: Stamp) -> Duration {
         now.certainly_since(self.led)
     }

@@ -41,7 +41,7 @@ macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $what:literal) => {
         $(#[$doc])*
         ///
-        /// Copies share the text: a leader's every look names ten thousand agents.
+        /// Copies share the text: each round of a leader names ten thousand agents.
         #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(try_from = "String", into = "String")]
         pub struct $type(Arc<str>);
@@ -236,7 +236,7 @@ impl From<Hash32> for String {
     }
 }
 
-/// Which journal an agent has: a random value in the journal's first record. A name stands for what one journal remembers.
+/// Identifies an agent's journal: a random value in its first record. An agent's name is bound to one journal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JournalId(pub [u8; 16]);
 

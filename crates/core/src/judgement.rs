@@ -1,4 +1,5 @@
-//! What the mesh makes of a service, rule by rule. [`crate::decide`] makes judgements; a run keeps the record of its own.
+//! The mesh's assessment of a service, rule by rule. [`crate::decide`] makes judgements; a run keeps the record of its
+//! own.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +12,16 @@ use crate::verdict::RegionVerdict;
 
 pub mod record;
 
-/// What the mesh makes of one service now.
+/// The mesh's current assessment of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Judgement {
     pub service: ServiceId,
     pub at: Timestamp,
     pub regions: BTreeMap<RegionId, RegionVerdict>,
-    /// In the order in which they were asked.
+    /// In the order of evaluation.
     pub rules: Vec<RuleResult>,
     pub conclusion: Conclusion,
-    /// When it could change without any news.
+    /// When the judgement could change without new evidence.
     pub next_look: Option<Timestamp>,
 }
 
@@ -28,17 +29,17 @@ pub struct Judgement {
 pub struct RuleResult {
     pub rule: &'static str,
     pub state: RuleState,
-    /// What was measured, against what, and what to do: for a person at three in the morning.
+    /// The measurement, the limit that it is compared with, and what to do, as text for people.
     pub text: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuleState {
-    /// It holds: nothing is in the way.
+    /// The rule holds and blocks nothing.
     Held,
     Blocks,
-    /// It could not be evaluated: blocks, until it can.
+    /// The rule could not be evaluated, and blocks until it can.
     Missing,
     NotApplicable,
 }

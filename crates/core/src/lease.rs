@@ -3,7 +3,7 @@
 //! ```text
 //! agent: nonce ──▶ leader: ReadIndex, then the lease ──▶ agent: counts L from the sending of the nonce
 //! agent out of lease: asks every agent of its ask list for a promise; with all of them it holds for P from the asking
-//! revoke: "g ends, h wanted" is committed, told, acknowledged on disk; closed once nobody of the region can write at g
+//! revoke: "g ends, h wanted" is committed, sent, acknowledged on disk; closed once nobody of the region can write at g
 //! ```
 //! The holder of a right counts the greatest advance of its clocks, from the earliest possible start. The side that
 //! waits for the right to end counts the least advance, from the latest possible start, and adds [`DRIFT_PERCENT`] and
@@ -172,7 +172,7 @@ pub struct Ack {
 }
 
 impl Ack {
-    /// The newest generation that the agent has heard of, or acts on.
+    /// The newest generation that the agent knows, or acts on.
     pub fn newest(&self) -> Generation {
         self.writes.unwrap_or_default().max(self.floor)
     }

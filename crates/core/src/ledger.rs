@@ -36,7 +36,7 @@ pub struct Acked {
     pub ack: Ack,
     /// When its promises have certainly run out.
     pub free_at: Mono,
-    /// Since when it acknowledges this floor and may write at nothing older.
+    /// When the agent began to acknowledge this floor and lost every older right to write.
     pub since: Mono,
 }
 
@@ -147,12 +147,12 @@ impl Ledger {
         told.filter(|(told, _)| *told <= GENERATION_MAX).max()
     }
 
-    /// The newest generation of the service that one of these agents has heard of.
+    /// The newest generation of the service that one of these agents knows.
     pub fn newest(&self, id: &ServiceId, agents: &BTreeMap<AgentId, AgentRecord>) -> Option<Generation> {
         self.newest_of(id, agents).map(|(newest, _)| newest)
     }
 
-    /// The generation at which agents of `region`, and of no other, write, if no agent has heard of a newer one.
+    /// The generation at which agents of `region`, and of no other, write, if no agent knows a newer one.
     pub fn writes_at(
         &self,
         id: &ServiceId,
@@ -183,8 +183,8 @@ impl Ledger {
         let writes_older = |ack: &Ack| ack.writes.is_some_and(|writes| writes < ack.floor);
         let known = acks.get(agent).filter(|known| known.ack.floor == ack.floor);
         let since = known.filter(|known| !writes_older(&known.ack)).map_or(now, |known| known.since);
-        // Below its floor an agent promises nothing any more: what was once said of its promises stays true, also when
-        // they run in full again after a restart.
+        // An agent gives no more promises below its floor. So its earlier report about them stays true, even if they
+        // run in full again after a restart.
         let free_at = now.saturating_add(stretched(ack.promise_left)).saturating_sub(shrunk(ack.free_for));
         let free_at = known.map_or(free_at, |known| known.free_at.min(free_at));
         let told = ack.newest();
@@ -205,7 +205,7 @@ impl Ledger {
         answered.max(self.elected).saturating_add(terms.waited_out())
     }
 
-    /// Forgets services that are no more. While they have leases they stay.
+    /// Forgets removed services, except while they have leases.
     pub fn retain(&mut self, keep: impl Fn(&ServiceId) -> bool) {
         self.answered.retain(|service, _| keep(service));
         self.inherited.retain(|service, _| keep(service));

@@ -21,7 +21,7 @@ pub struct LagSample {
     pub lag: Duration,
     pub at: Timestamp,
     pub observer: AgentId,
-    /// What it was read from.
+    /// The source of the measurement.
     pub signal: Arc<str>,
 }
 

@@ -46,7 +46,7 @@ pub struct Manifest {
     pub description: String,
     pub writer: WriterMode,
     pub regions: BTreeMap<RegionId, RegionRole>,
-    /// What is known of some regions as a place to move to.
+    /// Settings for regions as failover targets.
     pub standbys: BTreeMap<RegionId, Standby>,
     /// Services that must have moved before this one when several move together.
     pub depends_on: BTreeSet<ServiceId>,
@@ -64,9 +64,9 @@ pub struct Manifest {
     pub standby_serves: StandbyServes,
     /// How traffic goes to a region or a variant in steps.
     pub rollouts: Vec<RolloutSpec>,
-    /// Commands of the team's own that are part of every failover.
+    /// User-defined commands that are part of every failover.
     pub steps: Vec<steps::CustomStep>,
-    /// Runbooks that are no failover.
+    /// Runbooks other than failovers.
     pub procedures: Vec<steps::Procedure>,
     /// Who uses the service, and when they count as moved.
     pub clients: Clients,
@@ -107,7 +107,7 @@ pub enum RegionRole {
     Standby,
 }
 
-/// One region as a place to move to.
+/// The settings of one region as a failover target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standby {
     /// The lowest is tried first. None: after those that have one.
@@ -141,7 +141,7 @@ pub enum ResourceKind {
         /// Automated backups of a promoted instance, in days (1 to 35). Failback needs them on.
         backup_retention_days: u32,
     },
-    /// A primary that nobody else manages, and its streaming replicas.
+    /// A self-managed primary, and its streaming replicas.
     Postgresql { instances: BTreeMap<RegionId, PostgresInstance> },
     /// A resource of a kind that has its own module.
     Declared(Declared),
@@ -268,7 +268,7 @@ pub struct Verification {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     pub automatic: AutomaticMode,
-    /// For how long a quorum must have seen the active region fail before it counts as down.
+    /// How long a quorum must have seen the active region fail before it counts as down.
     pub sustained: Duration,
     /// At most one automatic move in this period, unless a person acknowledges the last one.
     pub cool_down: Duration,
@@ -295,7 +295,7 @@ pub struct Policy {
     pub ttl_before_move: Option<Duration>,
 }
 
-/// Who makes a region a standby again that the service has left?
+/// Who turns the region that the service has left into a standby again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProtectPolicy {
@@ -320,7 +320,7 @@ impl ProtectPolicy {
 #[serde(rename_all = "kebab-case")]
 pub enum AutomaticMode {
     Off,
-    /// Say what would be done, and do nothing.
+    /// Report what would be done, and do nothing.
     Notify,
     /// Do what can be undone, then ask one person before the first step that cannot.
     Fence,

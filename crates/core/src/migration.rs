@@ -1,4 +1,4 @@
-//! A migration that is going, for people: where it is, what it waits for, and when the next things can happen.
+//! Describes a migration in progress: where it is, what it waits for, and when the next things can happen.
 //!
 //! Everything follows from its run. A step is named after its phase, `build.network`.
 
@@ -123,8 +123,8 @@ pub fn run_of<'r>(run: &'r Run, step: &str) -> Option<&'r RunId> {
     work.undo.as_ref().and_then(|undo| undo.runs.last()).or(work.forward.runs.last())
 }
 
-/// For how long nobody could write in a planned move: from the first step that closed the old region to the last that let the new one
-/// write. None: it has not come so far.
+/// How long nobody could write in a planned move: from the first step that closed the old region to the last that let
+/// the new one write. `None` if the move has not got that far.
 pub fn pause(moved: &Run) -> Option<Duration> {
     paused(moved).map(|(closed, opened)| opened.since(closed))
 }
@@ -149,13 +149,13 @@ fn paused(moved: &Run) -> Option<(Timestamp, Timestamp)> {
     Some((closed, opened.into_iter().max()?))
 }
 
-/// Has the service been moved by it, and not been taken back?
+/// Whether the migration has moved the service and was not rolled back.
 pub fn has_cut_over(run: &Run) -> bool {
     let work = run.steps.iter().find(|(id, _)| id.as_str() == MOVE).map(|(_, work)| work);
     work.is_some_and(|work| work.forward.state == WorkState::Done && run.unwind.is_none())
 }
 
-/// Have people let the old region go?
+/// Whether people have approved the removal of the old region.
 pub fn is_final(run: &Run) -> bool {
     run.steps.iter().any(|(id, work)| id.as_str() == FINISH && work.forward.state == WorkState::Done)
 }

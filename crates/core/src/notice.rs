@@ -2,7 +2,7 @@
 //! step the intent is committed first, an agent acts and looks, and its outcome is committed.
 //!
 //! An episode begins when an item of [`crate::attention`] appears, ends when it is gone, and is replicated: so a new leader, a
-//! restart or another look at the same trouble notifies nobody again.
+//! restart or another check of the same problem notifies nobody again.
 //!
 //! A channel that knows its alerts by a key (PagerDuty, Opsgenie) is sent a notice again when nobody knows whether it
 //! arrived, and is sent its end. Others are never sent a notice that may have arrived. A channel with `repeat` gets reminders
@@ -33,7 +33,7 @@ const TIME: Duration = Duration::from_secs(60);
 /// More attempts than fit into that time, so that a receiver that refuses at once does not exhaust them early.
 const RETRY: Retry =
     Retry { attempts_max: 30, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
-/// For a test: a person waits for what came of it.
+/// The limit for a test notice, since a person waits for the result.
 const RETRY_TEST: Retry = Retry { attempts_max: 5, ..RETRY };
 /// How long to wait for the outcome from an agent that was assigned a notice. After that, the agent is assumed gone.
 const ANSWER_WITHIN: Duration = Duration::from_secs(180);
@@ -57,7 +57,7 @@ const UNCLOSED_MAX: usize = 8;
 /// [`SAME_WITHIN`], after which a new outage is committed and withdraws it.
 const RECOVERED_AFTER: Duration = Duration::from_secs(90);
 
-/// Puts a new episode in the place of the last one of its kind. Alerts that the last one left open are closed all the same.
+/// Replaces the last episode of the same kind. Alerts that the last one left open are still closed.
 pub(crate) fn begin(service: &mut Service, kind: Kind, mut episode: Episode) {
     let manifest = &service.manifest;
     if let Some(last) = service.episodes.get(&kind).filter(|last| last.at != episode.at) {
@@ -110,7 +110,7 @@ pub fn is_beside_runs(job: &Job) -> bool {
     run_name(&job.service).is_some_and(|name| name == job.run)
 }
 
-/// Is it a notice of an event of AWS Health?
+/// Whether the job is a notice about an AWS Health event.
 pub fn is_of_event(job: &Job) -> bool {
     is_beside_runs(job) && job.key.split('/').nth(1) == Some(Kind::Health.name())
 }
@@ -428,7 +428,7 @@ fn ask(noted: Noted<'_>, step: &StepId, view: &View, in_hand: &mut InHand) -> Op
     if episode.ended.is_some() && kind.needs_a_person() && closes(step).is_none() {
         return None;
     }
-    // A reminder that no agent could send is not tried again once somebody deals with the trouble.
+    // A reminder that no agent could send is not tried again once somebody has acknowledged the problem.
     if episode.acknowledged.is_some() && reminds(step).is_some() {
         return None;
     }
@@ -548,7 +548,7 @@ fn by_any_region(
     present.min_by_key(order).map(|(agent, _)| agent.clone())
 }
 
-/// When `due` may have more, though nothing has happened.
+/// When `due` may return more commands without any new event.
 pub fn next_wakeup(fleet: &Fleet, now: Timestamp) -> Option<Timestamp> {
     let times = unsettled(fleet).flat_map(|Noted { service, kind, episode, .. }| {
         let asked = episode.told.values().filter_map(|telling| match telling {

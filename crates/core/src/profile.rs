@@ -15,7 +15,7 @@ pub enum Profile {
     Fastest,
 }
 
-/// What a profile says.
+/// The times that a profile supplies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
     pub interval: Duration,
@@ -26,15 +26,15 @@ pub struct Times {
 }
 
 pub const FASTEST: Times = Times {
-    // Half of it is lost on average before the first question that fails.
+    // On average, half of the interval passes before the first failed probe.
     interval: Duration::from_millis(500),
     // Three round trips of regions 150 ms apart.
     timeout: Duration::from_millis(500),
-    // At least four questions in a row, of each observer of the quorum.
+    // At least four consecutive probes by each observer of the quorum.
     sustained: Duration::from_secs(2),
     // Renewed four times as often as it is needed.
     lease: Duration::from_secs(2),
-    // No machine of the agents may stand still for longer with all its clocks, as one does that is moved to another host.
+    // No agent's machine may pause all its clocks for longer, as happens during a live migration to another host.
     margin: Duration::from_millis(500),
 };
 /// A restart, or a deployment of one instance, takes as long.
@@ -78,7 +78,7 @@ impl Profile {
     }
 }
 
-/// Can its failure alone make a region down, and costs it nothing to ask often?
+/// Whether the check's failure alone can make a region down, and running it often is free.
 fn decides(check: &Check) -> bool {
     let asks_the_service = match check.probe {
         Probe::Http { .. } | Probe::Tcp { .. } | Probe::Grpc { .. } | Probe::Dns { .. } | Probe::Postgresql { .. } => {

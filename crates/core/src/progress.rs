@@ -21,7 +21,8 @@ pub(crate) fn is_held_back(fleet: &Fleet, run: &Run, step: &Step, direction: Dir
     direction == Direction::Forward && (run.awaits_release(step) || safety::gate(fleet, run, step).is_some())
 }
 
-/// Forward: all that it waits for is done. Undo: no forward intent is open, and all that stood behind it is undone.
+/// Forward: all of the step's predecessors are done. Undo: no forward intent is open, and all of its successors are
+/// undone.
 pub(crate) fn predecessors_settled(run: &Run, step: &Step, direction: Direction) -> bool {
     let finished = |state: &WorkState| matches!(state, WorkState::Done | WorkState::Skipped { .. });
     match direction {
@@ -53,7 +54,7 @@ fn successors(run: &Run, id: &StepId) -> Vec<StepId> {
     found
 }
 
-/// Would `abort` be accepted of this held run? As far as the run itself shows.
+/// Whether `abort` would be accepted for this held run, as far as the run itself shows.
 pub(crate) fn abort_is_accepted(run: &Run) -> bool {
     let busy = run.open_intents().next().is_some();
     match (&run.unwind, one_way_step_taken(run)) {
@@ -83,7 +84,7 @@ pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
     run.unwind.is_none() && run.plan.step(id).is_some_and(|step| !needed(step))
 }
 
-/// What keeps a step of a running run from being done: two people need not wait until its time is over.
+/// Why a step of a running run is stalled, so that two people need not wait for its timeout.
 pub fn stalled<'a>(run: &'a Run, id: &StepId) -> Option<&'a Stall> {
     let work = &run.steps.get(id)?.forward;
     work.stall.as_ref().filter(|_| run.state == RunState::Running && work.state == WorkState::Open)
@@ -110,7 +111,7 @@ pub(crate) fn one_way_step_taken(run: &Run) -> Option<String> {
     })
 }
 
-/// The questions whose turn it is. They can be answered in any order.
+/// The questions that are due. They can be answered in any order.
 pub fn questions(run: &Run) -> impl Iterator<Item = (&StepId, &Question)> {
     due(run).filter_map(|(step, _)| {
         let Action::Approve { question } = &step.action else { return None };
@@ -118,7 +119,7 @@ pub fn questions(run: &Run) -> impl Iterator<Item = (&StepId, &Question)> {
     })
 }
 
-/// Steps whose turn it is and that nobody has begun.
+/// The steps that are due and have not started.
 pub(crate) fn due(run: &Run) -> impl Iterator<Item = (&Step, &WorkState)> {
     let asks = run.unwind.is_none() && !run.state.is_terminal();
     let steps = run.plan.steps.iter().filter(move |_| asks);

@@ -11,7 +11,7 @@ use crate::run::Direction;
 
 /// Proposals that are being committed at a time; consensus batches them.
 const FLYING_MAX: usize = 32;
-/// Notices are proposed only while fewer proposals are on their way: hundreds of them must not keep a failover waiting.
+/// Notices are proposed only while fewer proposals are in flight: hundreds of them must not keep a failover waiting.
 const FLYING_WITH_NOTICES_MAX: usize = 16;
 /// Pauses after a proposal that failed or was refused, doubling.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

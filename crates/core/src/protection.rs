@@ -1,10 +1,10 @@
 //! Could a standby take over now? The leader asks this every few minutes, so that people learn it before an outage.
 //!
-//! Agents of each region that a service could move to take the looks with which a failover would begin. One region that
-//! could take over protects the service. What could not be looked at is unknown: it neither protects nor alarms
-//! (invariant UnknownIsNotEmpty). One bad look is no alarm either: [`Watch`] counts them. Only the beginning and the end
-//! of "not protected" are committed, as episodes of [`crate::notice`], so a new leader keeps the time and notifies nobody
-//! again.
+//! Agents of each region that a service could move to run the checks with which a failover would begin. One region that
+//! could take over protects the service. What could not be checked is unknown: it neither protects nor alarms
+//! (invariant UnknownIsNotEmpty). A single bad result raises no alarm either: [`Watch`] counts them. Only the beginning
+//! and the end of "not protected" are committed, as episodes of [`crate::notice`], so a new leader keeps the time and
+//! notifies nobody again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub use watch::{LOOKS_NEEDED, Watch, due};
 /// CloudWatch publishes the lag of a replica once a minute. A lag that is older than this says nothing about now.
 const LAG_AGE_MAX: Duration = Duration::from_secs(900);
 
-/// What one look of a failover's plan saw.
+/// The result of one check of a failover's plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
     Well,
@@ -54,13 +54,13 @@ pub enum Protection {
     Unknown { text: String },
 }
 
-/// The looks with which the plan begins, in the region that would take over. They change nothing.
+/// The read-only checks with which the plan begins, in the region that would take over.
 pub fn looks(plan: &Plan) -> impl Iterator<Item = &Step> {
     plan.steps.iter().filter(|step| step.after.is_empty() && step.region == plan.to && !changes(&step.action))
 }
 
-/// Could `to` take over, by these looks and the lag that was measured there? What certainly stands in the way counts
-/// more than what is unknown.
+/// Whether `to` could take over, given these checks and the lag measured there. A known obstacle outweighs an unknown
+/// result.
 pub fn fitness(
     service: &Service,
     to: &RegionId,

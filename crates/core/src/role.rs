@@ -3,9 +3,9 @@
 /// What an action does for the plan that it is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Looks whether a database can take over. No run goes on without it: it is part of invariant OneWriter.
+    /// Checks whether a database can take over. No run continues without it: it is part of invariant OneWriter.
     LookAtTarget,
-    /// Looks whether something else is as the plan needs it.
+    /// Checks another precondition of the plan.
     Look,
     /// Closes a region to writes, and proves it.
     Fence,
@@ -27,15 +27,15 @@ pub enum Role {
     Rebuild,
     /// Changes what DNS names answer.
     Traffic,
-    /// Sees that the service answers.
+    /// Verifies that the service answers.
     Verify,
-    /// Sees who still uses the old region. Nothing waits for it, and no run is held for it.
+    /// Watches which clients still use the old region. Nothing waits for it, and no run is held for it.
     Clients,
     /// Notifies people. It cannot be taken back.
     Notify,
-    /// A command of the team's own. The mesh knows only what its step says of it.
+    /// A user-defined command. The mesh knows only what its step declares.
     Custom,
-    /// Looks whether something is as the team's own check wants it.
+    /// Runs a user-defined check.
     CustomCheck,
     /// Lets time pass, asks a person, or waits for another run.
     Pause,

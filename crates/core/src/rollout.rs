@@ -1,6 +1,6 @@
-//! A rollout: shifts of traffic one after the other, each kept for a soak time while gates are asked.
+//! A rollout: shifts of traffic one after the other, each kept for a soak time while gates are checked.
 //!
-//! What was reached, and since when, is replicated and in the mesh's time, so a soak of a week outlives every coordinator.
+//! The current stage and its start are replicated, in the mesh's time, so a soak of a week outlives every coordinator.
 //! Each change of traffic is a run of its own: between two of them a failover finds nothing in its way. [`due`] is what the
 //! leader proposes; the commit checks it again.
 
@@ -64,7 +64,7 @@ fn next(
     }
 }
 
-/// The run that brings the wanted shares, unless it is going already.
+/// The run that sets the wanted shares, unless it is already in progress.
 fn shift(
     fleet: &Fleet,
     service: &Service,
@@ -90,7 +90,7 @@ fn shift(
     })
 }
 
-/// What people read of a check that fails.
+/// Describes a failing check for people.
 fn reason_of(sees: &Sees) -> &str {
     match sees {
         Sees::Passing => "",

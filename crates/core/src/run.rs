@@ -125,7 +125,7 @@ pub enum RunState {
 pub enum Need {
     /// Two enrolled keys accept that `region` is not proven closed and that its last writes may be lost.
     Consent { region: RegionId },
-    /// A person looks at `step`, then retries or aborts.
+    /// A person reviews `step`, then retries or aborts.
     Decision { step: StepId },
     /// `people` enrolled keys must approve before the run continues with `step`, which cannot be undone.
     Approval { step: StepId, people: u32 },

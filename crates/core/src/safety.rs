@@ -34,7 +34,7 @@ fn fits(rule: &SafetyRule, service: &Service) -> bool {
     rule.rule.resource().is_none_or(|name| service.manifest.resources.iter().any(|resource| resource.name == name))
 }
 
-/// Every rule that needs measurements, as it stands for a move to `to`.
+/// Evaluates every rule that needs measurements, for a move to `to`.
 pub fn evaluate(
     fleet: &Fleet,
     service: &Service,
@@ -126,7 +126,8 @@ fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Pre
     (RuleState::Missing, format!("{table} was not counted in both regions within the last {}{why}", words(ITEMS_FRESH)))
 }
 
-/// Rules about the order of steps that this plan cannot obey: what is held back stands before what it waits for.
+/// The ordering rules that this plan cannot obey, because the step that is held back precedes the step that it waits
+/// for.
 pub fn contradicted<'f>(fleet: &'f Fleet, service: &'f Service, plan: &Plan) -> Vec<(&'f SafetyRule, String)> {
     let mut found = Vec::new();
     for rule in rules_of(fleet, service) {
@@ -145,7 +146,7 @@ pub fn contradicted<'f>(fleet: &'f Fleet, service: &'f Service, plan: &Plan) -> 
 
 fn waits_for(plan: &Plan, step: &Step, id: &StepId) -> bool {
     let mut before = step.after.clone();
-    // Each stands after all that it waits for.
+    // Each step is listed after all of its predecessors.
     for known in plan.steps.iter().rev() {
         if before.contains(&known.id) {
             before.extend(known.after.iter().cloned());

@@ -80,21 +80,21 @@ impl<A: Ord + Clone> Seeker<A> {
         in_turn.map(direct)
     }
 
-    /// `address` is in `region`, as it says.
+    /// Records that the coordinator at `address` reported `region` as its own.
     pub fn learn(&mut self, address: &A, region: RegionId) {
         if self.regions.len() < KNOWN_MAX || self.regions.contains_key(address) {
             self.regions.insert(address.clone(), region);
         }
     }
 
-    /// The target does not lead; it names who does, if it knows.
+    /// The target is not the leader. It names the leader if it knows it.
     pub fn redirect(&mut self, target: &Target<A>, leader: Option<A>) -> Next {
         self.unreached.remove(&target.address);
         match leader {
             Some(leader) if self.unreached.contains(&leader) => self.go_beyond(leader, target),
             Some(leader) if self.hints < HINTS_MAX => {
                 self.hints = self.hints.saturating_add(1);
-                // Where that is one of ours, the turn goes on from there.
+                // If that is a configured coordinator, the rotation continues from there.
                 if let Some(turn) = self.coordinators.iter().position(|ours| *ours == leader) {
                     self.turn = turn;
                 }
@@ -103,7 +103,7 @@ impl<A: Ord + Clone> Seeker<A> {
                 Next::AtOnce
             }
             _ if target.pass_on_to.is_some() => self.failed(target),
-            // It answered, and what it says leads nowhere.
+            // The target answered, but named no usable leader.
             _ => self.give_up(),
         }
     }
@@ -139,7 +139,7 @@ impl<A: Ord + Clone> Seeker<A> {
         Next::AfterAPause
     }
 
-    /// The leader was heard at `target`, and is silent now: maybe to us alone.
+    /// The leader was heard at `target` and is now silent, possibly only to this agent.
     pub fn fell_silent(&mut self, target: &Target<A>) -> Next {
         match &target.pass_on_to {
             Some(_) => {
@@ -154,7 +154,7 @@ impl<A: Ord + Clone> Seeker<A> {
         self.next_beyond()
     }
 
-    /// It welcomed us: what failed before may work again.
+    /// The target accepted the session, so paths that failed before may work again.
     pub fn welcomed(&mut self, target: &Target<A>) {
         self.hints = 0;
         self.asked.clear();
@@ -192,7 +192,7 @@ impl<A: Ord + Clone> Seeker<A> {
         Next::AfterAPause
     }
 
-    /// Who is asked next to pass the session on.
+    /// The next coordinator to ask to pass the session on.
     fn passer_on(&self) -> Option<A> {
         let may = |address: &&A| {
             self.beyond.as_ref().is_some_and(|leader| leader != *address) && !self.asked.contains(*address)

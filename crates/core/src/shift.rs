@@ -23,7 +23,7 @@ pub const DESTINATIONS_MAX: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Shares(BTreeMap<String, u32>);
 
-/// What people asked for, with the reason why it cannot be.
+/// Why the requested shares are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SharesError {
     #[error(
@@ -93,7 +93,7 @@ impl Shares {
         weight(self) * u64::from(before.total()) > weight(before) * u64::from(self.total())
     }
 
-    /// `90 %`, or with one decimal where it is no whole number.
+    /// `90 %`, or with one decimal if it is not a whole number.
     pub fn percent(&self, destination: &str) -> String {
         self.in_hundredths(self.0.get(destination).copied().unwrap_or_default())
     }

@@ -56,7 +56,7 @@ pub enum Reading {
         there: u64,
         here: u64,
     },
-    /// The observer could not find out.
+    /// The observer could not determine a result.
     Unknown {
         reason: String,
     },

@@ -28,9 +28,9 @@ use crate::run::{Run, Work, WorkState};
 /// equals the usual length of a lease.
 pub const KEPT_FOR: Duration = Duration::from_secs(15);
 
-/// Seconds between two questions of one health checker: the shorter of the two that Route 53 offers.
+/// Seconds between two requests of one health checker: the shorter of the two intervals that Route 53 offers.
 pub const REQUEST_INTERVAL_S: i32 = 10;
-/// Answers in a row that turn a health check: Route 53's own default.
+/// The consecutive answers that change a health check's status: Route 53's default.
 pub const FAILURE_THRESHOLD: i32 = 3;
 
 /// Where the clients of a service go, as a leader reported it after ReadIndex.
@@ -133,7 +133,8 @@ pub fn follows_health(manifest: &Manifest) -> bool {
     manifest.traffic.iter().any(|record| record.steer == Steer::Route53Health)
 }
 
-/// Why the agents must go on answering for the service. None: without their answers Route 53 leads clients to the same region.
+/// Why the agents must keep answering for the service. None: without their answers Route 53 leads clients to the same
+/// region.
 pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
     let (id, manifest) = (&service.manifest.service, &service.manifest);
     let (to, primary) = (target(service, run), manifest.primary()?);
@@ -161,8 +162,8 @@ fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
     if forward && !undone { &run.plan.to } else { &run.plan.from }
 }
 
-/// A name with `steer: mesh-dns`, as agents answer it. Without record sets: nobody knows where the service writes, and what was
-/// answered before stands.
+/// A name with `steer: mesh-dns`, as agents answer it. Without record sets: nobody knows where the service writes, and
+/// the previous answer stays in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedName {
     pub zone: String,

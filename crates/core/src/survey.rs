@@ -1,5 +1,5 @@
-//! What agents are asked about the world as it is, and what they answer. Nothing here is committed: a survey is looked
-//! at by a person and forgotten.
+//! Agents' surveys of the actual resources: the questions and the answers. Nothing here is committed: a person reads a
+//! survey, and it is not stored.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +86,7 @@ pub struct Finding {
     /// What it is about: `us-west-2 rds maip-prod-postgres-replica`.
     pub subject: String,
     pub text: String,
-    /// The command or sentence that mends it; empty when nothing has to be done.
+    /// The command or advice that fixes the problem; empty if there is nothing to do.
     pub mend: String,
 }
 
@@ -94,11 +94,11 @@ pub struct Finding {
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
     Ok,
-    /// A failover would work, worse than it could.
+    /// A failover would work, but less well than it could.
     Warning,
     /// A failover would fail or be held.
     Problem,
-    /// It could not be looked at.
+    /// It could not be checked.
     Unknown,
 }
 
@@ -162,12 +162,12 @@ pub struct Inventory {
     pub zones: Sight<Vec<Zone>>,
     /// The resources of [`crate::kinds`], by kind. A kind that is missing was not searched for.
     pub declared: BTreeMap<String, Sight<Vec<Thing>>>,
-    /// What else could not be looked at.
+    /// Other resources that could not be checked.
     pub gaps: Vec<Finding>,
 }
 
 impl Inventory {
-    /// Everything that could not be looked at, or was more than fits.
+    /// Everything that could not be checked, or exceeded a limit.
     pub fn all_gaps(&self) -> Vec<&Finding> {
         let Self { account: _, databases, clusters, topics, zones, declared, gaps } = self;
         let lists = [databases.gap(), clusters.gap(), topics.gap()];
@@ -240,6 +240,6 @@ pub struct ZoneName {
     /// Lower case, without the final dot.
     pub record: String,
     pub sets: Vec<RecordSet>,
-    /// Sets that a manifest cannot say, and why.
+    /// Record sets that a manifest cannot express, and why.
     pub foreign: Vec<String>,
 }

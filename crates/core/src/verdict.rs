@@ -1,4 +1,4 @@
-//! How a region of a service stands, and who sees it so. [`crate::detect`] finds that out.
+//! The health of a region of a service, and the observers' views behind it. [`crate::detect`] finds that out.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ impl Verdict {
     }
 }
 
-/// What it looks like.
+/// The symptoms of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Pattern {
@@ -41,9 +41,9 @@ pub enum Pattern {
     Asymmetric,
     /// Some of its checks fail and others pass, or its requests fail and its probes pass.
     Grey,
-    /// It alternates: it has to fail for longer than usual before it counts as down.
+    /// It flaps: it has to fail for longer than usual before it counts as down.
     Flapping,
-    /// Nobody outside can say.
+    /// No outside observer has a result.
     Blind,
     /// Most regions of the service look dead, which suggests a fault of the observers. No region counts as down.
     MostRegionsDown,

@@ -17,7 +17,7 @@ const SHELL_ONLY: &[(char, &str)] = &[
     ('`', "a command substitution"),
 ];
 
-/// The words of a command line. `Err` says what in it needs a shell.
+/// The words of a command line. `Err` names the part that needs a shell.
 pub fn split(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -130,7 +130,7 @@ pub fn names(words: &[String]) -> BTreeSet<String> {
     names
 }
 
-/// The word with everything put in. `Err` names what `value` does not have.
+/// The word with all outputs substituted. `Err` names the output that `value` lacks.
 pub fn fill(word: &str, mut value: impl FnMut(&str) -> Option<String>) -> Result<String, String> {
     let mut filled = String::new();
     let mut rest = word;

@@ -65,7 +65,7 @@ impl Pace {
         remaining(run, now, |step| self.typical(&step.id)).filter(|left| left.as_secs() > 0)
     }
 
-    /// None if the run stands still, has moved its service or has ended.
+    /// `None` if the run is halted, has moved its service or has ended.
     pub fn forecast(&self, run: &Run, now: Timestamp) -> Option<Left> {
         if run.state != RunState::Running || run.paused.is_some() || run.has_moved() {
             return None;

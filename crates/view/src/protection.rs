@@ -22,7 +22,7 @@ pub enum Known {
         by: String,
         looked_at: Timestamp,
     },
-    /// Committed: it lasts until a look finds a standby that could take over.
+    /// Committed: it lasts until a check finds a standby that could take over.
     Unprotected {
         since: Timestamp,
     },

@@ -35,7 +35,7 @@ pub struct View {
     pub signals_left_out: u32,
     /// The leader's judgement of each service, shortened.
     pub judgements: BTreeMap<ServiceId, JudgementRecord>,
-    /// Whether a standby of each service could take over, by the leader's last look.
+    /// Whether a standby of each service could take over, by the leader's last check.
     pub looked: BTreeMap<ServiceId, Looked>,
     /// The freeze of the whole mesh; it may have expired.
     pub freeze: Option<Freeze>,

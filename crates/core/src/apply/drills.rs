@@ -1,4 +1,4 @@
-//! Drills: how one starts and ends. What comes between follows from the service's runs ([`crate::drill`]).
+//! Drills: how one starts and ends. The stages in between are derived from the service's runs ([`crate::drill`]).
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
 use crate::drill::{self, DRILLS_KEPT, Drill, Kind, WITHIN_MAX};

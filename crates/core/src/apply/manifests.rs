@@ -1,4 +1,4 @@
-//! The mesh's name, services, agents.
+//! Commands that change the mesh's name, its services and its agents.
 
 use std::collections::BTreeMap;
 

@@ -154,7 +154,7 @@ impl Fleet {
         notice::begin(service, kind, episode);
     }
 
-    /// A person tries every channel of a service.
+    /// Sends a test notice through every channel of a service.
     pub(super) fn test_notices(&mut self, id: &ServiceId, by: &str) -> Outcome {
         let now = self.now;
         let service = self.noting(id)?;

@@ -73,7 +73,7 @@ impl Fleet {
             (run.plan.service.clone(), run.plan.from.clone(), run.plan.to.clone(), run.plan.kind);
         let service =
             self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
-        // A run that goes on beside a procedure keeps its generation.
+        // A run that continues alongside a procedure keeps its generation.
         if kind != PlanKind::Procedure || service.current_run.is_none() {
             service.generation = service.generation.next();
         }
@@ -437,9 +437,9 @@ pub(super) fn may_have_had_effect(step: &Step, forward: &Work) -> bool {
     forward.intents.iter().any(|intent| {
         intent.outcome.as_ref().is_none_or(|outcome| match outcome.result {
             OutcomeResult::Unknown => true,
-            // If the check of a program passes at once, the program is not run: what it would do was there before the run.
+            // If the check of a program passes at once, the program is not run: its effect existed before the run.
             OutcomeResult::Done => !is_program || outcome.calls > 0,
-            // A program that failed may have done a part.
+            // A program that failed may have done part of its work.
             OutcomeResult::Refused { .. } => is_program && outcome.calls > 0,
         })
     })

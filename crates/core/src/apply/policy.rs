@@ -217,7 +217,7 @@ impl Fleet {
     }
 }
 
-/// People who must let a run of mode `fence` go on: two where more may be lost than the objective allows.
+/// How many people must approve a run of mode `fence`: two if the loss may exceed the objective.
 pub(super) fn people_to_proceed(service: &Service, loss: &PredictedLoss) -> usize {
     let accepted = service.manifest.policy.loss == LossPolicy::Accept;
     if *loss == PredictedLoss::Nothing || accepted || loss.within(service.manifest.objectives.rpo) {

@@ -57,7 +57,7 @@ impl Fleet {
         Some(id)
     }
 
-    /// A procedure does not go on while its service moves.
+    /// A procedure does not continue while its service moves.
     pub(super) fn check_not_moving(&self, id: &RunId) -> Result<(), Refusal> {
         let service = self.runs.get(id).filter(|run| run.plan.kind == PlanKind::Procedure);
         let service = service.and_then(|run| self.services.get(&run.plan.service));
@@ -122,7 +122,7 @@ pub(super) fn keep_repeats(run: &mut Run, now: Timestamp) {
 
 /// Holds a procedure for an approval, once all steps that need no approval have started.
 pub(super) fn ask(run: &mut Run, now: Timestamp) {
-    // A step that is repeated goes on while people think.
+    // A repeating step continues while people decide.
     let is_ahead = |(step, _): (&Step, &WorkState)| {
         !matches!(step.action, Action::Approve { .. } | Action::Wait { .. }) && step.again().is_none()
     };

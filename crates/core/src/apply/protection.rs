@@ -1,4 +1,4 @@
-//! When a service is not protected, and when it is again.
+//! Records when a service becomes unprotected, and when it is protected again.
 
 use super::notices::changed;
 use super::{Outcome, conflict, precondition};

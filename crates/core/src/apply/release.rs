@@ -15,7 +15,8 @@ use crate::progress::consent::{Approved, keys};
 use crate::progress::predecessors_settled;
 use crate::run::Direction;
 
-/// Keys that let a run of mode `fence` go on, if they are enough. Two people who accepted the loss have released it too.
+/// Keys that let a run of mode `fence` continue, if they are enough. Two people who accepted the loss have released it
+/// too.
 fn releasing(run: &Run, people: usize, now: Timestamp) -> Option<Vec<KeyId>> {
     let proceed = keys(run, now, |what| matches!(what, Approved::Proceed { bound } if run.covers(Some(bound))));
     let consent = crate::progress::consent::consenting_keys(run, now);
@@ -25,7 +26,7 @@ fn releasing(run: &Run, people: usize, now: Timestamp) -> Option<Vec<KeyId>> {
         .map(|(keys, _)| keys)
 }
 
-/// Holds a running run of mode `fence` before its first one-way step, once nothing else is left to do beside it.
+/// Holds a running run of mode `fence` before its first one-way step, once no other step can run.
 pub(super) fn stop(run: &mut Run, service: Option<&Service>, now: Timestamp) {
     let Some((service, step)) = service.zip(awaiting(run)).filter(|_| run.state == RunState::Running) else { return };
     let people = people_to_proceed(service, &run.loss);

@@ -1,4 +1,4 @@
-//! Taking a service out of the mesh. Nothing outside is changed, and its runs go to the history.
+//! Removes a service from the mesh. No external resource is changed, and its runs move to the history.
 
 use super::{Change, Outcome, conflict, not_found, precondition};
 use crate::fleet::{Entity, Fleet, Refusal, Reply, Service};
@@ -21,7 +21,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
     }
 
-    /// Takes the runs of a service that is no longer there out of the state.
+    /// Removes the runs of a removed service from the state.
     pub(super) fn retire_all_runs(&mut self, service: &ServiceId) -> Vec<Run> {
         self.runs.extract_if(.., |_, run| run.plan.service == *service).map(|(_, run)| run).collect()
     }

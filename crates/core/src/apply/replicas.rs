@@ -63,7 +63,7 @@ pub(super) fn carriers(fleet: &Fleet, kind: Kind) -> BTreeMap<ServiceId, BTreeSe
     carriers
 }
 
-/// The services whose episode of this kind goes on.
+/// The services with an open episode of this kind.
 pub(super) fn open(fleet: &Fleet, kind: Kind) -> Vec<ServiceId> {
     let is_open = |episode: &Episode| episode.ended.is_none();
     let services = fleet.services.iter();

@@ -115,7 +115,7 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text })
     }
 
-    /// A person says which region writes. It may do so once all others are closed ([`Self::confirm_writer`]).
+    /// A person names the region that writes. It may write once all others are closed ([`Self::confirm_writer`]).
     pub(super) fn name_writer(&mut self, id: &ServiceId, writer: Option<&RegionId>) -> Outcome {
         let service = self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}")))?;
         let Some(writer) = writer else {

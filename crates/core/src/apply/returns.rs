@@ -42,7 +42,7 @@ impl Fleet {
         self.begin_closing(&id, &plan, hash)
     }
 
-    /// The run goes on until the region is seen closed.
+    /// The run continues until the region is seen closed.
     pub(super) fn begin_closing(&mut self, id: &RunId, plan: &Plan, hash: Hash32) -> Vec<Entity> {
         let (region, service) = (plan.from.clone(), plan.service.clone());
         let mut closing = Run::new(id.clone(), plan, hash, "mesh", &Cause::Asked, self.now);
@@ -210,13 +210,13 @@ pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &S
     let again = |reason: &str| {
         let times = u32::try_from(work.intents.len().saturating_sub(1)).unwrap_or(u32::MAX).min(16);
         let pause = LOOK.backoff_min.saturating_mul(1 << times).min(AGAIN_MAX);
-        // An attempt that went on for minutes has waited already.
+        // An attempt that lasted minutes needs no further backoff.
         WorkState::Backoff { until: intent.opened_at.plus(pause).max(now), reason: reason.to_owned() }
     };
     let resource = step.action.resource(&step.region);
     let reopened = blocking_call(&service.open_calls, &resource, intent.generation, now);
     match (outcome.result, reopened) {
-        // An older call that opens the region again may still arrive: look once more after that.
+        // An older call that opens the region again may still arrive: check once more after that.
         (OutcomeResult::Done, Some(call)) if step.action.mutates() => WorkState::Backoff {
             until: call.until,
             reason: format!("an older call to {resource} may still arrive until {}", call.until),

@@ -1,4 +1,4 @@
-//! How a run starts, and how it is seen to have ended.
+//! Starts runs, and detects that they have ended.
 
 use super::steps::calls_left_open;
 use super::{Change, ENDED_RUNS_KEPT, Outcome, conflict, invalid, not_found, precondition};
@@ -215,7 +215,7 @@ impl Fleet {
         touched
     }
 
-    /// The service serves from its new region, and the run goes on for as long as it watches clients.
+    /// The service serves from its new region. The run continues while it watches clients.
     fn arrive(&mut self, id: &RunId) -> Entity {
         let now = self.now;
         let Some(run) = self.runs.get_mut(id) else { return Entity::Run(id.clone()) };
@@ -281,7 +281,7 @@ impl Fleet {
     }
 }
 
-/// People decide by the loss that the plan states, so it must not hide what the leader expects.
+/// People decide based on the loss in the plan, so that loss must not be smaller than the leader expects.
 fn check_loss(plan: &Plan, expected: &PredictedLoss) -> Result<(), Refusal> {
     if !expected.outgrows(&plan.loss) {
         return Ok(());
@@ -367,11 +367,11 @@ fn settle_undo(run: &mut Run, now: Timestamp) -> bool {
     quiet
 }
 
-/// Holds a running run on a failed step, unless two people have consented to go on without it already.
+/// Holds a running run on a failed step, unless two people have already consented to continue without it.
 pub(super) fn hold(run: &mut Run, step: &StepId, reason: &str, unproven: bool, now: Timestamp) {
     let lapsed = was_given_up(run) && consents_missing(run, now) > 0;
     let is_grant = |step: &crate::plan::Step| (unproven || lapsed) && step.action == crate::plan::Action::Grant;
-    // Nobody is asked to accept a loss for a switchover: its old region goes on.
+    // Nobody is asked to accept a loss for a switchover: its old region continues to serve.
     let can_lose = run.plan.kind != PlanKind::Switchover;
     let closes =
         can_lose && run.plan.step(step).is_some_and(|step| closes_old_region(&run.plan, step) || is_grant(step));
@@ -385,8 +385,8 @@ pub(super) fn hold(run: &mut Run, step: &StepId, reason: &str, unproven: bool, n
     note(run, now, Some(step.clone()), format!("held: {reason}"));
 }
 
-/// Goes on without the proof if two people have accepted that, and the run waits for it: it is held for their consent, or
-/// its fence gets no answer. A fence that works is never skipped.
+/// Continues without the proof if two people have accepted that, and the run waits for it: it is held for their
+/// consent, or its fence gets no answer. A fence that works is never skipped.
 pub(super) fn go_on_by_consent(run: &mut Run, now: Timestamp) {
     let waits = match &run.state {
         RunState::Held { need: Need::Consent { .. }, .. } => true,
@@ -402,7 +402,7 @@ pub(super) fn go_on_by_consent(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// Two people accept what the fence could not prove: its unfinished steps are skipped and the run goes on.
+/// Two people accept what the fence could not prove: its unfinished steps are skipped and the run continues.
 fn skip_by_consent(run: &mut Run, now: Timestamp) {
     let keys: Vec<String> = consenting_keys(run, now).iter().map(ToString::to_string).collect();
     let reason = format!("closed by consent of {}", keys.join(" and "));

@@ -1,4 +1,4 @@
-//! What a shift of traffic leaves behind.
+//! Records the result of a traffic shift.
 
 use crate::fleet::Service;
 use crate::manifest::WriterMode;

@@ -1,4 +1,4 @@
-//! A failover goes on to another region because its target cannot take over.
+//! A failover switches to another region because its target cannot take over.
 //!
 //! It stays the same run at the same generation, so whatever has closed the old region counts for the new target too. Only a
 //! run whose target has no write authority yet may do this: no second region can have been made a writer (invariant OneWriter).

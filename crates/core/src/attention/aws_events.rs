@@ -18,7 +18,7 @@ pub fn explaining<'e>(events: &[&'e AwsEvent], service: &Service, then: Timestam
 }
 
 impl AwsEvent {
-    /// May it explain what was seen of the service then?
+    /// Whether the event may explain what was observed of the service at that time.
     pub fn explains(&self, service: &Service, then: Timestamp) -> bool {
         // AWS often reports an event only after others have noticed it.
         let lasts =

@@ -9,10 +9,10 @@ use crate::manifest::drills::Kind;
 use crate::time::Timestamp;
 use crate::wording::days;
 
-/// A window opens at least once a week, and the drill in it takes its time.
+/// A window opens at least once a week, and the drill needs time to finish.
 const WINDOW_WAIT: Duration = Duration::from_secs(8 * 24 * 3600);
 
-/// What a drill needs of people: to bring the service home, or to start one.
+/// The action that a person has to take: bring the service home, or start a drill.
 pub(crate) fn item(service: &Service, now: Timestamp) -> Option<Item> {
     left_away(service, now).or_else(|| overdue(service, now))
 }

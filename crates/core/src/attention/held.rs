@@ -36,7 +36,7 @@ pub(super) fn item(fleet: &Fleet, service: &Service, run: &Run, now: Timestamp) 
     Some(about(run, Kind::Consent, run.id.to_string(), text, vec![accept(run), back(run)], now))
 }
 
-/// The service writes in its new region, and something keeps its clients from it.
+/// The service writes in its new region, but its clients cannot reach it yet.
 fn half_moved(run: &Run, now: Timestamp) -> Option<Item> {
     let is_done = |step: &Step| run.steps.get(&step.id).is_some_and(|work| work.forward.state == WorkState::Done);
     run.plan.steps.iter().find(|step| step.action.is_promotion() && is_done(step))?;
@@ -127,7 +127,7 @@ pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
     })
 }
 
-/// The command with which a person says yes.
+/// The command with which a person approves.
 fn answer(run: &Run, step: &StepId, asked: &[(&StepId, &Question)]) -> Remedy {
     let does = match step.as_str() {
         migration::CUTOVER if run.plan.is_migration() => format!("Move {} to {}", run.plan.service, run.plan.to),
@@ -147,7 +147,7 @@ fn about(run: &Run, kind: Kind, subject: String, text: String, remedies: Vec<Rem
     Item { kind, service, subject, to, since: now, text, remedies }
 }
 
-/// The run still tries to close the old region, and two people can spare it the wait.
+/// The run still tries to close the old region. The consent of two people would end the wait.
 fn foreseen(fleet: &Fleet, service: &Service, run: &Run, step: &Step, stall: &Stall, now: Timestamp) -> String {
     let until = crate::engine::deadline(fleet, service, run, step, Direction::Forward);
     let left = until.since(now);

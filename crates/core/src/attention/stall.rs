@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 /// The stalled intents of each agent that has reported in its current session. Its other intents make progress.
 pub type Reported = BTreeMap<AgentId, BTreeMap<(ServiceId, IntentSeq), Stall>>;
 
-/// How often it is committed that fewer clients are left.
+/// How often a decrease in the remaining clients is committed.
 const CLIENTS_EVERY: Duration = Duration::from_secs(10);
 
 /// One command for each open intent whose committed state differs in kind from what its agent reports. A new wording of the

@@ -1,4 +1,4 @@
-//! A service that no region may write before a person has said which one does.
+//! A service that no region may write until a person names the writer.
 
 use super::{Item, Kind, Remedy};
 use crate::fleet::{NewerHeard, Service};

@@ -1,4 +1,4 @@
-//! Steps whose turn it is and that make no progress: why, since when, how long this may last, and what comes then.
+//! Steps that are due but make no progress: the cause, when the wait began, its limit, and what happens then.
 
 use std::time::Duration;
 
@@ -34,10 +34,10 @@ pub struct Wait {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Then {
-    /// The step goes on.
+    /// The step continues.
     #[default]
     GoesOn,
-    /// The run is held until so many more people consent; they can sign now.
+    /// The run is held until this number of additional people consent. They can sign now.
     NeedsConsent { people: u32 },
     /// The run is held until a person decides.
     NeedsDecision,
@@ -72,7 +72,7 @@ pub(super) fn approvals(people: u32) -> String {
     }
 }
 
-/// In the order of the plan. Empty for a run that is held or has ended.
+/// In plan order. Empty for a run that is held or has ended.
 pub fn waits(fleet: &Fleet, run: &Run, now: Timestamp) -> Vec<Wait> {
     let direction = match run.state {
         RunState::Running => Direction::Forward,
@@ -100,7 +100,7 @@ fn wait(
     let endless = run.is_endless(direction);
     let limit = (!endless).then(|| engine::deadline(fleet, service, run, step, direction));
     let people = consents_missing(run, now);
-    // Where nothing answers, only people can spare the run the wait. Elsewhere the step may well succeed.
+    // If nothing answers, only people's consent can end the wait early. Otherwise the step may still succeed.
     let unanswered = match (direction == Direction::Forward && closes_old_region(&run.plan, step), people) {
         (true, 0) => Then::GoesOn,
         (true, people) => Then::NeedsConsent { people },
@@ -180,7 +180,7 @@ fn stalled(step: &Step, stall: &Stall) -> String {
     }
 }
 
-/// What keeps the leader from giving a step whose turn it is to an agent.
+/// Why the leader cannot assign a due step to an agent.
 fn not_given(
     fleet: &Fleet,
     service: &Service,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{AwsEvent, EVENTS_MAX, KEPT};
 use crate::time::Timestamp;
 
-/// Several times as long as a notice takes to a receiver that works.
+/// Several times the usual delivery time of a notice.
 const RECENT: Duration = Duration::from_secs(10);
 
 /// Read it as a map by `communicationId`.
@@ -57,17 +57,17 @@ impl Events {
         self.listed(&self.open)
     }
 
-    /// Did an event come a moment ago? Then its notices are probably on their way, and more events may follow.
+    /// Whether an event arrived a moment ago. If so, its notices are probably being sent, and more events may follow.
     pub fn has_recent(&self, now: Timestamp) -> bool {
         self.by_age.last().is_some_and(|(at, _)| now.since(*at) < RECENT)
     }
 
-    /// Would a new event be taken now?
+    /// Whether there is room for a new event.
     pub fn has_room(&self, now: Timestamp) -> bool {
         self.len() < EVENTS_MAX || self.first_to_leave(now).is_some()
     }
 
-    /// Those that are too old to come again.
+    /// The events that are too old to be redelivered.
     pub(crate) fn expired(&self, now: Timestamp) -> Vec<String> {
         self.by_age.iter().take_while(|(at, _)| now.since(*at) >= KEPT).map(|(_, id)| id.clone()).collect()
     }

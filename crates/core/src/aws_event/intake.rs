@@ -1,5 +1,5 @@
-//! What an agent does with one message of the queue of AWS Health events, one act after another. Pure; a task of the agent is its
-//! shell.
+//! What an agent does with one message of the queue of AWS Health events, step by step. Pure; a task of the agent is
+//! its shell.
 //!
 //! The mesh decides who notifies people. If it does not answer, the table does: the agent that claims the event there notifies
 //! people itself, and confirms it. If neither answers, each agent that has the event notifies them, and says that this may be a
@@ -39,7 +39,7 @@ pub struct Intake {
     has_waited: bool,
 }
 
-/// What the agent's clocks say when it decides.
+/// The agent's clock readings at the time of a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ages {
     /// Since AWS published the event. [`Duration::MAX`] if that is not known.
@@ -59,11 +59,11 @@ pub struct Memory {
     pub is_committed: bool,
 }
 
-/// What the table says of who notified people without the mesh.
+/// What the table records about who notified people without the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
     Nobody,
-    /// An agent is about to, or was lost while it did.
+    /// An agent is about to notify people, or was lost while it did.
     Claimed,
     /// The claim is older than [`ABANDONED_AFTER`].
     Abandoned,
@@ -87,9 +87,9 @@ pub enum Act {
     Confirm { sent_by: String },
     /// Remove this agent's claim.
     TakeBack,
-    /// The message is done with.
+    /// The message is fully processed.
     Delete,
-    /// The message comes again. `claimed`: remember that another agent had claimed the event.
+    /// The message will be redelivered. `claimed`: remember that another agent had claimed the event.
     Leave { claimed: bool },
 }
 
@@ -101,11 +101,11 @@ pub enum Heard {
     Committed,
     /// The agent has found a leader, and another one may have notified people since the table was asked.
     Outdated,
-    /// A newer message of the same event has taken the place of this one, or the mesh has no room for it yet.
+    /// A newer message of the same event has replaced this one, or the mesh has no room for it yet.
     Replaced,
     /// The mesh did not answer in time. After a restart without a quorum an agent knows no channels.
     Silence { knows_channels: bool },
-    /// Whether the table has it.
+    /// Whether the table has the event.
     Entered(bool),
     /// Whether this agent was the first. None: the table did not answer.
     Claimed(Option<bool>),
@@ -168,12 +168,12 @@ impl Intake {
 
     fn alone(&self, knows_channels: bool) -> Act {
         match &self.sent_by {
-            // The mesh hears of it when the message comes again. Until then the other agents of the queue look into the table, which
-            // may not have answered when people were notified.
+            // The event is reported to the mesh when the message is redelivered. Until then the queue's other agents
+            // read the table, which may not have answered when people were notified.
             Some(agent) if self.has_table => Act::Confirm { sent_by: agent.clone() },
             None if knows_channels && self.has_table && !self.is_abandoned => Act::Claim,
             None if knows_channels => Act::Notify { repeated: true },
-            // Perhaps the message comes again to an agent that knows channels.
+            // The message may be redelivered to an agent that knows the channels.
             Some(_) | None => Act::Leave { claimed: false },
         }
     }

@@ -1,4 +1,4 @@
-//! Commands of the team's own: what can be known before an agent is asked to run them.
+//! Checks user-defined commands, as far as that is possible before an agent runs them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(super) fn check_custom(manifest: &Manifest, found: &mut Problems) {
         );
     }
     check_procedures(manifest, found);
-    // Where something else is wrong there may be no plan to look at.
+    // If the manifest has other problems, there may be no plan to check.
     if let Some((number, reason)) = planner::misplaced(manifest).filter(|_| before == 0 && found.0.is_empty()) {
         found.add(
             format!("steps[{number}]"),

@@ -1,4 +1,4 @@
-//! What stands under `infrastructure`.
+//! Checks the `infrastructure` section of a manifest.
 
 use super::{ITEMS_MAX, Problems, TEXT_MAX};
 use crate::manifest::Manifest;

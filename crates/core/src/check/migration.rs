@@ -1,4 +1,4 @@
-//! What can be known of a migration before it begins.
+//! Checks a migration, as far as that is possible before it begins.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use crate::manifest::steps::{OnFailure, ProcedureStep, Side, Task};
 use crate::manifest::{Manifest, WriterMode};
 use crate::planner;
 
-/// Two people let the old region go.
+/// Two people must approve the removal of the old region.
 const DECIDING_MIN: usize = 2;
-/// Its steps are named after it, with a word before.
+/// Its steps are named after it, with a prefix.
 const NAME_MAX: usize = 32;
 
 pub(super) fn check_migration(manifest: &Manifest, found: &mut Problems) {
@@ -68,7 +68,7 @@ fn check_data(manifest: &Manifest, data: &[Copied], found: &mut Problems) {
         let others = [("verify", &of.verify), ("back", &of.back)];
         let others = others.into_iter().filter_map(|(key, line)| Some((key, line.as_ref()?)));
         for (key, line) in std::iter::once(("copy", &of.copy)).chain(others) {
-            // The problems of a command stand under `run`.
+            // The problems of a command are reported under `run`.
             let mut own = Problems::default();
             check_task(&task(line, of.timeout), &at, &BTreeSet::new(), &mut own);
             for mut problem in own.0 {

@@ -1,4 +1,4 @@
-//! Rules of the health questions.
+//! The rules for health checks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::kinds::postgres::{is_file_name, is_here};
 use crate::manifest::problems::{check_regions, check_text};
 use crate::manifest::{Check, Manifest, Metric, Probe, ResourceKind, Threshold};
 
-/// CloudWatch takes no more of them (AWS, "Dimension").
+/// CloudWatch accepts no more dimensions (AWS, "Dimension").
 const DIMENSIONS_MAX: usize = 30;
 const DATAPOINTS_MAX: u32 = 10;
 /// The shortest interval: a negligible load for a service, and long enough for several round trips.

@@ -1,4 +1,4 @@
-//! Rollouts that could not be carried out as they are written.
+//! Finds rollouts that cannot be carried out as written.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ const BLOCKED_FOR: u32 = 2;
 /// A growth of the expected loss below this is not worth an entry of the log.
 const GROWTH_MIN: Duration = Duration::from_secs(1);
 
-/// What is due now. `hash` names a plan, as in approvals and in the log.
+/// The commands that are due now. `hash` identifies a plan, as in approvals and in the log.
 pub fn next(fleet: &Fleet, evidence: &Evidence, hash: &dyn Fn(&Plan) -> Hash32) -> Vec<Command> {
     let judged: Vec<Judgement> = fleet
         .services

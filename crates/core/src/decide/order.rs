@@ -17,7 +17,7 @@ pub fn moving(fleet: &Fleet) -> Vec<&Run> {
         .collect()
 }
 
-/// Why no further automatic run that leaves `from` may begin now, if anything.
+/// Why no further automatic run may leave `from` now, or `None` if one may.
 pub fn full(fleet: &Fleet, from: &RegionId) -> Option<String> {
     let moving = moving(fleet);
     if let Some(other) = moving.iter().find(|run| run.plan.from != *from) {

@@ -1,5 +1,5 @@
-//! The rules, each by its name. Those of the first half need the replicated state alone, and are evaluated again when a
-//! run is committed.
+//! The rules for an automatic failover. Those in the first half need only the replicated state, and are evaluated again
+//! when a run is committed.
 
 use std::collections::BTreeMap;
 

@@ -15,7 +15,7 @@ use crate::time::Timestamp;
 /// data.
 pub const LAGS_MAX: usize = 64;
 
-/// A pass that comes later than this may end a silence. A check is fresh for 3 s at least.
+/// A pass that arrives later than this may end a silence. A check is fresh for at least 3 s.
 const AGAIN_WITHIN: Duration = Duration::from_secs(3);
 
 /// The greatest age that the wire can carry.

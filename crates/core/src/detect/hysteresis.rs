@@ -1,4 +1,4 @@
-//! From single answers to a reading: a single failed probe is not an outage, and a single passed one no recovery.
+//! Turns single answers into a reading: one failed probe is not an outage, and one pass is not a recovery.
 //!
 //! Besides the reading, the leader gets what it decides by: the current series of failures, which any pass ends, timed
 //! by the agent's monotonic clock. A flapping reading needs more passes to recover, and the flapping is reported to the
@@ -24,7 +24,7 @@ pub struct Seen {
     pub at: Stamp,
     /// The first of the current consecutive failures.
     pub failing_from: Option<Stamp>,
-    /// How often it began to fail lately.
+    /// How often the check recently began to fail.
     pub alternations: u32,
     /// The age that the measurement already had when it was observed.
     pub measured_before: Duration,
@@ -93,7 +93,7 @@ impl Hysteresis {
         self.reading.clone()
     }
 
-    /// The probe could not ask: neither a pass nor a failure.
+    /// The probe could not run: neither a pass nor a failure.
     pub fn record_unknown(&mut self, reason: String, at: Stamp) -> Reading {
         self.unknowns = self.unknowns.saturating_add(1);
         if self.unknowns >= self.fail_after {
@@ -119,7 +119,7 @@ impl Hysteresis {
         self.answered = Some(last);
     }
 
-    /// What the present reading rests on.
+    /// The evidence for the current reading.
     pub fn seen(&self, now: Stamp) -> Seen {
         let failing = matches!(self.reading, Reading::Failing { .. });
         Seen {

@@ -1,4 +1,4 @@
-//! A roll call: many names that come in order, looked up in a map that has them in the same order.
+//! Looks up many sorted names in a sorted map, as in a roll call.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
@@ -6,7 +6,8 @@ use std::collections::btree_map::Range;
 /// With fewer entries between two names than this it is quicker to walk than to search.
 const WALK_MAX: usize = 8;
 
-/// Finds ascending keys. All of them together cost one walk through the map at most; few of them, a search each.
+/// Finds keys in ascending order. Many keys cost at most one walk through the map in total; a few keys cost one search
+/// each.
 pub struct Roll<'m, K, V> {
     map: &'m BTreeMap<K, V>,
     rest: Range<'m, K, V>,
@@ -20,7 +21,7 @@ impl<'m, K: Ord, V> Roll<'m, K, V> {
         Self { map, rest, next }
     }
 
-    /// A key that is not after the last one is found all the same, by a search.
+    /// A key that is not greater than the previous one is still found, by a search.
     pub fn find(&mut self, key: &K) -> Option<&'m V> {
         for _ in 0..WALK_MAX {
             let Some((known, value)) = self.next else { return self.map.get(key) };

@@ -48,7 +48,7 @@ impl Finding<'_> {
     }
 }
 
-/// Observers outside whose requester-side evidence fails, with the region of each and since when.
+/// The outside observers whose requester-side evidence fails, each with its region and the start of the failure.
 pub type SecondKind<'a> = BTreeMap<&'a AgentId, (&'a RegionId, Timestamp)>;
 
 /// The votes of a check, counted.
@@ -62,7 +62,7 @@ pub struct Tally<'v, 'a> {
     pub own_passing: Vec<&'v Vote<'a>>,
     /// Outside observers with failing requester-side evidence and no failing probe vote.
     pub joining: SecondKind<'a>,
-    /// Observers that are taken to have a vote.
+    /// The observers that are assumed to have a vote.
     pub electorate: usize,
     /// Why some observers may not have been heard yet, and for how much longer that is so.
     pub settling: Option<(New, Duration)>,

@@ -10,7 +10,7 @@ use crate::progress::one_way_step_taken;
 use crate::run::{BY_ITSELF, Need, Run, RunState};
 use crate::time::Timestamp;
 
-/// Can the mesh end the run without being asked, so that the old region goes on?
+/// Whether the mesh may abort the run automatically, so that the old region continues to serve.
 pub fn may(run: &Run) -> bool {
     let is_going = matches!(run.state, RunState::Running | RunState::Held { .. });
     let is_ahead = run.unwind.is_none() && !run.has_moved();

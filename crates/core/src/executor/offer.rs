@@ -1,4 +1,4 @@
-//! Does an agent take an intent that is offered to it?
+//! Decides whether an agent accepts an offered intent.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use crate::run::{Outcome, OutcomeResult};
 
 /// Intents that are carried out at once. A run has at most as many steps.
 pub const JOBS_MAX: usize = 64;
-/// Intents in the journal, the reported but unacknowledged among them.
+/// The most intents in the journal, including those that are reported but not acknowledged.
 const ENTRIES_MAX: usize = 256;
 
-/// What became of an offer.
+/// The result of an offer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Offered {
     Taken,
@@ -22,7 +22,7 @@ pub enum Offered {
     Finished(Box<Report>),
     /// It was finished and acknowledged before.
     Settled,
-    /// Not taken, nothing is in the journal: report this once.
+    /// Refused, and not in the journal: report this once.
     Refused(Box<Report>),
 }
 

@@ -1,5 +1,5 @@
 //! Hosted zone ids of load balancers, which an alias record has to name. AWS publishes them: "Elastic Load Balancing
-//! endpoints and quotas", AWS General Reference. Of a region that is not listed here nothing is concluded.
+//! endpoints and quotas", AWS General Reference. Nothing is concluded about a region that is not listed here.
 
 use super::partition;
 
@@ -90,18 +90,18 @@ impl Metrics<'_> {
     }
 }
 
-/// `None`: no load balancer's name.
+/// `None` if this is not the name of a load balancer.
 pub fn metrics_of(dns_name: &str) -> Option<Metrics<'_>> {
     Some(Metrics { is_network: read(dns_name)?.is_network, name: name_of(dns_name)? })
 }
 
-/// The region that a load balancer's DNS name says.
+/// The region in a load balancer's DNS name.
 pub fn region_of(dns_name: &str) -> Option<&str> {
     read(dns_name).map(|found| found.region)
 }
 
-/// The hosted zone id that an alias to this load balancer has to name. `None`: no load balancer's name, or of a region
-/// that is not kept here.
+/// The hosted zone id that an alias to this load balancer has to name. `None` if the name is not a load balancer's, or
+/// its region is not listed here.
 pub fn zone_of(dns_name: &str) -> Option<&'static str> {
     let LoadBalancer { region, is_network, .. } = read(dns_name)?;
     let found = ZONES.iter().find(|(name, _, _)| *name == region)?;

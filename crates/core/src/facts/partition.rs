@@ -10,7 +10,7 @@ pub struct Partition {
     pub global_region: &'static str,
 }
 
-/// A longer prefix stands before one that it begins with.
+/// A longer prefix is listed before any shorter prefix of it.
 const PARTITIONS: [Partition; 8] = [
     partition("aws-us-gov", "us-gov-", "amazonaws.com", "us-gov-west-1"),
     partition("aws-cn", "cn-", "amazonaws.com.cn", "cn-northwest-1"),

@@ -2,15 +2,15 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DbStatus {
-    /// It serves and takes every change.
+    /// The instance serves and accepts every change.
     Available,
-    /// It serves and takes most changes, while RDS works on its storage for up to a day.
+    /// The instance serves and accepts most changes, while RDS works on its storage for up to a day.
     Busy,
-    /// It serves, and takes the next change when this one is over.
+    /// The instance serves, and accepts the next change when the current one has finished.
     Changing,
-    /// It does not serve now, and will without anybody's help.
+    /// The instance does not serve now, but will recover automatically.
     Down,
-    /// It needs a person.
+    /// The instance needs a person's intervention.
     Stuck,
     /// AWS has a status that is not listed here: nothing is concluded from it.
     Unknown,

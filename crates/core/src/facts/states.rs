@@ -4,9 +4,9 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     Serving,
-    /// It will serve without anybody's help.
+    /// The resource will become available automatically.
     Passing,
-    /// It needs a person.
+    /// The resource needs a person's intervention.
     Stuck,
 }
 
@@ -24,7 +24,7 @@ const MSK_CLUSTER: [(&str, State); 8] = [
     ("UPDATING", Serving),
 ];
 
-/// `NodegroupIssueCode` of Amazon EKS: a lack, a limit or a hiccup may pass while it is waited for.
+/// `NodegroupIssueCode` of Amazon EKS: a shortage, a limit or a transient error may clear during the wait.
 const EKS_ISSUE: [(&str, State); 36] = [
     ("AccessDenied", Stuck),
     ("AmiIdNotFound", Stuck),
@@ -75,7 +75,7 @@ const EKS_NODEGROUP: [(&str, State); 7] = [
     ("UPDATING", Passing),
 ];
 
-/// `TableStatus` of DynamoDB. A table in change serves reads and writes.
+/// `TableStatus` of DynamoDB. A table that is being updated serves reads and writes.
 const DYNAMODB_TABLE: [(&str, State); 8] = [
     ("ACTIVE", Serving),
     ("ARCHIVED", Stuck),
@@ -121,7 +121,7 @@ pub fn of_dynamodb_replica(status: &str) -> Option<State> {
     find(&DYNAMODB_REPLICA, status)
 }
 
-/// `None`: AWS has a state that is not listed here, so nothing is known of it.
+/// `None` if the state is not listed here, so its meaning is unknown.
 fn find(states: &[(&str, State)], name: &str) -> Option<State> {
     states.iter().find(|(known, _)| *known == name).map(|(_, state)| *state)
 }

@@ -40,7 +40,7 @@ impl Service {
             })
     }
 
-    /// A region whose right to write has been ended and is not proven to have ended.
+    /// A region whose right to write was revoked, but is not yet proven to have ended.
     pub(crate) fn ending(&self) -> Option<&RegionId> {
         let mut ending =
             self.authority.iter().filter(|(_, authority)| matches!(authority.state, AuthorityState::Ending { .. }));
@@ -87,7 +87,7 @@ impl Service {
 }
 
 impl Service {
-    /// Has a person said that the active region writes, and may it not do so yet?
+    /// Whether a person has named the active region as the writer, and it may not write yet.
     pub fn is_named(&self) -> bool {
         self.unconfirmed && self.named
     }

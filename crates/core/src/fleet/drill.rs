@@ -54,10 +54,10 @@ pub enum Stage {
 pub struct Ended {
     pub at: Timestamp,
     pub result: Outcome,
-    /// Which step failed and why, or who ended it. Empty: it passed.
+    /// Which step failed and why, or who ended it. Empty if the drill passed.
     pub reason: String,
-    /// The service was left in the other region, and has not moved since. A run that goes on when the drill ends sets it again
-    /// at its own end.
+    /// The service was left in the other region, and has not moved since. A run that is still in progress when the
+    /// drill ends sets it again at its own end.
     pub left_away: bool,
 }
 
@@ -141,7 +141,7 @@ impl Drill {
 }
 
 impl Service {
-    /// The drill that is going.
+    /// The drill that is in progress.
     pub fn drill(&self) -> Option<&Drill> {
         self.drills.last().filter(|drill| drill.ended.is_none())
     }
@@ -169,7 +169,7 @@ impl Service {
         if plan.kind.moves()
             && let Some(ended) = self.drills.last_mut().and_then(|drill| drill.ended.as_mut())
         {
-            // From here on that run says where the service is.
+            // From now on, that run determines where the service is.
             ended.left_away = false;
         }
     }
@@ -204,7 +204,7 @@ impl Service {
         self.drills.iter().filter(|drill| drill.kind >= least).filter_map(Drill::passed).max()
     }
 
-    /// The mode in which it may fail over now: `full` asks a person where a drill is required and none has passed lately.
+    /// The effective failover mode. `full` needs an approval if a drill is required and none has passed recently.
     pub fn automatic_mode(&self, now: Timestamp) -> AutomaticMode {
         let mode = self.manifest.policy.automatic;
         if mode == AutomaticMode::Full && self.lacks_drill(now).is_some() { AutomaticMode::Fence } else { mode }

@@ -1,7 +1,7 @@
 //! What replicas must agree on: the state without its wording.
 //!
 //! `apply` composes sentences for people (why a run is held, its timeline). Two versions may word them differently, and
-//! still hold the same state. What people and agents said stands in the commands, which are compared themselves.
+//! still hold the same state. Text from people and agents is part of the commands, which are compared separately.
 
 use super::Service;
 use crate::episode::Telling;

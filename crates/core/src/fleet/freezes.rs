@@ -6,12 +6,12 @@ use crate::run::{Cause, Direction, Run};
 use crate::time::Timestamp;
 
 impl Fleet {
-    /// The freeze that holds the service back at `now`: of those that do, the one that lasts longest.
+    /// The longest-lasting freeze that applies to the service at `now`.
     pub fn frozen(&self, service: &ServiceId, now: Timestamp) -> Option<&Freeze> {
         self.freezes(service).filter(|freeze| freeze.until > now).max_by_key(|freeze| freeze.until)
     }
 
-    /// When the last freeze that halts or halted the run ends or ended.
+    /// The end of the last freeze that applies or applied to the run.
     pub fn thawed_at(&self, run: &Run) -> Option<Timestamp> {
         self.freezes_of(run).map(|freeze| freeze.until).max()
     }

@@ -1,14 +1,14 @@
 //! Versions N and N+1 in one mesh.
 //!
-//! What a version can apply beyond the one before it has a level. The mesh commits a level once every coordinator supports
-//! it, and nobody proposes a command of a higher one: an upgrade can be done one coordinator at a time, and be taken back until
-//! the last has it.
+//! Each version that can apply more than the previous one has a new level. The mesh commits a level once every
+//! coordinator supports it, and nobody proposes a command of a higher one: an upgrade can be done one coordinator at a
+//! time, and be taken back until the last has it.
 
 use std::cmp::Ordering;
 
 use super::Command;
 
-/// What this version supports. A new kind of command, a new field or another meaning of an old one comes with the next.
+/// The level that this version supports. A new command, a new field or a changed meaning needs the next level.
 pub const LEVEL: u32 = if cfg!(feature = "next-level") { CURRENT + 1 } else { CURRENT };
 const CURRENT: u32 = 0;
 

@@ -33,15 +33,15 @@ pub struct Rollout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// Traffic is on its way to the stage's share.
+    /// Traffic is being shifted to the stage's share.
     Shifting,
-    /// The share is reached, and every gate passed when it was last asked.
+    /// The share is reached, and every gate passed its last check.
     Soaking,
     /// A gate fails: the soak time begins again when it passes.
     Failing,
-    /// A gate cannot be asked: the soak time goes on, and the next stage waits.
+    /// A gate has no result: the soak time keeps running, and the next stage waits.
     Unknown,
-    /// Traffic is on its way back.
+    /// Traffic is being rolled back.
     RollingBack,
     Done,
     RolledBack,
@@ -81,7 +81,7 @@ pub enum Order {
     Resume,
     /// Traffic goes back to where it was. `text`: why.
     Abort,
-    /// Leader: what the gates say has changed. `text`: which, and why.
+    /// Leader: the result of the gates has changed. `text` names the gate and the reason.
     GatesPass,
     GatesFail,
     GatesUnknown,
@@ -106,7 +106,7 @@ impl Order {
         }
     }
 
-    /// Does the leader alone decide it?
+    /// Whether only the leader gives this order.
     pub const fn is_of_leader(self) -> bool {
         match self {
             Self::Start | Self::Pause | Self::Resume | Self::Abort => false,
@@ -124,7 +124,7 @@ impl Service {
 }
 
 impl Rollout {
-    /// The shares that it is on its way to, or keeps.
+    /// The shares that the rollout is moving to, or has reached.
     pub fn wanted(&self, spec: &RolloutSpec) -> Option<Shares> {
         if matches!(self.phase, Phase::RollingBack | Phase::RolledBack) {
             return Some(self.before.clone());

@@ -31,7 +31,7 @@ impl Scheduled {
     }
 }
 
-/// For how long resolvers may keep the answers of a service's names.
+/// How long resolvers may cache the answers for a service's names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ttls {
     /// At most `policy.ttl-before-move`, whatever the records of the manifest say.

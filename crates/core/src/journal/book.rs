@@ -118,7 +118,7 @@ impl Book {
         self.writers.get(service)
     }
 
-    /// What two people last ordered, unless something newer was heard of since.
+    /// The last emergency order of two people, unless the agent has since learned of a newer generation.
     pub fn order(&self, service: &ServiceId) -> Option<Ordered> {
         self.orders.get(service).copied().filter(|order| order.generation >= self.floor(service))
     }
@@ -173,7 +173,7 @@ impl Book {
                     entry.apply(record);
                 }
             }
-            // Nobody offers it again, and its number would make all that a leader gives out look old.
+            // The intent is never offered again, and its number would make all of a leader's intents look old.
             Event::Acknowledged { intent } if intent.seq >= INTENTS_FROM => {
                 self.entries.remove(intent);
             }

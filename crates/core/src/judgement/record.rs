@@ -1,4 +1,4 @@
-//! A judgement as it is kept with the run that came of it.
+//! A judgement as it is stored with the run that it started.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::verdict::RegionVerdict;
 
 /// Views kept of each region: a bound on the log entry. Those that count come first.
 pub const VIEWS_KEPT: usize = 32;
-/// Longest text that is kept of anything in it.
+/// The longest text that is stored in any field.
 pub const TEXT_KEPT: usize = 512;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

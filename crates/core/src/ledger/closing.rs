@@ -9,7 +9,7 @@ use crate::lease::{Mono, PROOF_AGENTS_MAX, Proof, Terms};
 use crate::ledger::Ledger;
 use crate::time::duration_millis;
 
-/// What has to be known of the region.
+/// The facts about the region that the decision needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case<'a> {
     pub service: &'a ServiceId,
@@ -123,13 +123,13 @@ fn lease_ended(case: &Case<'_>, ledger: &Ledger, now: Mono) -> Closing {
         true => now.saturating_sub(lease_over.saturating_sub(case.terms.waited_out())),
         false => Duration::ZERO,
     };
-    // As the log keeps it.
+    // Rounded to the precision of the log.
     let waited = Duration::from_millis(duration_millis(waited));
     Closing::Proven(Proof::LeaseEnded { waited, promises: named(promises) })
 }
 
-/// When every lease of the region and every promise that prolongs one has certainly ended, and the agents that promise no more.
-/// None: the agents of some ask list may all go on promising.
+/// When every lease of the region and every promise that prolongs one has certainly ended, and the agents that have
+/// stopped promising. `None` if all agents of some ask list may still promise.
 fn rights_over(case: &Case<'_>, ledger: &Ledger) -> Option<(Mono, BTreeSet<AgentId>)> {
     if !case.is_written {
         return Some((Mono::ZERO, BTreeSet::new()));

@@ -23,7 +23,7 @@ use crate::time::Timestamp;
 /// it. It gets no lease until it is back on them.
 pub const ASK_SILENCE: Duration = Duration::from_secs(60);
 
-/// What is due, and after how long there may be more.
+/// The commands that are due, and the time until more may be due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Due {
     pub commands: Vec<Command>,
@@ -112,7 +112,7 @@ impl Due {
         }
     }
 
-    /// A person has said that the active region writes.
+    /// A person has named the active region as the writer.
     fn named(&mut self, fleet: &Fleet, view: &View, ledger: &Ledger, id: &ServiceId, service: &Service, now: Mono) {
         if !service.is_named() {
             return;
@@ -220,7 +220,8 @@ pub fn case<'a>(
     let fencing = &service.manifest.fence;
     let forward = run.unwind.is_none();
     let fence = match closing_steps(&run.plan).next() {
-        // What was never promoted is a replica still, and an abort is refused once a promotion may have been sent.
+        // A database that was never promoted is still a replica, and an abort is refused once a promotion may have been
+        // sent.
         _ if !forward && has_promotion(run) => FenceSeen::Closed,
         _ if !forward => seen_closed_again(run),
         None => FenceSeen::NoSteps,
@@ -344,7 +345,7 @@ fn has_promotion(run: &Run) -> bool {
     run.plan.steps.iter().any(|step| step.action.is_promotion())
 }
 
-/// All agents that matter to the service, but those that have been silent for long. The first list has those too.
+/// All agents that matter to the service, except those that have long been silent. The first list includes those too.
 fn members(fleet: &Fleet, view: &View, service: &Service) -> BTreeSet<AgentId> {
     let heard = |agent: &AgentId| {
         view.agents.get(agent).is_some_and(|seen| view.now.since(seen.last_heard) < view.agent_silence)

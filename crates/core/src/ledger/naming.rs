@@ -1,4 +1,4 @@
-//! A person has said which region writes: after a restore, or because somebody else has decided about the service. Its agents
+//! A person has named the writing region, after a restore or because somebody else changed the service. Its agents
 //! get leases once no other region can have a right to write.
 //!
 //! Earlier rights continue without any coordinator, as long as other agents give promises. So every right that another
@@ -25,7 +25,7 @@ pub enum Naming {
     Waiting { until: Option<Mono>, missing: Vec<(RegionId, String)> },
 }
 
-/// `longest`: how long a lease may last that somebody else has answered.
+/// `longest`: the longest possible duration of a lease that somebody else granted.
 pub fn naming(
     service: &Service,
     agents: &BTreeMap<AgentId, AgentRecord>,

@@ -11,9 +11,9 @@ pub const MOVED_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 /// The clients of the service, as declared in the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clients {
-    /// Names out of [`CLIENTS`].
+    /// Names from [`CLIENTS`].
     pub kinds: Vec<String>,
-    /// None: nobody looks who is left in the old region after a move.
+    /// If `None`, the mesh does not check which clients remain in the old region after a move.
     pub moved: Option<Moved>,
 }
 
@@ -22,6 +22,6 @@ pub struct Clients {
 pub struct Moved {
     /// The percentage of the old region's requests or sessions that must have left it.
     pub percent: u32,
-    /// After this the run ends all the same, and says who is left.
+    /// After this time the run ends anyway, and reports the remaining clients.
     pub within: Duration,
 }

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::manifest::Window;
 
-/// In the order of what they prove.
+/// Ordered by how much they prove.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Agents look whether each step of a failover could run. Nothing is changed.
+    /// Agents check whether each step of a failover could run. Nothing is changed.
     #[default]
     Rehearse,
     /// The service moves to another region and back.

@@ -49,11 +49,11 @@ pub struct Table {
     pub probe: bool,
 }
 
-/// Names that are put into those of buckets and tables.
+/// The placeholders in the names of buckets and tables.
 pub const PLACEHOLDERS: [&str; 3] = ["{environment}", "{account}", "{region}"];
 
 impl Environment {
-    /// The name of a bucket or a table as it is there.
+    /// The actual name of a bucket or table in this environment.
     pub fn fill(&self, name: &str, region: &RegionId) -> String {
         let [own, account, place] = PLACEHOLDERS;
         name.replace(own, &self.name).replace(account, &self.account).replace(place, region.as_str())

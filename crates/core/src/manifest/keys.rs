@@ -123,7 +123,7 @@ pub enum Written {
     ByName(BTreeMap<String, Written>),
 }
 
-/// A type of Rust that can stand at a key of a [`crate::kinds`] module.
+/// A Rust type that can be the value of a key of a [`crate::kinds`] module.
 pub trait Key: Sized {
     const KIND: Kind;
 

@@ -1,6 +1,6 @@
-//! A move for good to another region: what a team does in each phase, over weeks.
+//! A permanent move to another region: what a team does in each phase, over weeks.
 //!
-//! The cutover itself is no part of it: that is the service's own switchover.
+//! The cutover itself is not part of it: that is the service's own switchover.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,15 +22,15 @@ pub const KEEP_OLD_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 pub struct Migration {
     /// The people who decide about the cutover and the end. If empty, anyone with an enrolled key.
     pub decided_by: BTreeSet<String>,
-    /// Before anything is built: in any order, beside each other.
+    /// Steps that run before anything is built, in any order and in parallel.
     pub prepare: Vec<ProcedureStep>,
-    /// Makes the new region, one step after another.
+    /// Steps that build the new region, in sequence.
     pub build: Vec<ProcedureStep>,
     /// Data that is not replicated and has to be copied.
     pub data: Vec<Copied>,
-    /// Shows that the new region is ready, one step after another.
+    /// Steps that show that the new region is ready, in sequence.
     pub test: Vec<ProcedureStep>,
-    /// For how long the names have the TTLs of the manifest before the cutover.
+    /// How long the names have the TTLs of the manifest before the cutover.
     pub ttl_ahead: Duration,
     /// How long the new region is watched after the cutover.
     pub watch: Duration,
@@ -38,7 +38,7 @@ pub struct Migration {
     pub gates: Vec<String>,
     /// How long the old region is kept after the cutover.
     pub keep_old: Duration,
-    /// Takes the old region away, one step after another.
+    /// Steps that remove the old region, in sequence.
     pub clean_up: Vec<ProcedureStep>,
 }
 
@@ -48,7 +48,7 @@ pub struct Copied {
     pub name: String,
     /// Ends when the target has everything that was written before it began.
     pub copy: String,
-    /// Ends well only if both sides are equal. It runs while nobody writes.
+    /// Succeeds only if both sides are equal. It runs while nobody writes.
     pub verify: Option<String>,
     /// As `copy`, from the new region to the old one. It begins while both sides are equal. None: `copy` works in both directions.
     pub back: Option<String>,

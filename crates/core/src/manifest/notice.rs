@@ -91,7 +91,7 @@ impl Notice {
         StepId::new(format!("{action}-{}", self.name)).ok()
     }
 
-    /// For people, where a topic has its ARN: `chat (slack)`.
+    /// The channel's name for people, shown where a topic would show its ARN: `chat (slack)`.
     pub fn label(&self) -> String {
         let kind = self.outlet().map_or("sns", Outlet::name);
         format!("{} ({kind})", self.name)
@@ -115,7 +115,7 @@ impl Outlet {
         }
     }
 
-    /// Does the receiver know a repeat by its key, and can an alert there be closed?
+    /// Whether the receiver detects a repeat by its key, and can close an alert.
     pub const fn knows_keys(&self) -> bool {
         match self {
             Self::Webhook { payload: Payload::Pagerduty | Payload::Opsgenie, .. } => true,

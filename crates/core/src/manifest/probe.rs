@@ -1,4 +1,4 @@
-//! Health questions: what is asked, from where, and what passes.
+//! Health checks: what is probed, from where, and what passes.
 //!
 //! Most kinds ask the service itself. The requester-side kinds ask somebody who sees the service's requests
 //! (CloudWatch, Prometheus): second-hand, but of real traffic, so that a failure which no probe meets is seen too.
@@ -15,7 +15,7 @@ mod decimal;
 
 pub use decimal::{Decimal, DecimalError};
 
-/// A declared health question, asked by agents.
+/// A declared health check, run by agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     pub name: String,
@@ -27,12 +27,12 @@ pub struct Check {
     /// Passes in a row before it counts as passing again.
     pub pass_after: u32,
     pub critical: bool,
-    /// Asked and shown, and counted for nothing.
+    /// The check is run and shown, but does not count for a verdict.
     pub observe_only: bool,
     pub from: Vantage,
 }
 
-/// Whose agents ask about a region.
+/// Which agents check a region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Vantage {
@@ -52,7 +52,7 @@ pub enum Probe {
         urls: BTreeMap<RegionId, String>,
         expect_status: u16,
         body_contains: Option<String>,
-        /// A later answer fails, whatever it says.
+        /// An answer that takes longer fails, regardless of its content.
         latency_max: Option<Duration>,
         /// PEM file of the authorities to trust, in the agent's directory of credentials; none: the system's.
         ca_file: Option<String>,
@@ -79,13 +79,13 @@ pub enum Probe {
     Dns {
         /// The name to look up about each region.
         names: BTreeMap<RegionId, String>,
-        /// `host:port` of the name server that is in question itself; without one the agent's resolvers are asked.
+        /// `host:port` of the name server to check. If absent, the agent's resolvers are used.
         servers: BTreeMap<RegionId, String>,
         record: DnsRecord,
         /// A value that has to be among those answered.
         answer: Option<String>,
     },
-    /// A resource of kind `postgresql`: does it answer, and as what?
+    /// Checks that a resource of kind `postgresql` answers, and in which role.
     Postgresql {
         resource: String,
         role: PostgresqlRole,
@@ -94,7 +94,7 @@ pub enum Probe {
         /// On a replica: most bytes of write-ahead log that are received and not replayed, or not received yet.
         lag_bytes_max: Option<u64>,
     },
-    /// What AWS says of a resource of kind `rds`, `eks`, `ecs` or `msk`.
+    /// The status that AWS reports for a resource of kind `rds`, `eks`, `ecs` or `msk`.
     AwsStatus {
         resource: String,
     },
@@ -112,7 +112,7 @@ pub enum Probe {
         alarms: BTreeMap<RegionId, Alarm>,
     },
     Prometheus {
-        /// The server that knows of each region.
+        /// The server to query about each region.
         urls: BTreeMap<RegionId, String>,
         /// `{region}` stands for the region that is asked about.
         query: String,
@@ -147,7 +147,7 @@ impl DnsRecord {
     }
 }
 
-/// What a PostgreSQL server has to be.
+/// The role that a PostgreSQL server must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PostgresqlRole {
@@ -184,7 +184,7 @@ pub struct Threshold {
 }
 
 impl Threshold {
-    /// In words, if `value` fails.
+    /// Why `value` fails, or `None` if it passes.
     pub fn broken_by(self, value: f64) -> Option<String> {
         if let Some(above) = self.above.filter(|above| value > above.as_f64()) {
             return Some(format!("{value} is above {above}"));
@@ -193,18 +193,18 @@ impl Threshold {
     }
 }
 
-/// What it means that there is no value.
+/// How a missing value is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Missing {
     /// Nothing is known.
     Unknown,
-    /// As with a count of errors that is published only where there is one.
+    /// For example, an error count that is published only if there are errors.
     Passing,
 }
 
 impl Probe {
-    /// As it stands in a manifest.
+    /// The name in a manifest.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Http { .. } => "http",
@@ -233,7 +233,7 @@ impl Probe {
         }
     }
 
-    /// Does it ask those who see the requests, rather than the service?
+    /// Whether the check queries a monitoring system that sees the requests, rather than the service.
     pub const fn is_requester_side(&self) -> bool {
         match self {
             Self::Cloudwatch { .. } | Self::Alarm { .. } | Self::Prometheus { .. } => true,

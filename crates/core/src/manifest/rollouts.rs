@@ -13,7 +13,7 @@ pub struct RolloutSpec {
     /// A region, or a variant.
     pub to: String,
     pub steps: Vec<Stage>,
-    /// Checks that must pass during a soak time: one that fails makes it begin anew.
+    /// Checks that must pass during a soak time. A failure restarts the soak time.
     pub gates: Vec<String>,
     /// If any of these checks fails, all traffic is rolled back at once.
     pub rollback: Vec<String>,

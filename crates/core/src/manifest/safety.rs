@@ -1,5 +1,5 @@
-//! Safety rules: predicates that must hold when a run is committed, and while it goes on. Each has a name, by which
-//! alone two people can override it.
+//! Safety rules: predicates that must hold when a run is committed, and while it is in progress. Two people can
+//! override a rule only by its name.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +17,7 @@ pub struct SafetyRule {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuleScope {
-    /// For runs of the service whose manifest it stands in.
+    /// Applies to runs of the service whose manifest declares it.
     #[default]
     Service,
     /// For runs of every service of the mesh.
@@ -27,7 +27,7 @@ pub enum RuleScope {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Predicate {
-    /// `regions-on >= 1`: so many regions are healthy, the one that is being left not counted.
+    /// `regions-on >= 1`: at least this number of regions are healthy, not counting the one that is being left.
     RegionsOn { at_least: u32 },
     /// `traffic after promotion`: no step of the first kind begins before every step of the second is done. A kind is a
     /// word of [`KINDS`](crate::plan::KINDS) or the id of a step.
@@ -51,7 +51,7 @@ pub struct PredicateError {
 }
 
 impl Predicate {
-    /// Does it need measurements, which a leader has and the replicated state has not?
+    /// Whether the rule needs measurements, which only the leader has.
     pub const fn is_about_data(&self) -> bool {
         match self {
             Self::RegionsOn { .. } | Self::Lag { .. } | Self::ItemsEqual { .. } => true,
@@ -59,7 +59,7 @@ impl Predicate {
         }
     }
 
-    /// What a count for this rule is called among the signals.
+    /// The subject under which counts for this rule are reported as signals.
     pub fn counted(&self) -> Option<String> {
         match self {
             Self::ItemsEqual { resource, table: None } => Some(format!("items/{resource}")),

@@ -1,4 +1,4 @@
-//! Steps of a team's own: commands that agents run as part of every failover, or one after another as a procedure.
+//! User-defined steps: commands that agents run as part of every failover, or one after another as a procedure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub struct CustomStep {
     pub task: Task,
 }
 
-/// Beside which steps it stands: a kind of [`KINDS`](crate::plan::KINDS), or the id of a step.
+/// The steps that it runs before or after: a kind of [`KINDS`](crate::plan::KINDS), or the id of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Place {
@@ -42,7 +42,7 @@ impl Place {
     }
 }
 
-/// A command, how its end is known, and what takes it back. The command lines are as they were written.
+/// A command, the check that shows its completion, and its undo. The command lines are stored as written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
     pub region: Side,
@@ -77,16 +77,16 @@ pub enum OnFailure {
     /// The run is held until a person decides.
     #[default]
     Hold,
-    /// The run goes on without it.
+    /// The run continues without the step.
     Continue,
 }
 
-/// A runbook that is no failover: `meshctl run SERVICE PROCEDURE`.
+/// A runbook other than a failover: `meshctl run SERVICE PROCEDURE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Procedure {
     pub name: String,
     pub description: String,
-    /// One after another.
+    /// The steps run in sequence.
     pub steps: Vec<ProcedureStep>,
 }
 
@@ -104,7 +104,7 @@ pub enum Does {
     Approve(Question),
 }
 
-/// Time that passes while these checks pass. One that fails holds the run.
+/// A wait during which these checks must pass. A failing check holds the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Soak {
     pub lasting: Duration,
@@ -112,11 +112,11 @@ pub struct Soak {
     pub gates: Vec<String>,
 }
 
-/// What people are asked before a run goes on.
+/// The question that people answer before a run continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     pub text: String,
-    /// Owners of enrolled keys who may answer. Empty: each of them.
+    /// Owners of enrolled keys who may answer. If empty, any owner may.
     pub by: BTreeSet<String>,
     /// The number of different people who must approve.
     pub people: u32,
@@ -142,7 +142,7 @@ impl Side {
 }
 
 impl Task {
-    /// Its command lines, each with the key that it stands under.
+    /// Its command lines, each with its manifest key.
     pub fn lines(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let lines = [("run", &self.run), ("check", &self.check), ("undo", &self.undo)];
         lines.into_iter().filter_map(|(key, line)| Some((key, line.as_deref()?)))

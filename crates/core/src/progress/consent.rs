@@ -75,7 +75,7 @@ pub(crate) fn consenting_keys(run: &Run, now: Timestamp) -> Vec<crate::ids::KeyI
     keys(run, now, |what| matches!(what, Approved::Loss { bound } if run.covers(*bound)))
 }
 
-/// How many more people must consent before the run goes on without a proof that its old region is closed.
+/// How many more people must consent before the run continues without a proof that its old region is closed.
 pub fn consents_missing(run: &Run, now: Timestamp) -> u32 {
     u32::try_from(access::APPROVALS_NEEDED.saturating_sub(consenting_keys(run, now).len())).unwrap_or(u32::MAX)
 }

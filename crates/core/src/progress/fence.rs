@@ -43,7 +43,7 @@ pub fn unanswered_fence(run: &Run) -> Option<(&Step, &Stall)> {
     unanswered.next()
 }
 
-/// Are all steps done that stand before the fence and the grant? Nobody's right is ended for a target that cannot serve.
+/// Whether all steps before the fence and the grant are done. No right is revoked for a target that cannot serve.
 pub(crate) fn looks_done(run: &Run) -> bool {
     let Some(grant) = run.plan.steps.iter().find(|step| step.action == Action::Grant) else { return false };
     let mut before: BTreeSet<&StepId> = grant.after.iter().collect();
@@ -52,7 +52,7 @@ pub(crate) fn looks_done(run: &Run) -> bool {
             before.extend(&step.after);
         }
     }
-    // What stands behind a fence is no look: the right ends while the fence is at work.
+    // Steps after a fence do not count as checks: the right is revoked while the fence is in progress.
     let mut closing = BTreeSet::new();
     for step in &run.plan.steps {
         if leaves_old_region(&run.plan, step) || step.after.iter().any(|id| closing.contains(id)) {

@@ -104,7 +104,7 @@ fn shown_by(run: &Run, step: &Step, lived: Timestamp) -> Option<(Timestamp, Stri
     Some((at.minus(lag), format!("{}: the last ReplicaLag published from before the outage", step.id)))
 }
 
-/// Since when the old region certainly accepts nothing.
+/// The time from which the old region certainly accepted no writes.
 fn closed(run: &Run, service: Option<&Service>, now: Timestamp) -> Option<Timestamp> {
     let fences =
         || run.plan.steps.iter().filter(|step| closes_old_region(&run.plan, step) && step.region == run.plan.from);

@@ -1,4 +1,4 @@
-//! Whether a run can go on to another target.
+//! Whether a run can switch to another target.
 
 use crate::findings::Findings;
 use crate::fleet::Service;
@@ -48,7 +48,7 @@ pub fn targets(service: &Service) -> impl Iterator<Item = &RegionId> {
     service.manifest.regions.keys().filter(|region| **region != service.active)
 }
 
-/// Could the run go on to another region, should its target fail?
+/// Whether the run could switch to another region if its target fails.
 pub(crate) fn has_next_standby(service: &Service, run: &Run) -> bool {
     let is_left = |region: &&RegionId| **region != run.plan.to && !run.former_targets.contains_key(*region);
     targets(service).any(|region| is_left(&region)) && may_change_target(run)

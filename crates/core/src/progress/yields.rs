@@ -94,7 +94,7 @@ impl Service {
         }
     }
 
-    /// Has the run not closed its old region for good, and promoted nothing? Otherwise only that run can go on.
+    /// Has the run not closed its old region for good, and promoted nothing? Otherwise only that run can continue.
     fn has_writer_where_it_was(&self, run: &Run) -> bool {
         let may_write = |region: &RegionId| self.authority.get(region).map(|authority| authority.state.may_write());
         one_way_step_taken(run).is_none()

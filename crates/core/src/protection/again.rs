@@ -1,8 +1,9 @@
 //! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, as soon as it is
 //! back and closed.
 //!
-//! It is the run of `meshctl protect`, once after each move: what fails or is aborted is for people. Nor does the mesh give up writes
-//! that only the left region has. An RDS instance is kept with them under another name; a PostgreSQL server is rebuilt in its place.
+//! It is the run of `meshctl protect`, once after each move: if it fails or is aborted, people take over. Nor does the
+//! mesh give up writes that only the left region has. An RDS instance is kept with them under another name; a
+//! PostgreSQL server is rebuilt in its place.
 
 use crate::fleet::{Authority, Command, Fleet, Service, WAVE_SIZE, has_databases};
 use crate::ids::{RegionId, ServiceId};
@@ -36,7 +37,7 @@ impl Protection {
     }
 }
 
-/// None: nothing now. `looks`: the last ones, while nothing was done for the service.
+/// `None` if there is nothing to do now. `looks`: the last checks, made while no run of the service was in progress.
 pub fn again(fleet: &Fleet, id: &ServiceId, looks: &Looks, now: Timestamp) -> Option<Again> {
     let service = fleet.services.get(id).filter(|service| may_begin(fleet, service, now))?;
     let (region, left) = left_last(service)?;
@@ -59,8 +60,8 @@ pub fn again(fleet: &Fleet, id: &ServiceId, looks: &Looks, now: Timestamp) -> Op
     })
 }
 
-/// People wait for a standby that is being made, and it takes longer than the manifest allows. While a run is going, nobody looks
-/// whether a standby could take over.
+/// People wait for a standby that is being made, and it takes longer than the manifest allows. During a run, the mesh
+/// does not check whether a standby could take over.
 pub fn overdue(fleet: &Fleet, now: Timestamp) -> Vec<Command> {
     let due = fleet.services.iter().filter_map(|(id, service)| {
         let run = fleet.runs.get(service.current_run.as_ref()?).filter(|run| service.armed && is_standby_made(run))?;

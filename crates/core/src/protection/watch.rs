@@ -1,4 +1,4 @@
-//! What one leader remembers between its looks, and when it is worth an entry of the log.
+//! What a leader remembers between its checks, and when a result is committed to the log.
 
 use crate::fleet::{Command, Fleet};
 use crate::ids::ServiceId;
@@ -7,30 +7,30 @@ use crate::time::Timestamp;
 use super::{Cause, Protection};
 use crate::episode::{Episode, Kind};
 
-/// Looks that must agree before anybody is notified: a replica that restarts is no alarm.
+/// The checks that must agree before anybody is notified, so that a restarting replica raises no alarm.
 pub const LOOKS_NEEDED: u32 = 2;
 
-/// One service, as this leader has looked at it.
+/// This leader's check results for one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
-    /// When it was last looked at.
+    /// When the service was last checked.
     pub at: Timestamp,
     pub protection: Protection,
     bad: Option<Bad>,
 }
 
-/// Looks that found no protection, without one between them that did.
+/// Checks that found no protection, with no successful check between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bad {
     since: Timestamp,
     looks: u32,
     cause: Cause,
-    /// Looks in a row that found this cause.
+    /// Consecutive checks that found this cause.
     same: u32,
 }
 
 impl Watch {
-    /// After another look. What was unknown changes neither the count nor the beginning.
+    /// Records another check. An unknown result changes neither the count nor the start time.
     pub fn after(before: Option<&Self>, protection: Protection, at: Timestamp) -> Self {
         let known = before.and_then(|before| before.bad);
         let bad = match &protection {
@@ -50,7 +50,7 @@ impl Watch {
     }
 }
 
-/// What has to be committed after the last look. Nothing, while nothing changes.
+/// The command to commit after the last check, if anything has changed.
 pub fn due(fleet: &Fleet, id: &ServiceId, watch: &Watch) -> Option<Command> {
     let service = fleet.services.get(id).filter(|service| service.armed && service.current_run.is_none())?;
     let is_open = |episode: &&Episode| episode.ended.is_none();

@@ -58,7 +58,8 @@ fn ask(service: &Service, region: Option<&RegionId>, name: &str, evidence: &Evid
     }
 }
 
-/// What agents see of it now, without those that doubt themselves. One check may be observed only: it is a gate all the same.
+/// The agents' current results, without those of agents that doubt themselves. An observe-only check still works as a
+/// gate.
 fn seen(service: &Service, check: &Check, region: &RegionId, evidence: &Evidence) -> Vec<Sees> {
     let sights = evidence.of_service(&service.manifest.service).iter();
     let about = sights.filter(|sight| sight.signal.subject == check.name && sight.signal.region == *region);

@@ -57,7 +57,7 @@ const KINDS: [&str; 24] = [
     "sql",
 ];
 
-/// Tags whose value says whose a resource is, in lower case and without separators.
+/// Tags whose value names the owner of a resource, in lower case and without separators.
 const OWNER_TAGS: [&str; 9] = [
     "app",
     "appname",
@@ -106,13 +106,13 @@ pub fn score(one: &str, other: &str) -> u32 {
     u32::try_from(common * 100 / all.max(1)).unwrap_or(0)
 }
 
-/// How a name stands to that of a service, from nothing in common to the same.
+/// How closely a name matches that of a service, from nothing in common to the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kinship {
     None,
     /// It holds the service's words among others: `billing-api` of `api`.
     Mentions,
-    /// It begins with the service's name and goes on: `shop-orders` of `shop`, which may be another service's.
+    /// It begins with the service's name and has more words: `shop-orders` of `shop`, which may be another service's.
     Longer,
     /// Nothing is left but what kind of thing it is, and where.
     Same,
@@ -164,9 +164,9 @@ fn mentions(service: &str, name: &str) -> bool {
 /// Does a resource belong to a service?
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// It does: the text says by what.
+    /// It does. The text gives the evidence.
     Own(String),
-    /// Something speaks for it, and it may as well be another's: a person decides.
+    /// There is some evidence, but it may belong to another service: a person decides.
     Possible,
     Other,
 }
@@ -209,7 +209,7 @@ pub struct Matches<'a> {
     pub pairs: Vec<(&'a str, &'a str)>,
     /// Those with no partner, or with several that are as good: a person must decide.
     pub unsure: Vec<(&'a str, Vec<&'a str>)>,
-    /// What is not named after the service.
+    /// The resources that are not named after the service.
     pub others: Vec<&'a str>,
 }
 

@@ -11,7 +11,7 @@ use crate::manifest::{Manifest, RecordData, Routing, TrafficRecord};
 use crate::shift::{Shares, own_answers};
 use crate::survey::Finding;
 
-/// Fewer say nothing of a share.
+/// With fewer requests, a share cannot be measured.
 const REQUESTS_MIN: f64 = 100.0;
 /// The tolerance, in percentage points: half of the smaller side, but at least the first value and at most the second.
 const OFF_MIN: f64 = 5.0;
@@ -29,7 +29,7 @@ pub struct Measure {
 /// region whose CloudWatch has their metrics.
 pub type Destinations = BTreeMap<String, BTreeMap<String, RegionId>>;
 
-/// `Err`: why nobody can say how the clients of this name are spread.
+/// `Err` says why the distribution of this name's clients cannot be measured.
 pub fn destinations(manifest: &Manifest, record: &TrafficRecord) -> Result<Destinations, String> {
     let mut found = Destinations::new();
     let names = record.active.keys().map(RegionId::as_str).chain(record.variants.keys().map(String::as_str));

@@ -1,19 +1,19 @@
-//! A look at all things of one kind may be denied, throttled or cut short. What it did not show is unknown, and never
-//! absent (invariant UnknownIsNotEmpty).
+//! A listing of all resources of one kind may be denied, throttled or cut short. What it did not show is unknown, and
+//! never absent (invariant UnknownIsNotEmpty).
 
 use serde::{Deserialize, Serialize};
 
 use super::Finding;
 
-/// What a look gave, and why that may not be all. The parts are private, so that nobody takes an empty answer for an
-/// empty world by accident.
+/// The result of a listing, and why it may be incomplete. The parts are private, so that nobody takes an empty answer
+/// for an empty world by accident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sight<C> {
     seen: C,
     gap: Option<Finding>,
 }
 
-/// Is a certain thing there?
+/// Whether a given resource exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known<'a, T> {
     Present(T),
@@ -65,7 +65,7 @@ impl<T> Sight<Vec<T>> {
     }
 }
 
-/// Nobody has looked.
+/// Nothing has been listed yet.
 impl<C: Default> Default for Sight<C> {
     fn default() -> Self {
         Self::partial(C::default(), Finding::unknown("this list", "was not checked", "ask again"))

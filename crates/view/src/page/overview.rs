@@ -1,4 +1,5 @@
-//! `/`: is everything all right? If not, what, since when, and what helps. Then what is going on, and where everything is.
+//! `/`: shows whether everything is all right. If not, it shows the problem, its start and the remedy. Then come the
+//! runs in progress, and the regions.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ const REASON_MAX: usize = 160;
 /// The data that the page shows besides the status.
 #[derive(Debug, Default)]
 pub struct Beside {
-    /// The runs that are going.
+    /// The runs in progress.
     pub going: Vec<run::Going>,
     /// The newest runs.
     pub runs: Vec<RunLine>,
@@ -177,7 +178,7 @@ pub(super) fn move_it(view: &View, id: &ServiceId, service: &Service) -> Option<
     })
 }
 
-/// What is wrong, since when, and the commands that help.
+/// The problem, when it began, and the commands that help.
 pub(super) fn need(item: &Item, now: Timestamp, rights: Rights) -> Markup {
     html! {
         article.need {
@@ -325,7 +326,7 @@ struct Place<'a> {
     coordinators: Vec<&'static str>,
 }
 
-/// Every region with what is in it: agents, coordinators, and the services that are active there.
+/// Every region with its agents, its coordinators, and the services that are active there.
 fn regions(view: &View, marks: &BTreeMap<&ServiceId, Mark>) -> Markup {
     let mut places: BTreeMap<&str, Place<'_>> = BTreeMap::new();
     for (id, service) in &view.services {

@@ -30,7 +30,7 @@ pub struct Going {
     pub waits: Vec<Wait>,
     /// The items of this run that need a person.
     pub attention: Vec<Item>,
-    /// None: it stands still, has moved its service, or has ended.
+    /// `None` if the run is halted, has moved its service, or has ended.
     pub left: Option<Left>,
 }
 

@@ -1,4 +1,4 @@
-//! The pages of somebody who is not signed in, or asked for something that is not there.
+//! The pages for a visitor who is not signed in, or who requested a page that does not exist.
 
 use maud::html;
 use mesh_core::access::Role;

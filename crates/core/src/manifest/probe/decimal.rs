@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 const DIGITS: usize = 6;
 const UNIT: i64 = 1_000_000;
-/// More digits could not be told apart as a floating-point number with six behind the point.
+/// Larger numbers with six decimal places could not be distinguished as floating-point numbers.
 const WHOLE_MAX: i64 = 1_000_000_000;
 
-/// A number with at most six digits behind the point, between minus and plus a thousand million: exact, so that two
+/// A number with at most six decimal places, between minus and plus a thousand million: exact, so that two
 /// manifests are the same when they read the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
