@@ -152,7 +152,7 @@ impl Sessions {
     /// When each of these agents was last heard, if ever. `agents` must be sorted by name.
     pub fn heard_of<'a>(&self, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Option<Instant>> {
         let known = self.lock();
-        let (mut live, mut gone) = (Roll::of(&known.live), Roll::of(&known.gone));
+        let (mut live, mut gone) = (Roll::new(&known.live), Roll::new(&known.gone));
         let heard = |agent| match live.find(agent) {
             Some(session) => Some(session.heard()),
             None => gone.find(agent).map(|gone| gone.heard),

@@ -127,7 +127,7 @@ fn first_row(rows: &[Row], place: Place, room: usize) -> usize {
 
 fn head(shown: &Shown, width: usize) -> Vec<Row> {
     let view = &shown.view;
-    let headline = Headline::of(view, shown.lost.is_none(), &marks(view));
+    let headline = Headline::new(view, shown.lost.is_none(), &marks(view));
     let said = format!("{} {}", headline.mark.shape(), headline.said);
     let right = format!("mesh {}  {}", view.mesh, clock(view.now));
     let gap = width.saturating_sub(said.chars().count() + right.chars().count()).max(2);

@@ -10,7 +10,7 @@ use mesh_core::fleet::Command;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::plan::{Action, Plan, PlanKind, Role};
 use mesh_core::planner::{self, Evidence};
-use mesh_core::run::BY_ITSELF;
+use mesh_core::run::BY_MESH;
 use mesh_proto::v1::{CheckVerdict, StepCheck};
 use serde_json::Value;
 use tokio::time::sleep;
@@ -39,7 +39,7 @@ pub async fn run(node: Arc<Node>) {
             if kind == Kind::Switchover && !node.replica.with_fleet(drill::has_room) {
                 continue;
             }
-            let begun = begin(&node, &service, kind, None, until, BY_ITSELF.to_owned()).await;
+            let begun = begin(&node, &service, kind, None, until, BY_MESH.to_owned()).await;
             ended.push((service, begun));
         }
         for (service, drill, due) in node.replica.with_fleet(|fleet| drill::due(fleet, now)) {
@@ -93,7 +93,7 @@ async fn carry_out(node: &Node, id: &ServiceId, drill: &Drill, due: Due, reason:
 }
 
 async fn end(node: &Node, service: &ServiceId, result: Outcome, reason: String) -> Result<(), Status> {
-    let command = Command::EndDrill { service: service.clone(), result, reason, by: BY_ITSELF.to_owned() };
+    let command = Command::EndDrill { service: service.clone(), result, reason, by: BY_MESH.to_owned() };
     refusal::commit(node, command).await.map(drop)
 }
 

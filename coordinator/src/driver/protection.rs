@@ -17,7 +17,7 @@ use mesh_core::loss::{self, Onset};
 use mesh_core::plan::{Plan, PlanKind, Step};
 use mesh_core::planner::{self, Evidence, PlanError};
 use mesh_core::protection::{self as standby, Again, Fitness, Looks, Protection, Seen, Watch};
-use mesh_core::run::{BY_ITSELF, RunState};
+use mesh_core::run::{BY_MESH, RunState};
 use mesh_core::time::Timestamp;
 use mesh_runtime::backoff::jittered;
 use rand::SeedableRng;
@@ -201,7 +201,7 @@ async fn commit(node: &Node, command: Command) {
 /// Starts the run that makes `region` a standby again. If it cannot start, later checks notify people that the service
 /// is not protected.
 async fn protect(node: &Node, id: &ServiceId, region: &RegionId) {
-    match plans::start_due(node, id, PlanKind::Protect, region, BY_ITSELF).await {
+    match plans::start_due(node, id, PlanKind::Protect, region, BY_MESH).await {
         Ok(()) => info!(service = %id, %region, "making the service's former region a standby again"),
         Err(status) => warn!(service = %id, %region, reason = status.message(), "no standby can be made yet"),
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use mesh_core::fleet::Command;
 use mesh_core::ids::ServiceId;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::BY_ITSELF;
+use mesh_core::run::BY_MESH;
 use mesh_core::schedule;
 use mesh_core::time::Timestamp;
 use tokio::time::sleep;
@@ -74,7 +74,7 @@ async fn names(node: &Node, now: Timestamp, rest: &mut BTreeMap<ServiceId, Times
         if rest.contains_key(&service) {
             continue;
         }
-        match plans::start_due(node, &service, PlanKind::TrafficRepair, &active, BY_ITSELF).await {
+        match plans::start_due(node, &service, PlanKind::TrafficRepair, &active, BY_MESH).await {
             Ok(()) => info!(%service, "changing the TTLs of the service's names"),
             Err(status) => {
                 warn!(%service, reason = status.message(), "the TTLs of the service's names cannot be changed yet");

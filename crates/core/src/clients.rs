@@ -154,7 +154,7 @@ pub struct Forecast {
 }
 
 impl Reach {
-    fn of(measured: Option<u64>, more: Duration) -> Self {
+    fn from_measured(measured: Option<u64>, more: Duration) -> Self {
         measured.map_or(Self::Never, |seconds| Self::Within(Duration::from_secs(seconds).saturating_add(more)))
     }
 
@@ -198,11 +198,15 @@ pub fn forecast(manifest: &Manifest) -> Vec<Forecast> {
     let drops = drops_packets(manifest);
     let of = |client: &'static Client| {
         let (planned, lost) = match client.measured {
-            Measured::Web { planned, silent } => (Reach::of(planned, more), Reach::of(silent, Duration::ZERO)),
-            Measured::Database { dropped, silent, .. } if drops => {
-                (Reach::of(dropped, Duration::ZERO), Reach::of(silent, Duration::ZERO))
+            Measured::Web { planned, silent } => {
+                (Reach::from_measured(planned, more), Reach::from_measured(silent, Duration::ZERO))
             }
-            Measured::Database { refused, silent, .. } => (Reach::of(refused, more), Reach::of(silent, Duration::ZERO)),
+            Measured::Database { dropped, silent, .. } if drops => {
+                (Reach::from_measured(dropped, Duration::ZERO), Reach::from_measured(silent, Duration::ZERO))
+            }
+            Measured::Database { refused, silent, .. } => {
+                (Reach::from_measured(refused, more), Reach::from_measured(silent, Duration::ZERO))
+            }
         };
         Forecast { client: client.name, planned, lost, setting: client.setting }
     };
@@ -242,7 +246,7 @@ pub fn stay_connected(manifest: &Manifest, region: &RegionId) -> Vec<String> {
     let own: BTreeSet<(bool, &str)> =
         own.filter_map(|host| Some((elb::metrics_of(host)?.is_network, elb::name_of(host)?))).collect();
     let is_drained = manifest.steps.iter().any(CustomStep::drains);
-    let told = own.into_iter().filter(|(is_network, _)| !(*is_network && is_drained)).map(|(is_network, name)| match is_network {
+    let warnings = own.into_iter().filter(|(is_network, _)| !(*is_network && is_drained)).map(|(is_network, name)| match is_network {
         false => format!(
             "clients that stay connected to load balancer {name} use {region} for up to an hour after a planned move: set its \
              `client_keep_alive.seconds` (3600 unless it was changed) to 60 an hour before"
@@ -254,7 +258,7 @@ pub fn stay_connected(manifest: &Manifest, region: &RegionId) -> Vec<String> {
              (300 unless it was changed)"
         ),
     });
-    told.collect()
+    warnings.collect()
 }
 
 /// `45 s`, `15 min 38 s`.

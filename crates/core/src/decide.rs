@@ -64,7 +64,7 @@ pub fn judge_to(
         let text = format!("no service {id}: see `meshctl status`");
         return judged(Vec::new(), Conclusion::Nothing { text }, None);
     };
-    let case = Case::of(fleet, service, to, verdicts, evidence);
+    let case = Case::new(fleet, service, to, verdicts, evidence);
     let rules = case.rules();
     let conclusion = case.conclude(&rules);
     judged(rules, conclusion, case.next_look())
@@ -83,7 +83,7 @@ struct Case<'a> {
 }
 
 impl<'a> Case<'a> {
-    fn of(
+    fn new(
         fleet: &'a Fleet,
         service: &'a Service,
         to: Option<&RegionId>,
@@ -152,8 +152,8 @@ impl<'a> Case<'a> {
         if let Some(run) = self.fleet.moving(service) {
             return Conclusion::Nothing { text: format!("run {} of {id} is already in progress", run.id) };
         }
-        let told = service.episodes.get(&Kind::ShouldMove).filter(|episode| episode.lasts(now));
-        if let Some(episode) = told {
+        let notified = service.episodes.get(&Kind::ShouldMove).filter(|episode| episode.lasts(now));
+        if let Some(episode) = notified {
             let ago = wording::words(now.since(episode.at));
             let text = format!("people were notified {ago} ago: {}. {}", episode.text, episode.telling());
             return Conclusion::Nothing { text };

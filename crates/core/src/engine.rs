@@ -340,7 +340,7 @@ fn due_step(
     let may_act = |agent: &AgentId| !action.lets_write() || service.may_lease(agent);
     let is_deserted = |since: Timestamp| {
         is_moot_without_agents(run, step, direction)
-            && !closes_by_itself(service, run)
+            && !closes_automatically(service, run)
             && view.now.since(since.max(view.led_since)) >= view.agent_silence
     };
     // The step's timeout excludes the wait for calls of an older generation to expire, and the time of a freeze.
@@ -414,7 +414,7 @@ fn waited_out(service: &Service, action: &Action, region: &RegionId, generation:
 }
 
 /// Whether the old region's write authority is ending and its fences need no agent, so that waiting proves it closed.
-fn closes_by_itself(service: &Service, run: &Run) -> bool {
+fn closes_automatically(service: &Service, run: &Run) -> bool {
     let authority = service.authority.get(&run.plan.from);
     let ending = authority.is_some_and(|old| matches!(old.state, AuthorityState::Ending { .. }));
     ending && service.manifest.fence.closes_without_agents()

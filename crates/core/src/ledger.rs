@@ -116,7 +116,7 @@ impl Ledger {
         // An agent knows a generation that this mesh never gave out.
         let granted = granted.filter(|_| self.newer(id, service, agents).is_none());
         let (Some(authority), Some(list)) = (granted, listed) else { return Some(News { floor, lease: None }) };
-        of(&mut self.answered, id).insert(region.clone(), now);
+        service_entry(&mut self.answered, id).insert(region.clone(), now);
         let members = elsewhere(list, region, agents);
         let lease = Lease {
             generation: authority.generation,
@@ -134,17 +134,17 @@ impl Ledger {
         service: &Service,
         agents: &BTreeMap<AgentId, AgentRecord>,
     ) -> Option<(Generation, AgentId)> {
-        let newest = self.newest.get(id).filter(|(told, _)| *told > service.generation)?;
+        let newest = self.newest.get(id).filter(|(reported, _)| *reported > service.generation)?;
         if agents.contains_key(&newest.1) {
             return Some(newest.clone());
         }
-        self.newest_of(id, agents).filter(|(told, _)| *told > service.generation)
+        self.newest_of(id, agents).filter(|(reported, _)| *reported > service.generation)
     }
 
     fn newest_of(&self, id: &ServiceId, agents: &BTreeMap<AgentId, AgentRecord>) -> Option<(Generation, AgentId)> {
         let acks = self.acks.get(id)?.iter().filter(|(agent, _)| agents.contains_key(*agent));
-        let told = acks.map(|(agent, acked)| (acked.ack.newest(), agent.clone()));
-        told.filter(|(told, _)| *told <= GENERATION_MAX).max()
+        let reported = acks.map(|(agent, acked)| (acked.ack.newest(), agent.clone()));
+        reported.filter(|(reported, _)| *reported <= GENERATION_MAX).max()
     }
 
     /// The newest generation of the service that one of these agents knows.
@@ -179,7 +179,7 @@ impl Ledger {
 
     /// An agent's report, as it arrives.
     pub fn acknowledged(&mut self, service: &ServiceId, agent: &AgentId, ack: Ack, now: Mono) {
-        let acks = of(&mut self.acks, service);
+        let acks = service_entry(&mut self.acks, service);
         let writes_older = |ack: &Ack| ack.writes.is_some_and(|writes| writes < ack.floor);
         let known = acks.get(agent).filter(|known| known.ack.floor == ack.floor);
         let since = known.filter(|known| !writes_older(&known.ack)).map_or(now, |known| known.since);
@@ -187,9 +187,9 @@ impl Ledger {
         // run in full again after a restart.
         let free_at = now.saturating_add(stretched(ack.promise_left)).saturating_sub(shrunk(ack.free_for));
         let free_at = known.map_or(free_at, |known| known.free_at.min(free_at));
-        let told = ack.newest();
-        if told <= GENERATION_MAX && self.newest.get(service).is_none_or(|(newest, _)| told > *newest) {
-            self.newest.insert(service.clone(), (told, agent.clone()));
+        let reported = ack.newest();
+        if reported <= GENERATION_MAX && self.newest.get(service).is_none_or(|(newest, _)| reported > *newest) {
+            self.newest.insert(service.clone(), (reported, agent.clone()));
         }
         let ack = Ack { promise_left: Duration::ZERO, free_for: Duration::ZERO, ..ack };
         acks.insert(agent.clone(), Acked { ack, free_at, since });
@@ -214,7 +214,7 @@ impl Ledger {
     }
 }
 
-fn of<'a, K, V>(map: &'a mut BTreeMap<ServiceId, BTreeMap<K, V>>, id: &ServiceId) -> &'a mut BTreeMap<K, V> {
+fn service_entry<'a, K, V>(map: &'a mut BTreeMap<ServiceId, BTreeMap<K, V>>, id: &ServiceId) -> &'a mut BTreeMap<K, V> {
     if !map.contains_key(id) {
         map.insert(id.clone(), BTreeMap::new());
     }

@@ -9,7 +9,7 @@ use crate::fleet::{Command, Fleet, Service};
 use crate::ids::Hash32;
 use crate::plan::Plan;
 use crate::planner::plan_shift;
-use crate::run::{BY_ITSELF, Cause};
+use crate::run::{BY_MESH, Cause};
 use crate::verdict::Sees;
 
 pub mod gate;
@@ -38,7 +38,7 @@ fn next(
         return None;
     }
     let order = |order: Order, text: String| {
-        Some(Command::Rollout { service: id.clone(), order, by: BY_ITSELF.to_owned(), text })
+        Some(Command::Rollout { service: id.clone(), order, by: BY_MESH.to_owned(), text })
     };
     // A new leader has to hear its agents first: the one that it hears before the others may be the one that is wrong.
     if rollout.phase != Phase::RollingBack && evidence.now.since(evidence.led_since) < SETTLE {
@@ -82,7 +82,7 @@ fn shift(
     Some(Command::StartRun {
         plan_hash: hash(&plan),
         plan: Box::new(plan),
-        by: BY_ITSELF.to_owned(),
+        by: BY_MESH.to_owned(),
         cause: Cause::Asked,
         loss: None,
         safety: Vec::new(),

@@ -19,7 +19,7 @@ pub const INTENTS_MAX: usize = 64;
 /// Most lines a run's timeline keeps.
 pub const TIMELINE_MAX: usize = 1024;
 /// The requester of an automatic run, as recorded in the audit and in the run.
-pub const BY_ITSELF: &str = "mesh";
+pub const BY_MESH: &str = "mesh";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {

@@ -95,9 +95,9 @@ fn regions_on(service: &Service, verdicts: &BTreeMap<RegionId, RegionVerdict>, a
 fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Predicate) -> (RuleState, String) {
     let subject = rule.counted().unwrap_or_default();
     let table = rule.resource().unwrap_or_default();
-    let told = evidence.of_service(&service.manifest.service);
-    let told = || told.iter().filter(|sight| sight.signal.region == *to && sight.signal.subject == subject);
-    let counts = told().filter_map(|sight| {
+    let sights = evidence.of_service(&service.manifest.service);
+    let sights = || sights.iter().filter(|sight| sight.signal.region == *to && sight.signal.subject == subject);
+    let counts = sights().filter_map(|sight| {
         if let Reading::Items { from, there, here } = &sight.signal.reading
             && *from == service.active
         {
@@ -115,7 +115,7 @@ fn items_equal(service: &Service, to: &RegionId, evidence: &Evidence, rule: &Pre
             format!("{there} items in {}, {here} in {to}, counted {age} ago by {observer}", service.active),
         );
     }
-    let why = told().find_map(|sight| {
+    let why = sights().find_map(|sight| {
         if let Reading::Unknown { reason } = &sight.signal.reading {
             Some(format!("{}: {reason}", sight.signal.observer))
         } else {

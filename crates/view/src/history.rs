@@ -26,7 +26,7 @@ pub struct RunLine {
 
 impl RunLine {
     pub fn of(run: v1::RunSummary) -> Result<Self, Unreadable> {
-        let kind = PlanKind::try_from(run.kind()).map_err(Unreadable::of)?;
+        let kind = PlanKind::try_from(run.kind()).map_err(Unreadable::new)?;
         let state: RunState = present(run.state, "state")?;
         Ok(Self {
             kind: run.procedure.map_or_else(|| kind.to_string(), |name| format!("{kind} {name}")),

@@ -22,7 +22,7 @@ use std::fmt::Display;
 pub struct Unreadable(String);
 
 impl Unreadable {
-    pub fn of(error: impl Display) -> Self {
+    pub fn new(error: impl Display) -> Self {
         Self(error.to_string())
     }
 }
@@ -33,8 +33,8 @@ where
     C: TryFrom<W>,
     C::Error: Display,
 {
-    let message = message.ok_or_else(|| Unreadable::of(format!("{what} is missing")))?;
-    C::try_from(message).map_err(Unreadable::of)
+    let message = message.ok_or_else(|| Unreadable::new(format!("{what} is missing")))?;
+    C::try_from(message).map_err(Unreadable::new)
 }
 
 /// Converts and checks each message of a list.
@@ -43,7 +43,7 @@ where
     C: TryFrom<W>,
     C::Error: Display,
 {
-    messages.into_iter().map(|message| C::try_from(message).map_err(Unreadable::of)).collect()
+    messages.into_iter().map(|message| C::try_from(message).map_err(Unreadable::new)).collect()
 }
 
 fn hex(bytes: &[u8]) -> String {

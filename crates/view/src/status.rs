@@ -48,8 +48,8 @@ pub struct View {
 }
 
 fn aws_event(named: v1::NamedAwsEvent) -> Result<(String, AwsEvent), Unreadable> {
-    let event = named.event.ok_or_else(|| Unreadable::of("an AWS event is missing"))?;
-    Ok((named.name, AwsEvent::try_from(event).map_err(Unreadable::of)?))
+    let event = named.event.ok_or_else(|| Unreadable::new("an AWS event is missing"))?;
+    Ok((named.name, AwsEvent::try_from(event).map_err(Unreadable::new)?))
 }
 
 impl View {
@@ -69,25 +69,25 @@ impl View {
     pub fn of(status: v1::GetStatusResponse) -> Result<Self, Unreadable> {
         let (mut judgements, mut runs, mut looked) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let service = |named: v1::ServiceStatus| {
-            let entity = named.entity.ok_or_else(|| Unreadable::of("a service is missing"))?;
-            let name = ServiceId::new(named.service).map_err(Unreadable::of)?;
+            let entity = named.entity.ok_or_else(|| Unreadable::new("a service is missing"))?;
+            let name = ServiceId::new(named.service).map_err(Unreadable::new)?;
             if let Some(judgement) = named.judgement {
-                let judgement = JudgementRecord::try_from(judgement).map_err(Unreadable::of)?;
+                let judgement = JudgementRecord::try_from(judgement).map_err(Unreadable::new)?;
                 judgements.insert(name.clone(), judgement);
             }
             if let Some(protection) = named.protection {
-                let protection = Protection::try_from(protection).map_err(Unreadable::of)?;
+                let protection = Protection::try_from(protection).map_err(Unreadable::new)?;
                 looked.insert(name.clone(), Looked { protection, at: Timestamp::from_millis(named.protection_at) });
             }
             if let Some(state) = named.run_state {
-                let state = RunState::try_from(state).map_err(Unreadable::of)?;
+                let state = RunState::try_from(state).map_err(Unreadable::new)?;
                 runs.insert(name.clone(), (state, all(named.waits)?));
             }
-            Ok((name, Service::try_from(entity).map_err(Unreadable::of)?))
+            Ok((name, Service::try_from(entity).map_err(Unreadable::new)?))
         };
-        let freeze = status.freeze.map(Freeze::try_from).transpose().map_err(Unreadable::of)?;
+        let freeze = status.freeze.map(Freeze::try_from).transpose().map_err(Unreadable::new)?;
         let services = status.services.into_iter().map(service).collect::<Result<_, Unreadable>>()?;
-        let signals = status.signals.into_iter().map(|signal| Signal::try_from(signal).map_err(Unreadable::of));
+        let signals = status.signals.into_iter().map(|signal| Signal::try_from(signal).map_err(Unreadable::new));
         Ok(Self {
             mesh: status.mesh,
             now: Timestamp::from_millis(status.now),

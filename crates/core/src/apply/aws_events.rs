@@ -79,7 +79,9 @@ impl Fleet {
         let mut leaving = self.events.expired(self.now);
         if leaving.is_empty() && self.events.len() >= EVENTS_MAX {
             leaving.push(self.events.first_to_leave(self.now).cloned().ok_or_else(|| {
-                precondition(format!("{EVENTS_MAX} other AWS events still wait for their notices: this one has to wait"))
+                precondition(format!(
+                    "{EVENTS_MAX} other AWS events still wait for their notices: this one has to wait"
+                ))
             })?);
         }
         for id in &leaving {

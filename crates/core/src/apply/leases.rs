@@ -75,7 +75,7 @@ impl Fleet {
             match service.authority.insert(plan.from.clone(), regained) {
                 // Its agents may have kept writing, using ask lists that the grant to the other region dropped.
                 Some(old) if old.state.is_unproven() => service.asks_are_unknown(),
-                Some(_) | None => service.leases_begin_anew(),
+                Some(_) | None => service.reset_leases(),
             }
         }
         let objective = service.manifest.objectives.rpo;
@@ -173,7 +173,7 @@ impl Fleet {
 impl Service {
     /// Called once all older regions are closed: from now on, the writer uses the newest ask list and the current
     /// terms.
-    pub(super) fn leases_begin_anew(&mut self) {
+    pub(super) fn reset_leases(&mut self) {
         let older = self.asks.len().saturating_sub(1);
         self.asks.drain(..older);
         self.merged_asks = None;

@@ -99,10 +99,7 @@ impl Fleet {
         if kinds.is_empty() {
             return Err(precondition(format!("there are no reminders about {id}")));
         }
-        Ok(changed(
-            id,
-            format!("{} acknowledged the notices about {id}: {}", person(by), kinds.join(", ")),
-        ))
+        Ok(changed(id, format!("{} acknowledged the notices about {id}: {}", person(by), kinds.join(", "))))
     }
 
     /// Announces the start of a run that moves the service. SNS topics are notified only of automatic runs: a person

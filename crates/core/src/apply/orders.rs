@@ -13,7 +13,7 @@ use crate::plan::{Action, PlanKind, Step, System};
 use crate::progress::consent::{Approved, approved};
 use crate::progress::{can_be_skipped, essential_left, one_way_step_taken, predecessors_settled, stalled};
 use crate::run::{
-    Approval, BY_ITSELF, Direction, Intent, Need, Outcome as StepOutcome, OutcomeResult, Pause, Run, RunState, Unwind,
+    Approval, BY_MESH, Direction, Intent, Need, Outcome as StepOutcome, OutcomeResult, Pause, Run, RunState, Unwind,
     Work, WorkState,
 };
 use crate::time::Timestamp;
@@ -52,7 +52,7 @@ impl Fleet {
         let taken_over = self.taken_over(id);
         let is_ahead = |(service, run)| first_change::is_ahead(service, run) && run.id == *id;
         let gives_back = |run: &Run| crate::engine::gives_back::may(run);
-        if by == BY_ITSELF && !self.live_runs().any(is_ahead) && !self.runs.get(id).is_some_and(gives_back) {
+        if by == BY_MESH && !self.live_runs().any(is_ahead) && !self.runs.get(id).is_some_and(gives_back) {
             return Err(precondition(format!("run {id} has begun to change something")));
         }
         let run = self.live_run(id)?;
@@ -78,7 +78,7 @@ impl Fleet {
             service.generation = service.generation.next();
         }
         let generation = service.generation;
-        if by == BY_ITSELF && kind == PlanKind::Failover {
+        if by == BY_MESH && kind == PlanKind::Failover {
             // It changed nothing, so no cool-down begins.
             service.automatic_at = None;
         }
@@ -209,7 +209,7 @@ impl Fleet {
             let work = if unwinding { step.undo.as_mut() } else { Some(&mut step.forward) };
             let Some(work) = work else { continue };
             if matches!(work.state, WorkState::Failed { .. }) {
-                if by != BY_ITSELF && programs.contains(id) && !hides_a_doubt(work) {
+                if by != BY_MESH && programs.contains(id) && !hides_a_doubt(work) {
                     work.retried_at = Some(now);
                 }
                 work.state = WorkState::Waiting;

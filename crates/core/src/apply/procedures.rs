@@ -146,7 +146,11 @@ pub(super) fn check_asked(run: &Run, id: &StepId, owner: &str) -> Result<(), Ref
         )));
     };
     if !question.by.is_empty() && !question.by.contains(owner) {
-        return Err(precondition(format!("{id} of {} needs an answer from {}, not from {owner}", run.id, question.whom())));
+        return Err(precondition(format!(
+            "{id} of {} needs an answer from {}, not from {owner}",
+            run.id,
+            question.whom()
+        )));
     }
     Ok(())
 }

@@ -35,8 +35,8 @@ impl Fleet {
         let Some(service) = self.services.get(&run.plan.service) else { return Vec::new() };
         let Some(id) = closing_id(failover) else { return Vec::new() };
         let (plan, hash) = (closing_plan(&run.plan), run.plan_hash);
-        let closes_by_itself = service.manifest.fence.is_leased() && service.manifest.fence.dead_man().is_some();
-        if plan.steps.is_empty() && !closes_by_itself {
+        let closes_automatically = service.manifest.fence.is_leased() && service.manifest.fence.dead_man().is_some();
+        if plan.steps.is_empty() && !closes_automatically {
             return Vec::new();
         }
         self.begin_closing(&id, &plan, hash)

@@ -132,7 +132,8 @@ impl Service {
         let rollout = self.going()?;
         let soaks = matches!(rollout.phase, Phase::Soaking | Phase::Failing | Phase::Unknown);
         let name = rollout.name.clone();
-        let refused = || conflict(format!("rollout {name} is {}: {} is not possible now", rollout.phase.name(), order.name()));
+        let refused =
+            || conflict(format!("rollout {name} is {}: {} is not possible now", rollout.phase.name(), order.name()));
         match order {
             Order::RollBack if rollout.phase != Phase::RollingBack => {
                 rollout.go_back(text.to_owned(), idle && shares == rollout.before, now);

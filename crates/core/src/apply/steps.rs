@@ -313,7 +313,7 @@ impl Fleet {
             authority.state = closed;
         }
         service.authority.insert(to.clone(), Authority { generation, state: AuthorityState::Granted });
-        service.leases_begin_anew();
+        service.reset_leases();
         let unproven = service.authority.get(&from).is_some_and(|old| old.state.is_unproven());
         let run = self.live_run(id)?;
         let work = work_mut(run, step_id, Direction::Forward)?;

@@ -83,7 +83,10 @@ impl Fleet {
             return Err(precondition(why));
         }
         if !may_change_target(run) {
-            return Err(precondition(format!("run {id} is not moving forward, or {} is already taking over", run.plan.to)));
+            return Err(precondition(format!(
+                "run {id} is not moving forward, or {} is already taking over",
+                run.plan.to
+            )));
         }
         let is_of_run = |plan: &Plan| (plan.service.clone(), plan.kind, plan.from.clone(), plan.generation);
         let is_new = plan.to != run.plan.to && plan.to != plan.from && !run.former_targets.contains_key(&plan.to);

@@ -54,7 +54,12 @@ pub(super) fn check_safety(manifest: &Manifest, found: &mut Problems) {
         let path = format!("safety[{i}]");
         let name = &rule.name;
         let short = name.len() <= 32 && crate::ids::StepId::new(name.as_str()).is_ok();
-        found.unless(short, &format!("{path}.name"), format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-'");
+        found.unless(
+            short,
+            &format!("{path}.name"),
+            format!("{name:?} is not a valid name"),
+            "1 to 32 of a-z, 0-9, '-'",
+        );
         found.unless(
             names.insert(name),
             &format!("{path}.name"),

@@ -59,7 +59,12 @@ fn check_procedures(manifest: &Manifest, found: &mut Problems) {
     for procedure in &manifest.procedures {
         let at = format!("procedures.{}", procedure.name);
         let short = procedure.name.len() <= 32 && StepId::new(procedure.name.as_str()).is_ok();
-        found.unless(short, &at, format!("{:?} is not a valid name", procedure.name), "1 to 32 of a-z, 0-9, '-', '.', '_'");
+        found.unless(
+            short,
+            &at,
+            format!("{:?} is not a valid name", procedure.name),
+            "1 to 32 of a-z, 0-9, '-', '.', '_'",
+        );
         let is_free = procedure.name != plan::MIGRATION;
         found.unless(is_free, &at, "this name belongs to `migration`", "choose another one, like move");
         let steps = procedure.steps.len();

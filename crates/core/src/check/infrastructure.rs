@@ -53,7 +53,12 @@ fn check_environment(manifest: &Manifest, environment: &Environment, found: &mut
         let like = format!("like arn:aws:iam::{account}:role/deploy");
         found.unless(is_of_it, &format!("{at}.role"), format!("{role:?} is not a role of the account"), like);
     }
-    found.unless(!mfa || role.is_some(), &format!("{at}.mfa"), "an MFA code can only be used with a role", "name the `role`");
+    found.unless(
+        !mfa || role.is_some(),
+        &format!("{at}.mfa"),
+        "an MFA code can only be used with a role",
+        "name the `role`",
+    );
     let known = procedure.as_ref().map(|name| (name, manifest.procedures.iter().find(|one| one.name == *name)));
     match known {
         Some((_, Some(deploys))) => {

@@ -17,7 +17,7 @@ use crate::plan::{Plan, PlanKind, PredictedLoss};
 use crate::progress::consent::consents_missing;
 use crate::progress::fence::{fence_seen, unanswered_fence, was_given_up};
 use crate::progress::standby::{has_next_standby, targets};
-use crate::run::{BY_ITSELF, Cause, Need, Run, RunState};
+use crate::run::{BY_MESH, Cause, Need, Run, RunState};
 use crate::time::Timestamp;
 use crate::verdict::Verdict;
 use crate::{planner, safety};
@@ -183,7 +183,7 @@ fn start(
     Some(Command::StartRun {
         plan_hash: hash(&plan),
         plan: Box::new(plan),
-        by: BY_ITSELF.to_owned(),
+        by: BY_MESH.to_owned(),
         cause: Cause::Automatic { judgement: Box::new(JudgementRecord::from(judgement)) },
         loss: None,
         safety: safety::evaluate(fleet, service, to, onset, &judgement.regions, evidence),

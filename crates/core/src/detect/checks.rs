@@ -10,7 +10,7 @@ const MISSED_MAX: u32 = 3;
 /// time.
 const FRESH_MIN: Duration = Duration::from_secs(3);
 /// How often an agent reports its observations.
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+const REPORTED_EVERY: Duration = Duration::from_secs(1);
 
 /// How long an answer counts. Older answers are ignored.
 pub fn fresh_for(check: &Check) -> Duration {
@@ -19,5 +19,5 @@ pub fn fresh_for(check: &Check) -> Duration {
 
 /// The time within which the next answer of a live observer arrives, including the jitter of its schedule.
 pub fn next_within(check: &Check) -> Duration {
-    check.interval.saturating_add(check.interval / 2).saturating_add(check.timeout).saturating_add(TOLD_EVERY)
+    check.interval.saturating_add(check.interval / 2).saturating_add(check.timeout).saturating_add(REPORTED_EVERY)
 }

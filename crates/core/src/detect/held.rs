@@ -32,15 +32,15 @@ pub struct Age {
 
 #[derive(Clone, Debug)]
 pub struct Held {
-    newest: Told,
+    newest: Report,
     /// When the check was last seen not failing. No series of failures began before that.
     unbroken: Option<Moment>,
     /// Lags, in the order of their measurement; without the newest.
-    lags: VecDeque<Told>,
+    lags: VecDeque<Report>,
 }
 
 #[derive(Clone, Debug)]
-struct Told {
+struct Report {
     signal: Arc<Signal>,
     observed: Moment,
     heard: Mono,
@@ -57,7 +57,7 @@ impl Held {
     pub fn new(signal: Arc<Signal>, age: Age, now: Mono) -> Self {
         let unbroken = is_unbroken(&signal, age).then(|| Moment::before(now, age.seen));
         let failing_since = failing_since(&signal, age, None, now);
-        Self { newest: told(signal, age, now, failing_since), unbroken, lags: VecDeque::new() }
+        Self { newest: report(signal, age, now, failing_since), unbroken, lags: VecDeque::new() }
     }
 
     pub fn signal(&self) -> &Signal {
@@ -77,7 +77,7 @@ impl Held {
     /// pass.
     pub fn renew(&mut self, signal: Arc<Signal>, age: Age, now: Mono) -> bool {
         if is_lag(&signal) && is_lag(self.signal()) {
-            self.measure(told(signal, age, now, None));
+            self.measure(report(signal, age, now, None));
             return true;
         }
         let passes = |signal: &Signal| matches!(signal.reading, Reading::Passing { .. });
@@ -94,12 +94,12 @@ impl Held {
         let before = self.newest.failing_since.filter(|_| same_row);
         let since =
             failing_since(&signal, age, before, now).map(|since| self.unbroken.map_or(since, |it| since.max(it)));
-        self.newest = told(signal, age, now, since);
+        self.newest = report(signal, age, now, since);
         !again
     }
 
     /// Stores a lag measurement. Measurements may arrive late, and more than once.
-    fn measure(&mut self, lag: Told) {
+    fn measure(&mut self, lag: Report) {
         if lag.signal.at == self.newest.signal.at {
             self.newest.heard = lag.heard;
             return;
@@ -118,12 +118,12 @@ impl Held {
     pub fn sights(&self, at: Timestamp, now: Mono) -> impl Iterator<Item = Sight> {
         let present = Moment::before(now, Duration::ZERO);
         let dated = move |moment: Moment| at.minus(present.since(moment));
-        self.lags.iter().chain([&self.newest]).map(move |told| Sight {
-            signal: Arc::clone(&told.signal),
-            observed_at: dated(told.observed),
-            failing_since: told.failing_since.map(dated),
-            heard_at: at.minus(now.saturating_sub(told.heard)),
-            alternations: told.alternations,
+        self.lags.iter().chain([&self.newest]).map(move |report| Sight {
+            signal: Arc::clone(&report.signal),
+            observed_at: dated(report.observed),
+            failing_since: report.failing_since.map(dated),
+            heard_at: at.minus(now.saturating_sub(report.heard)),
+            alternations: report.alternations,
         })
     }
 }
@@ -138,8 +138,8 @@ impl Moment {
     }
 }
 
-fn told(signal: Arc<Signal>, age: Age, heard: Mono, failing_since: Option<Moment>) -> Told {
-    Told { signal, observed: Moment::before(heard, age.seen), heard, failing_since, alternations: age.alternations }
+fn report(signal: Arc<Signal>, age: Age, heard: Mono, failing_since: Option<Moment>) -> Report {
+    Report { signal, observed: Moment::before(heard, age.seen), heard, failing_since, alternations: age.alternations }
 }
 
 fn is_lag(signal: &Signal) -> bool {

@@ -9,7 +9,7 @@ use super::{Pattern, REGIONS_NEEDED, Verdict};
 use crate::ids::RegionId;
 use crate::manifest::Vantage;
 
-pub fn of(tally: &Tally<'_, '_>, verdict: Verdict, pattern: Pattern) -> Vec<String> {
+pub fn describe(tally: &Tally<'_, '_>, verdict: Verdict, pattern: Pattern) -> Vec<String> {
     match verdict {
         Verdict::Healthy | Verdict::Down => Vec::new(),
         Verdict::Unknown => vec![view_from_outside(tally)],

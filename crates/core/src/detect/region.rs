@@ -79,10 +79,10 @@ fn votes<'a>(service: &'a Service, about: &RegionId, evidence: &'a Evidence) -> 
     for of_check in sights.get(start..end).unwrap_or_default().chunk_by(|a, b| a.signal.subject == b.signal.subject) {
         let Some(subject) = of_check.first().map(|sight| sight.signal.subject.as_str()) else { continue };
         let Some(check) = service.manifest.checks.iter().find(|check| check.name == subject) else { continue };
-        let mut observers = Roll::of(&evidence.observers);
+        let mut observers = Roll::new(&evidence.observers);
         let of = |sight: &'a Sight| {
             let observer = observers.find(&sight.signal.observer);
-            Vote::of(sight, observer, check, about, service, evidence)
+            Vote::from_sight(sight, observer, check, about, service, evidence)
         };
         votes.insert(subject, newest(of_check).filter_map(of).collect());
     }
@@ -121,10 +121,10 @@ fn combine(probes: &[Finding<'_>], requests: &[Finding<'_>], about: &RegionId) -
         first(decisive, verdict).filter(|_| one_is_enough || all)
     };
     if let Some(down) = enough(Verdict::Down) {
-        return of(down, Verdict::Down, down.pattern);
+        return region_verdict(down, Verdict::Down, down.pattern);
     }
     if let Some(suspect) = first(&critical, Verdict::Suspect) {
-        return of(suspect, Verdict::Suspect, suspect.pattern);
+        return region_verdict(suspect, Verdict::Suspect, suspect.pattern);
     }
     if let Some(failing) = requests.iter().find(|finding| finding.ails()) {
         return requests_fail(failing, about);
@@ -134,10 +134,10 @@ fn combine(probes: &[Finding<'_>], requests: &[Finding<'_>], about: &RegionId) -
         return partly_fails(failing, alone, about);
     }
     if let Some(unknown) = enough(Verdict::Unknown) {
-        return of(unknown, Verdict::Unknown, Pattern::Blind);
+        return region_verdict(unknown, Verdict::Unknown, Pattern::Blind);
     }
     let well = first(decisive, Verdict::Healthy).or_else(|| first(&requests, Verdict::Healthy));
-    well.map_or_else(|| unasked(about), |well| of(well, Verdict::Healthy, Pattern::Well))
+    well.map_or_else(|| unasked(about), |well| region_verdict(well, Verdict::Healthy, Pattern::Well))
 }
 
 fn first<'f, 'a>(findings: &[&'f Finding<'a>], verdict: Verdict) -> Option<&'f Finding<'a>> {
@@ -146,20 +146,22 @@ fn first<'f, 'a>(findings: &[&'f Finding<'a>], verdict: Verdict) -> Option<&'f F
 
 fn requests_fail(failing: &Finding<'_>, about: &RegionId) -> RegionVerdict {
     let check = &failing.check.name;
-    let missing = format!("a probe of {about} that also fails for the whole period: {check} alone is one source for all observers");
-    RegionVerdict { missing: vec![missing], ..of(failing, Verdict::Suspect, Pattern::Grey) }
+    let missing = format!(
+        "a probe of {about} that also fails for the whole period: {check} alone is one source for all observers"
+    );
+    RegionVerdict { missing: vec![missing], ..region_verdict(failing, Verdict::Suspect, Pattern::Grey) }
 }
 
 /// The verdict when a non-critical check fails. `alone`: no other check passes.
 fn partly_fails(failing: &Finding<'_>, alone: bool, about: &RegionId) -> RegionVerdict {
-    let mut verdict = of(failing, Verdict::Suspect, if alone { failing.pattern } else { Pattern::Grey });
+    let mut verdict = region_verdict(failing, Verdict::Suspect, if alone { failing.pattern } else { Pattern::Grey });
     if failing.verdict == Verdict::Down || !alone {
         verdict.missing.push(format!("a critical check of {about} to fail, or all of its checks"));
     }
     verdict
 }
 
-fn of(finding: &Finding<'_>, verdict: Verdict, pattern: Pattern) -> RegionVerdict {
+fn region_verdict(finding: &Finding<'_>, verdict: Verdict, pattern: Pattern) -> RegionVerdict {
     let (since, quorum, short, missing) = (finding.since, finding.quorum, finding.short, finding.missing.clone());
     RegionVerdict { verdict, pattern, since, quorum, short, views: Vec::new(), missing }
 }

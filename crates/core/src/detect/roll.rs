@@ -15,7 +15,7 @@ pub struct Roll<'m, K, V> {
 }
 
 impl<'m, K: Ord, V> Roll<'m, K, V> {
-    pub fn of(map: &'m BTreeMap<K, V>) -> Self {
+    pub fn new(map: &'m BTreeMap<K, V>) -> Self {
         let mut rest = map.range::<K, _>(..);
         let next = rest.next();
         Self { map, rest, next }
@@ -79,12 +79,12 @@ mod tests {
     fn every_name_is_found_as_a_search_would_find_it() {
         let map = map(500);
         for step in [1, 2, 3, 7, 40, 300] {
-            let mut roll = Roll::of(&map);
+            let mut roll = Roll::new(&map);
             for key in (0..1_003).step_by(step).map(Name) {
                 assert_eq!(roll.find(&key), map.get(&key), "{key:?} in steps of {step}");
             }
         }
-        let mut roll = Roll::of(&map);
+        let mut roll = Roll::new(&map);
         for key in [9, 8, 998, 4, 1_200, 6, 6].map(Name) {
             assert_eq!(roll.find(&key), map.get(&key), "{key:?} out of order");
         }
@@ -95,7 +95,7 @@ mod tests {
         let of = |size: u32| {
             let map = map(size);
             compared(|| {
-                let mut roll = Roll::of(&map);
+                let mut roll = Roll::new(&map);
                 assert!((0..size).all(|n| roll.find(&Name(2 * n)) == Some(&n)));
             })
         };
@@ -106,7 +106,7 @@ mod tests {
     fn a_few_names_do_not_walk_through_all() {
         let map = map(10_000);
         let few = compared(|| {
-            let mut roll = Roll::of(&map);
+            let mut roll = Roll::new(&map);
             assert!([5, 4_000, 9_000].into_iter().all(|n| roll.find(&Name(2 * n)) == Some(&n)));
         });
         assert!(few < 300, "{few}");

@@ -84,7 +84,7 @@ pub fn find<'a>(
     let since = tally.since();
     let short = tally.short();
     let missing = match words {
-        Words::All => missing::of(&tally, verdict, pattern),
+        Words::All => missing::describe(&tally, verdict, pattern),
         Words::None => Vec::new(),
     };
     Finding { check, verdict, pattern, since, quorum, short, missing, votes }

@@ -41,7 +41,7 @@ pub enum Standing<'a> {
 
 impl<'a> Vote<'a> {
     /// Returns `None` if the sight is not the result of a health check.
-    pub fn of(
+    pub fn from_sight(
         sight: &'a Sight,
         observer: Option<&'a Observer>,
         check: &Check,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::View;
 use crate::fleet::{AuthorityState, Command, Service};
 use crate::plan::Action;
-use crate::run::{BY_ITSELF, Cause, Run, RunState, Work, WorkState};
+use crate::run::{BY_MESH, Cause, Run, RunState, Work, WorkState};
 use crate::verdict::Verdict;
 
 /// How long a run waits while the verdict is neither down nor healthy. A new leader hears its observers within seconds.
@@ -55,7 +55,7 @@ pub fn withdrawn(service: &Service, run: &Run, view: &View) -> Option<Command> {
     };
     Some(Command::Abort {
         run: run.id.clone(),
-        by: BY_ITSELF.to_owned(),
+        by: BY_MESH.to_owned(),
         reason: format!("{} {seen}, and nothing was changed", run.plan.from),
     })
 }

@@ -7,7 +7,7 @@ use crate::plan::{Action, PlanKind};
 use crate::planner::reopens_within;
 use crate::progress::fence::closes_old_region;
 use crate::progress::one_way_step_taken;
-use crate::run::{BY_ITSELF, Need, Run, RunState};
+use crate::run::{BY_MESH, Need, Run, RunState};
 use crate::time::Timestamp;
 
 /// Whether the mesh may abort the run automatically, so that the old region continues to serve.
@@ -39,7 +39,7 @@ pub fn due(run: &Run, now: Timestamp) -> Option<Command> {
             format!("{} has not taken over in time", run.plan.to)
         }
     };
-    Some(Command::Abort { run: run.id.clone(), by: BY_ITSELF.to_owned(), reason })
+    Some(Command::Abort { run: run.id.clone(), by: BY_MESH.to_owned(), reason })
 }
 
 fn is_notice(run: &Run, step: &StepId) -> bool {

@@ -9,7 +9,7 @@ use crate::ids::{RegionId, RunId};
 use crate::manifest::AutomaticMode;
 use crate::manifest::drills::Kind;
 use crate::plan::{Plan, PlanKind};
-use crate::run::{BY_ITSELF, Run, RunState, WorkState};
+use crate::run::{BY_MESH, Run, RunState, WorkState};
 use crate::time::Timestamp;
 use crate::wording::quoted;
 
@@ -231,7 +231,7 @@ pub(crate) fn why_not_done(run: &Run) -> (Outcome, String) {
     let id = &run.id;
     match (failed, &run.unwind) {
         (Some(failed), _) => (Outcome::Failed, format!("run {id}, {failed}")),
-        (None, Some(unwind)) if unwind.by == BY_ITSELF => {
+        (None, Some(unwind)) if unwind.by == BY_MESH => {
             (Outcome::Failed, format!("run {id}: {}", quoted(&unwind.reason)))
         }
         (None, Some(unwind)) => (Outcome::EndedEarly, format!("run {id} was aborted: {}", quoted(&unwind.reason))),

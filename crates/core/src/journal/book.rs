@@ -32,7 +32,7 @@ pub struct Entry {
     pub provider_since: Option<Timestamp>,
     pub outcome: Option<Outcome>,
     /// The records that made this entry: at most two a call, and calls are bounded by the step's attempts.
-    told: Vec<Record>,
+    records: Vec<Record>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Entry {
             doubtful_since: None,
             provider_since: None,
             outcome: None,
-            told: Vec::new(),
+            records: Vec::new(),
         }
     }
 
@@ -72,7 +72,7 @@ impl Entry {
             | Event::Writers { .. }
             | Event::Ordered { .. } => {}
         }
-        self.told.push(record);
+        self.records.push(record);
     }
 
     fn record_call_started(&mut self, at: Timestamp, before: &str) {
@@ -236,7 +236,7 @@ impl Book {
                 event: Event::Acknowledged { intent: IntentId { service: service.clone(), seq: *seq } },
             })
         });
-        let entries = self.entries.values().flat_map(|entry| entry.told.iter().cloned());
+        let entries = self.entries.values().flat_map(|entry| entry.records.iter().cloned());
         floors.chain(promises).chain(writers).chain(orders).chain(acknowledged).chain(entries).collect()
     }
 }

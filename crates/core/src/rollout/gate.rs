@@ -65,7 +65,7 @@ fn seen(service: &Service, check: &Check, region: &RegionId, evidence: &Evidence
     let about = sights.filter(|sight| sight.signal.subject == check.name && sight.signal.region == *region);
     let votes = about.filter_map(|sight| {
         let observer = evidence.observers.get(&sight.signal.observer).filter(|observer| observer.doubt.is_none())?;
-        Vote::of(sight, Some(observer), check, region, service, evidence)
+        Vote::from_sight(sight, Some(observer), check, region, service, evidence)
     });
     let known =
         votes.filter(|vote| matches!(vote.standing, Standing::Votes | Standing::ObserveOnly | Standing::NoOpinion));

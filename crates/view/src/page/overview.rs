@@ -78,7 +78,7 @@ pub fn overview(view: &View, known: &Known, beside: &Beside) -> Markup {
 }
 
 impl Headline {
-    pub fn of(view: &View, is_confirmed: bool, marks: &Marks<'_>) -> Self {
+    pub fn new(view: &View, is_confirmed: bool, marks: &Marks<'_>) -> Self {
         let of = |wanted: Mark| marks.iter().filter(|(_, mark)| **mark == wanted).map(|(id, _)| id.as_str()).collect();
         let (bad, busy): (Vec<&str>, Vec<&str>) = (of(Mark::Bad), of(Mark::Busy));
         let (watched, unknown): (Vec<&str>, Vec<&str>) = (of(Mark::Watch), of(Mark::Unknown));
@@ -116,7 +116,7 @@ impl Headline {
 }
 
 fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>, rights: Rights) -> Markup {
-    let Headline { mark, said, notes, amiss } = Headline::of(view, is_confirmed, marks);
+    let Headline { mark, said, notes, amiss } = Headline::new(view, is_confirmed, marks);
     let is_quiet = !marks.values().any(|mark| *mark == Mark::Bad);
     html! {
         section class={ "headline " (mark.class()) } {

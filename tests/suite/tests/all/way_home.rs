@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::{BY_ITSELF, RunState};
+use mesh_core::run::{BY_MESH, RunState};
 use mesh_suite::Rig;
 use mesh_suite::policies::{limit, statements};
 use mesh_suite::rig::{LONG, describe};
@@ -230,7 +230,7 @@ async fn the_mesh_protects_the_region_that_was_left_and_a_person_names_a_third_o
     let run = first_protect(&rig, &ServiceId::new("shop").expect("a name")).await;
     let run = rig.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
-    assert_eq!((run.requested_by.as_str(), run.plan.to.as_str()), (BY_ITSELF, EAST));
+    assert_eq!((run.requested_by.as_str(), run.plan.to.as_str()), (BY_MESH, EAST));
     let writer = format!("{WEST}/{REPLICA}");
     assert_eq!(instance(&rig, EAST, PRIMARY).await["source"], writer);
     assert_eq!(instance(&rig, EU, "shop-eu").await, Value::Null, "only a person adds a region");

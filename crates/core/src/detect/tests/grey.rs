@@ -28,7 +28,8 @@ fn requests_that_fail_while_every_probe_passes_are_grey_and_not_down() {
         ("w1+ x1+", "w1? x1?", "healthy well"),
     ]);
     let verdict = scene("w1+ x1+", "w1-90 x1-90").of(EAST);
-    let wanted = "a probe of us-east-1 that also fails for the whole period: errors alone is one source for all observers";
+    let wanted =
+        "a probe of us-east-1 that also fails for the whole period: errors alone is one source for all observers";
     assert_eq!(verdict.missing, [wanted]);
 }
 

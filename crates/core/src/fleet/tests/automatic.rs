@@ -568,7 +568,7 @@ fn what_has_begun_to_change_goes_on_though_the_region_is_healthy_again() {
     let well = seeing(&stand.fleet, second, Some(Verdict::Healthy));
     assert!(!engine::next(&stand.fleet, &well).iter().any(withdraws));
     let run = RunId::new("maip-g1").expect("a run");
-    let late = Command::Abort { run, by: run::BY_ITSELF.to_owned(), reason: "healthy".to_owned() };
+    let late = Command::Abort { run, by: run::BY_MESH.to_owned(), reason: "healthy".to_owned() };
     assert!(refusal(&mut stand.fleet, second, &late).contains("has begun"), "nor is a late proposal accepted");
 }
 

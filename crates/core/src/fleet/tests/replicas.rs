@@ -156,8 +156,7 @@ fn people_are_notified_once_of_programs_whose_certificates_were_not_renewed() {
     overdue.insert("coordinator 1".to_owned(), at(26 * HOUR));
     assert_eq!(certificate_due(&fleet, authority, &overdue, at(22 * HOUR)), None, "it is the same trouble");
     let episode = &fleet.services[&service("maip")].episodes[&Kind::Certificate];
-    let named =
-        "coordinator 2, agent a1, agent a2, agent a3, agent a4, 2 more. The first certificate expires at 1970-01-02 00:";
+    let named = "coordinator 2, agent a1, agent a2, agent a3, agent a4, 2 more. The first certificate expires at 1970-01-02 00:";
     assert!(episode.text.contains(named), "{}", episode.text);
     assert!(!episode.told.is_empty());
     let renewed = certificate_due(&fleet, at(9_000 * HOUR), &BTreeMap::new(), at(22 * HOUR));
