@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::facts::partition;
 use mesh_core::ids::RegionId;
-use mesh_core::kinds::{Arn, Change, Permissions};
-use mesh_core::manifest::{Channel, Manifest, Predicate, Probe, Resource, ResourceKind, Steer};
+use mesh_core::kinds::{Arn, Change, Permissions, api_gateway, dns};
+use mesh_core::manifest::{Channel, Manifest, Predicate, Probe, Resource, ResourceKind};
 use serde_json::{Value, json};
 
 pub mod commands;
@@ -51,9 +51,10 @@ pub fn policy(manifest: &Manifest, holder: &Holder<'_>) -> Value {
     grants.checks(manifest);
     grants.counts(manifest, holder);
     if manifest.regions.contains_key(holder.region) {
-        grants.names(manifest, holder);
+        let without_account = &Holder { region: holder.region, account: "" };
+        grants.names(manifest, without_account);
         grants.topics(manifest, holder);
-        grants.stages(manifest, holder);
+        grants.allow(api_gateway::permissions(manifest, holder.region), without_account);
     }
     grants.document(holder, commands::needs(manifest, holder))
 }
@@ -108,14 +109,15 @@ impl Grants {
                 self.change("GiveTheStandbyItsParameters", &["rds:ModifyDBInstance"], [holder.arn("rds", "pg:*")]);
             }
             ResourceKind::Postgresql { .. } => {}
-            ResourceKind::Declared(declared) => {
-                let Permissions { looks, looks_elsewhere, changes } = declared.permissions(holder.region);
-                self.look(looks);
-                self.look_elsewhere(looks_elsewhere);
-                for change in changes {
-                    self.declared(change, holder);
-                }
-            }
+            ResourceKind::Declared(declared) => self.allow(declared.permissions(holder.region), holder),
+        }
+    }
+
+    fn allow(&mut self, Permissions { looks, looks_elsewhere, changes }: Permissions, holder: &Holder<'_>) {
+        self.look(looks);
+        self.look_elsewhere(looks_elsewhere);
+        for change in changes {
+            self.declared(change, holder);
         }
     }
 
@@ -157,31 +159,11 @@ impl Grants {
         for traffic in &manifest.traffic {
             // Requests that still reach the old region's load balancers.
             self.look_elsewhere(&["cloudwatch:GetMetricData", "cloudwatch:ListMetrics"]);
-            match traffic.steer {
-                Steer::Route53Records => {}
-                Steer::Route53Health => self.look_elsewhere(&[
-                    "route53:CreateHealthCheck",
-                    "route53:GetHealthCheckStatus",
-                    "route53:ListHealthChecks",
-                ]),
-                // These name servers are not AWS services, so they need no permission.
-                Steer::Rfc2136 | Steer::MeshDns => continue,
+            for permissions in dns::permissions(traffic) {
+                self.allow(permissions, holder);
+                let records = dns::changed_names(traffic).map(|name| normalized(&name));
+                self.changes.entry(dns::MOVE_RECORDS).or_default().records.extend(records);
             }
-            // doctor looks for the table of a DNS controller that would put the names back.
-            self.look(&["dynamodb:DescribeTable"]);
-            self.look_elsewhere(&[
-                "route53:GetChange",
-                "route53:GetHealthCheck",
-                "route53:GetHostedZone",
-                "route53:ListHostedZones",
-                "route53:ListResourceRecordSetProtections",
-                "route53:ListResourceRecordSets",
-            ]);
-            let partition = partition::of_region(holder.region.as_str()).id;
-            let zone = format!("arn:{partition}:route53:::hostedzone/{}", traffic.zone_id);
-            self.change("MoveRecordsAndTheirTokens", &["route53:ChangeResourceRecordSets"], [zone]);
-            let records = [normalized(&traffic.record), normalized(&format!("_mesh.{}", traffic.record))];
-            self.changes.entry("MoveRecordsAndTheirTokens").or_default().records.extend(records);
         }
     }
 
@@ -190,17 +172,6 @@ impl Grants {
             let Channel::Sns(topics) = &notice.channel else { continue };
             self.look(&["sns:GetTopicAttributes"]);
             self.change("NotifyPeople", &["sns:Publish"], topics.get(holder.region).cloned());
-        }
-    }
-
-    fn stages(&mut self, manifest: &Manifest, holder: &Holder<'_>) {
-        for (_, stages) in manifest.fence.throttled() {
-            let Some(own) = stages.get(holder.region) else { continue };
-            let partition = partition::of_region(holder.region.as_str()).id;
-            let api = format!("arn:{partition}:apigateway:{}::/apis/{}", holder.region, own.api);
-            let stage = format!("{api}/stages/{}", own.stage);
-            self.change("LookAtTheStage", &["apigateway:GET"], [api, stage.clone()]);
-            self.change("CloseAndOpenTheStage", &["apigateway:PATCH"], [stage]);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mesh_core::access::{enroll_subject, revoke_subject, skip_subject};
 use mesh_core::ids::StepId;
-use mesh_core::plan::{Action, Step};
+use mesh_core::plan::{Action, DnsStep, Step};
 use mesh_core::progress::stalled;
 use mesh_core::run::{Approval, Direction, Need, Run, RunState};
 use mesh_runtime::clock::unix_now;
@@ -211,7 +211,9 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
         return Err(Failure::refused(format!("{} is {}: it does not wait for {id}", run.id, run.state.name()))
             .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
     };
-    let afterwards = if let Action::Route53Replace { record, .. } | Action::DnsReplace { record, .. } = &step.action {
+    let afterwards = if let Action::Dns(DnsStep::Route53Replace { record, .. } | DnsStep::DnsReplace { record, .. }) =
+        &step.action
+    {
         format!("Clients of {record} stay where they are until you run: meshctl traffic repair {}", run.plan.service)
     } else {
         "Nothing else does the work of this step.".to_owned()

@@ -8,8 +8,9 @@ use std::net::{IpAddr, SocketAddrV4};
 use std::path::Path;
 
 use mesh_core::ids::RegionId;
+use mesh_core::kinds::dns::{is_private, url};
 use mesh_core::manifest::Manifest;
-use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S, is_private, url};
+use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 use serde_json::{Value, json};
 
 use super::{Context, manifest};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use mesh_core::ids::Hash32;
-use mesh_core::manifest::{RecordData, RecordSet, Routing};
+use mesh_core::manifest::RecordSet;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Program, Reversibility, Role, Step};
 use mesh_core::planner::in_words;
 use mesh_core::words;
@@ -102,23 +102,12 @@ fn rounded(took: Duration) -> Duration {
 
 /// The record sets of a name as they are and as they will be: what a person checks before traffic is shifted.
 fn before_and_after(step: &Step, paint: Paint) -> String {
-    let (
-        Action::Route53Replace { sets: after, .. }
-        | Action::DnsReplace { sets: after, .. }
-        | Action::MeshDnsAnswer { sets: after, .. },
-        Some(
-            Action::Route53Replace { sets: before, .. }
-            | Action::DnsReplace { sets: before, .. }
-            | Action::MeshDnsAnswer { sets: before, .. },
-        ),
-    ) = (&step.action, &step.undo)
-    else {
-        return String::new();
-    };
+    let (Action::Dns(step), Some(Action::Dns(undo))) = (&step.action, &step.undo) else { return String::new() };
+    let (Some(after), Some(before)) = (step.published(), undo.published()) else { return String::new() };
     let lines = |word: &str, sets: &[RecordSet]| {
         let line = |(nth, set): (usize, &RecordSet)| {
             let word = if nth == 0 { word } else { "" };
-            format!("      {}\n", paint.dim(&format!("{word:<6}  {}", record_set(set))))
+            format!("      {}\n", paint.dim(&format!("{word:<6}  {set}")))
         };
         sets.iter().enumerate().map(line).collect::<String>()
     };
@@ -149,43 +138,7 @@ pub fn action(action: &Action) -> String {
         Action::Rds(step) => step.details(text::duration),
         Action::Postgres(step) => step.details(text::duration),
         Action::Grant => "commit the write authority of the target".to_owned(),
-        Action::Route53Replace { zone_id, record, sets } => {
-            let sets: Vec<String> = sets.iter().map(record_set).collect();
-            format!("{record} in zone {zone_id} becomes {}", sets.join("; "))
-        }
-        Action::Route53Check { zone_id, record, .. } => {
-            format!(
-                "check that Route 53 answers and would accept the change of {record} in zone {zone_id}; changes nothing"
-            )
-        }
-        Action::Route53CreateToken { zone_id, record } => format!("create TXT _mesh.{record} in zone {zone_id}"),
-        Action::Route53HealthCheck { about, url, .. } => {
-            format!("create a health check that asks the agents of {about} at {url}, unless there is one")
-        }
-        Action::Route53SetUp { zone_id, record, sets, .. } => {
-            let sets: Vec<String> = sets.iter().map(record_set).collect();
-            format!("{record} in zone {zone_id} becomes {}, each with its region's health check", sets.join("; "))
-        }
-        Action::DnsCheck { zone, record, .. } => {
-            format!("check that the server of zone {zone} would accept the change of {record}; changes nothing")
-        }
-        Action::MeshDnsCheck { zone, record, .. } => {
-            format!("check that the name servers of {zone} answer {record}; changes nothing")
-        }
-        Action::DnsReplace { zone, record, sets } | Action::MeshDnsAnswer { zone, record, sets } => {
-            let sets: Vec<String> = sets.iter().map(record_set).collect();
-            format!("{record} in zone {zone} becomes {}", sets.join("; "))
-        }
-        Action::DnsCreateToken { zone, record } => format!("create TXT _mesh.{record} in zone {zone}"),
-        Action::SteerCheck { record, .. } => {
-            format!("check that this region's agents answer the health checks of {record}; changes nothing")
-        }
-        Action::SteerMove { record, .. } => {
-            format!(
-                "agents answer the health checks of {record} for this region, until its name servers answer this region; no \
-                 call to an AWS control plane"
-            )
-        }
+        Action::Dns(step) => step.details(),
         Action::ResolversAnswer { names } => {
             format!(
                 "wait until the resolvers answer {} as changed",
@@ -209,13 +162,7 @@ pub fn action(action: &Action) -> String {
         Action::OtherRun { kind, to } => format!("start a {kind} to {to}, and wait until it is done"),
         Action::HookFence { hook } => format!("run the agent's hook {hook} until its check says closed"),
         Action::HookUnfence { hook } => format!("run the agent's hook {hook} until its check says open"),
-        Action::ApiGatewayClose { api, stage } => {
-            format!("stage {stage} of API {api}: rate and burst 0 for every route, the former limits noted on it")
-        }
-        Action::ApiGatewayOpen { api, stage, open } => format!(
-            "stage {stage} of API {api}: the limits that were noted, or {} requests a second and {} at once",
-            open.rate, open.burst
-        ),
+        Action::ApiGateway(step) => step.details(),
         Action::HttpVerify { url, expect_status, body_contains, consecutive } => {
             let body = body_contains.as_ref().map(|text| format!(" and {text:?} in the body")).unwrap_or_default();
             format!("GET {url} until it answers {expect_status}{body}, {consecutive} times in a row")
@@ -239,18 +186,4 @@ fn own_command(program: &Program) -> String {
         (false, false) if program.undoes => format!("run `{run}`, until this no longer holds: {done}"),
         (false, false) => format!("run `{run}`, unless already done, until {done}"),
     }
-}
-
-fn record_set(set: &RecordSet) -> String {
-    let routing = match set.routing {
-        Routing::Simple => String::new(),
-        Routing::Weighted(weight) => format!(" weight {weight}"),
-        Routing::FailoverPrimary => " failover primary".to_owned(),
-        Routing::FailoverSecondary => " failover secondary".to_owned(),
-    };
-    let data = match &set.data {
-        RecordData::Values { ttl_seconds, values } => format!("{} (TTL {ttl_seconds} s)", values.join(", ")),
-        RecordData::Alias { dns_name, .. } => format!("alias {dns_name}"),
-    };
-    format!("{}{routing} {data}", set.kind.as_str())
 }

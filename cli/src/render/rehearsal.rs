@@ -1,6 +1,6 @@
 //! Renders a rehearsal: what each step of a failover would find now.
 
-use mesh_core::plan::{Action, Plan, Role, Step};
+use mesh_core::plan::{Action, DnsStep, Plan, Role, Step};
 use mesh_proto::v1::CheckVerdict;
 use serde_json::Value;
 
@@ -41,8 +41,8 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
     // Route 53's control plane, or a zone's server, may be lost with the region. The records are then changed later.
     let follows = |check: &&StepCheck| {
         let changes = |action: &Action| {
-            matches!(action, Action::Route53Check { .. } | Action::Route53Replace { .. })
-                || matches!(action, Action::DnsCheck { .. } | Action::DnsReplace { .. })
+            matches!(action, Action::Dns(DnsStep::Route53Check { .. } | DnsStep::Route53Replace { .. }))
+                || matches!(action, Action::Dns(DnsStep::DnsCheck { .. } | DnsStep::DnsReplace { .. }))
         };
         is_silent && step(check).is_some_and(|step| changes(&step.action))
     };

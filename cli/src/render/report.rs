@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesh_core::fleet::LeftBehind;
-use mesh_core::plan::{Action, PlanKind, Step};
+use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
 use mesh_core::run::{Intent, Run, RunState, Work, WorkState};
 
 use crate::output::Paint;
@@ -247,7 +247,7 @@ fn read_back(run: &Run) -> String {
 /// For each name of a shift: how many answers of the zone's name servers led to each target.
 fn answered(run: &Run) -> Vec<String> {
     let of = |step: &Step| {
-        let Action::Route53Replace { record, .. } = &step.action else { return None };
+        let Action::Dns(DnsStep::Route53Replace { record, .. }) = &step.action else { return None };
         let outcome = run.steps.get(&step.id)?.forward.intents.last()?.outcome.as_ref()?;
         let read_back: serde_json::Value = serde_json::from_str(&outcome.read_back).ok()?;
         let counts: Vec<(&String, u64)> = read_back

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::clients::CLIENTS;
 use crate::ids::RegionId;
-use crate::kinds::{postgres, rds};
+use crate::kinds::{dns, postgres, rds};
 use crate::manifest::clients::{Clients, Moved};
-use crate::manifest::problems::check_regions;
+use crate::manifest::problems::{check_regions, is_host};
 use crate::manifest::{
     Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode,
 };
@@ -23,7 +23,6 @@ mod infrastructure;
 mod migration;
 mod probe;
 mod rollouts;
-mod traffic;
 
 /// All problems, in the order of the manifest; none if it may be applied.
 pub fn check(manifest: &Manifest) -> Vec<Problem> {
@@ -37,7 +36,7 @@ pub fn check(manifest: &Manifest) -> Vec<Problem> {
         check_resource(manifest, resource, &format!("resources[{i}]"), &mut found);
     }
     for (i, record) in manifest.traffic.iter().enumerate() {
-        traffic::check_traffic(manifest, record, &format!("traffic[{i}]"), &mut found);
+        dns::check(manifest, record, &format!("traffic[{i}]"), &mut found);
     }
     for (i, spec) in manifest.rollouts.iter().enumerate() {
         rollouts::check_rollout(manifest, spec, &format!("rollouts[{i}]"), &mut found);
@@ -317,14 +316,4 @@ fn check_body(body: Option<&str>, path: &str, found: &mut Problems) {
         "empty or too long",
         "leave it out to accept any body",
     );
-}
-
-fn is_host(name: &str) -> bool {
-    let label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_')
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-    };
-    name.len() <= 253 && name.contains('.') && name.split('.').all(label)
 }

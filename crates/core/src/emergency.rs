@@ -103,12 +103,8 @@ pub fn plan(known: &Known, to: &RegionId, now: Timestamp) -> Result<Plan, Refuse
     let generation = Generation(known.generation.0.saturating_add(GENERATION_MARGIN));
     let fleet = fleet("", known, generation, now)?;
     let service = service(&fleet, known)?;
-    let mut plan =
-        planner::plan_failover(service, to, &Evidence::default()).map_err(|error| Refused::Unfit(error.to_string()))?;
-    // The planner saw a manifest without the names that are left out.
-    if !known.manifest.traffic.is_empty() {
-        plan.warnings.retain(|warning| !planner::says_no_traffic(warning));
-    }
+    let mut plan = planner::plan_failover_of_part(service, to, &Evidence::default(), &known.manifest)
+        .map_err(|error| Refused::Unfit(error.to_string()))?;
     plan.warnings.extend(left_out(&known.manifest));
     Ok(plan)
 }

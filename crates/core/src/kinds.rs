@@ -4,7 +4,8 @@
 //! follows: the planner orders steps by their role, the wire carries the keys, `meshctl` prints the wording. A new kind is a
 //! module here, a module in `mesh-providers`, and one line in each of the two lists (docs/adding-a-resource.md).
 //!
-//! [`rds`] and [`postgres`] have steps with parameters of their own. They give them to the planner through the trait `Writer`.
+//! [`rds`], [`postgres`], [`dns`] and [`api_gateway`] have steps with parameters of their own, so each has its own enum of
+//! steps. They give the planner drafts; the databases do so through the trait `Writer`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,9 +18,13 @@ use crate::manifest::problems::Problems;
 use crate::manifest::{Manifest, ResourceKind};
 use crate::role::Role;
 
+pub mod api_gateway;
+pub mod dns;
 pub mod postgres;
 pub mod rds;
 pub(crate) mod writer;
+
+pub(crate) use api_gateway::{admit_requests, stop_requests, throttle_warnings};
 
 /// What a plan, and people who read it, need to know of one step of a kind. In the texts `{target}` and `{source}` stand for
 /// the resource in the region that the service goes to and comes from, `{to}` and `{from}` for these regions, `{all}` for what

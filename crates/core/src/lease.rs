@@ -18,10 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AgentId, Generation};
 use crate::time::{Timestamp, duration_millis};
 
-pub mod fence;
 pub mod holder;
 
-pub use fence::{ApiStage, Fence, Fencing, Throttle};
 pub use holder::{Holder, NoRight, Record, Refused, Standing, StandingKind};
 
 /// How much faster or slower than another one a clock may run. This is well above the rate at which the kernel slews a

@@ -13,10 +13,10 @@ use self::drills::DrillPolicy;
 use self::rollouts::RolloutSpec;
 use crate::ids::{RegionId, ServiceId};
 use crate::kinds::Declared;
-use crate::lease::Fencing;
 
 pub mod clients;
 pub mod drills;
+mod fence;
 pub mod infrastructure;
 pub mod keys;
 pub mod migration;
@@ -25,6 +25,7 @@ pub mod safety;
 pub mod steps;
 pub mod window;
 
+pub use fence::{Fence, Fencing};
 pub use notice::{Channel, Notice, Outlet, Payload, Severity};
 pub use safety::{Predicate, PredicateError, RuleScope, SafetyRule};
 pub use window::Window;

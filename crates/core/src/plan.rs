@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Generation, RegionId, ServiceId, StepId};
 use crate::kinds::Act;
-use crate::lease::Throttle;
 use crate::manifest::steps::{OnFailure, Question};
 use crate::manifest::{Outlet, RecordSet};
 use crate::shift::Shares;
@@ -18,6 +17,8 @@ use crate::wording::words;
 mod database;
 mod role;
 
+pub use crate::kinds::api_gateway::StageStep;
+pub use crate::kinds::dns::DnsStep;
 pub use crate::kinds::postgres::PostgresStep;
 pub use crate::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 pub use crate::role::Role;
@@ -194,45 +195,11 @@ impl fmt::Display for Reversibility {
 pub enum Action {
     /// Committed by the coordinators: `to` gets write authority once every older region is closed.
     Grant,
-    /// Checks that Route 53 is reachable and would accept these record sets for the name.
-    Route53Check { zone_id: String, record: String, sets: Vec<RecordSet> },
-    /// Replaces all record sets of a name in one batch that also moves the fencing token.
-    Route53Replace { zone_id: String, record: String, sets: Vec<RecordSet> },
-    /// Creates the fencing token of a name if it has none; leaves its records alone.
-    Route53CreateToken { zone_id: String, record: String },
-    /// Calls CreateHealthCheck for `url`, which the agents of `about` answer, and waits until Route 53 sees their
-    /// current answer. `passes`: traffic goes to that region.
-    Route53HealthCheck { about: RegionId, url: String, passes: bool },
-    /// Replaces all record sets of a name by failover sets, and creates its fencing token if there is none. `checked_by`: the
-    /// step that created the health check of each set, by set identifier.
-    Route53SetUp { zone_id: String, record: String, sets: Vec<RecordSet>, checked_by: BTreeMap<String, StepId> },
-    /// Checks that the agents' answers can move a name: the target's agents answer health checks, the zone's name
-    /// servers answer, and the failover sets exist (if Route 53's control plane is reachable).
-    SteerCheck { zone_id: String, record: String, sets: Vec<RecordSet> },
-    /// Its committed intent changes what the agents answer to Route 53's health checks. Waits until the zone's name servers
-    /// answer `sets`. Calls no control plane.
-    SteerMove { zone_id: String, record: String, sets: Vec<RecordSet> },
-    /// Checks that the zone's server accepts updates with this agent's key, and would accept these records for the
-    /// name.
-    DnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
-    /// Replaces all records of a name in one update. The server refuses it unless the name has the expected fencing token.
-    DnsReplace { zone: String, record: String, sets: Vec<RecordSet> },
-    /// Creates the fencing token of a name if it has none; leaves its records alone.
-    DnsCreateToken { zone: String, record: String },
-    /// Checks that agents answer queries for the name.
-    MeshDnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
-    /// Its committed intent changes what agents answer. Waits until every responding name server of the zone returns
-    /// the new answer.
-    MeshDnsAnswer { zone: String, record: String, sets: Vec<RecordSet> },
     /// Runs the operator's own command that closes the region, on the agent's host. `hook` is its name in the agent's
     /// configuration.
     HookFence { hook: String },
     /// Runs the operator's command that reopens the region.
     HookUnfence { hook: String },
-    /// UpdateStage of an HTTP API: no request of any route is let through. The former limits are noted on the stage.
-    ApiGatewayClose { api: String, stage: String },
-    /// Restores exactly the limits that the close noted on the stage, or sets `open` if it noted none.
-    ApiGatewayOpen { api: String, stage: String, open: Throttle },
     /// GET `url` through the public name until it passes `consecutive` times in a row.
     HttpVerify { url: String, expect_status: u16, body_contains: Option<String>, consecutive: u32 },
     /// Publish to an SNS topic; on a FIFO topic the intent's key is the deduplication id.
@@ -260,6 +227,12 @@ pub enum Action {
     /// A step on a PostgreSQL server, or on its host.
     #[serde(untagged)]
     Postgres(PostgresStep),
+    /// A step on a DNS name.
+    #[serde(untagged)]
+    Dns(DnsStep),
+    /// A step on a stage of an HTTP API.
+    #[serde(untagged)]
+    ApiGateway(StageStep),
 }
 
 /// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::words).
@@ -325,22 +298,10 @@ impl Action {
             Self::Rds(step) => step.name(),
             Self::Postgres(step) => step.name(),
             Self::Grant => "grant",
-            Self::Route53Check { .. } => "route53-check",
-            Self::Route53Replace { .. } => "route53-replace",
-            Self::Route53CreateToken { .. } => "route53-create-token",
-            Self::Route53HealthCheck { .. } => "route53-health-check",
-            Self::Route53SetUp { .. } => "route53-set-up",
-            Self::SteerCheck { .. } => "steer-check",
-            Self::SteerMove { .. } => "steer-move",
-            Self::DnsCheck { .. } => "dns-check",
-            Self::DnsReplace { .. } => "dns-replace",
-            Self::DnsCreateToken { .. } => "dns-create-token",
-            Self::MeshDnsCheck { .. } => "mesh-dns-check",
-            Self::MeshDnsAnswer { .. } => "mesh-dns-answer",
+            Self::Dns(step) => step.name(),
             Self::HookFence { .. } => "hook-fence",
             Self::HookUnfence { .. } => "hook-unfence",
-            Self::ApiGatewayClose { .. } => "api-gateway-close",
-            Self::ApiGatewayOpen { .. } => "api-gateway-open",
+            Self::ApiGateway(step) => step.name(),
             Self::HttpVerify { .. } => "http-verify",
             Self::SnsNotify { .. } => "sns-notify",
             Self::ClientsLeave { .. } => "clients-leave",
@@ -378,26 +339,11 @@ impl Action {
             Self::Rds(step) => format!("rds/{region}/{}", step.instance()),
             Self::Postgres(step) => format!("postgres/{region}/{}", step.instance().address()),
             Self::Grant => "grant".to_owned(),
-            Self::Route53Check { zone_id, record, .. }
-            | Self::Route53Replace { zone_id, record, .. }
-            | Self::Route53CreateToken { zone_id, record }
-            | Self::Route53SetUp { zone_id, record, .. }
-            | Self::SteerCheck { zone_id, record, .. }
-            | Self::SteerMove { zone_id, record, .. } => {
-                format!("route53/{zone_id}/{record}")
-            }
-            Self::DnsCheck { zone, record, .. }
-            | Self::DnsReplace { zone, record, .. }
-            | Self::DnsCreateToken { zone, record }
-            | Self::MeshDnsCheck { zone, record, .. }
-            | Self::MeshDnsAnswer { zone, record, .. } => format!("dns/{zone}/{record}"),
-            Self::Route53HealthCheck { url, .. } => url.clone(),
+            Self::Dns(step) => step.resource(),
             Self::ClientsLeave { from, .. } => format!("clients/{from}"),
             Self::ResolversAnswer { .. } => format!("resolvers/{region}"),
             Self::HookFence { hook } | Self::HookUnfence { hook } => format!("hook/{region}/{hook}"),
-            Self::ApiGatewayClose { api, stage } | Self::ApiGatewayOpen { api, stage, .. } => {
-                format!("api-gateway/{region}/{api}/{stage}")
-            }
+            Self::ApiGateway(step) => step.resource(region),
             Self::HttpVerify { url, .. } => url.clone(),
             Self::SnsNotify { topic_arn, .. } => topic_arn.clone(),
             Self::RunProgram { program } => format!("program/{region}/{}", program.name),
@@ -415,22 +361,9 @@ impl Action {
             Self::Rds(step) => step.precondition(),
             Self::Postgres(step) => step.precondition(),
             Self::Grant => "every region with older write authority is closed, by proof or by two-person consent",
-            Self::Route53Check { .. } => "none",
-            Self::Route53Replace { .. } => "the token of the name is there and not newer than this run's",
-            Self::Route53CreateToken { .. } => "the zone exists and the name has records",
-            Self::Route53HealthCheck { .. } => "none",
-            Self::Route53SetUp { .. } => "its health checks exist and see what the agents answer",
-            Self::DnsCheck { .. } => "none",
-            Self::DnsReplace { .. } => "the token of the name is there and not newer than this run's",
-            Self::DnsCreateToken { .. } => "the name has records in the zone",
-            Self::MeshDnsCheck { .. } => "none",
-            Self::MeshDnsAnswer { .. } => "agents answer the zone",
-            Self::SteerCheck { .. } => "none",
-            Self::SteerMove { .. } => "the failover sets of `meshctl traffic setup` are there",
+            Self::Dns(step) => step.precondition(),
             Self::HookFence { .. } | Self::HookUnfence { .. } => "the agent's configuration has a hook of this name",
-            Self::ApiGatewayClose { .. } | Self::ApiGatewayOpen { .. } => {
-                "the stage of an HTTP API exists, and no newer close or open was there"
-            }
+            Self::ApiGateway(_) => StageStep::PRECONDITION,
             Self::HttpVerify { .. } => "none",
             Self::SnsNotify { .. } => "the topic exists",
             Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => "none",
@@ -448,21 +381,10 @@ impl Action {
             Self::Rds(step) => step.read_back(),
             Self::Postgres(step) => step.read_back(),
             Self::Grant => "the commit itself",
-            Self::Route53Check { .. } => "the zone, the token, and no rule of Route 53 against the change",
-            Self::Route53Replace { .. } => "the change is INSYNC, the token and every record set are ours",
-            Self::Route53CreateToken { .. } => "the change is INSYNC and the token is there",
-            Self::Route53HealthCheck { .. } => "Route 53's health checkers see what the agents answer",
-            Self::Route53SetUp { .. } => "the change is INSYNC, the token and every record set are ours",
-            Self::DnsCheck { .. } => "the token, and an update that changes nothing",
-            Self::DnsReplace { .. } => "the zone's server answers these records and the token",
-            Self::DnsCreateToken { .. } => "the zone's server answers the token",
-            Self::MeshDnsCheck { .. } | Self::MeshDnsAnswer { .. } => "the answers of the zone's name servers",
-            Self::SteerCheck { .. } => "the agent's own endpoint, the zone's name servers, and the record sets",
-            Self::SteerMove { .. } => "the answers of the zone's name servers",
+            Self::Dns(step) => step.read_back(),
             Self::HookFence { .. } => "the hook's check ends with exit code 0: closed",
             Self::HookUnfence { .. } => "the hook's check ends with exit code 1: open",
-            Self::ApiGatewayClose { .. } => "rate and burst of the stage and of each route of its own are 0",
-            Self::ApiGatewayOpen { .. } => "the former limits are in force, and the stage lets requests through",
+            Self::ApiGateway(step) => step.read_back(),
             Self::HttpVerify { .. } => "the answers themselves",
             Self::SnsNotify { .. } => "the message id (SNS has no read-back)",
             Self::ClientsLeave { .. } => "the requests that CloudWatch has of the old load balancers",

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use self::closing::closing_plan;
 use crate::detect;
-use crate::facts::partition;
 use crate::fleet::Service;
 use crate::ids::{RegionId, ServiceId, StepId};
+use crate::kinds::writer::Draft;
+use crate::kinds::{admit_requests, dns, stop_requests, throttle_warnings};
 use crate::loss::{self, LagSample, Onset};
-use crate::manifest::{Manifest, RecordSet, Severity, Steer, TrafficRecord, WriterMode};
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Role, Step};
+use crate::manifest::{Manifest, Severity, WriterMode};
+use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Step};
 use crate::progress::fence::needs_a_proof;
 use crate::run::run_id;
 use crate::shift::Shares;
@@ -19,18 +20,18 @@ mod clients;
 pub(crate) mod closing;
 mod copies;
 mod custom;
-mod gateways;
 mod hooks;
 mod kinds;
 mod migration;
+mod names;
 mod protect;
 mod shift;
-mod steer;
 mod switchover;
 mod writers;
 
 pub use custom::{custom_steps, in_words, misplaced, plan_procedure};
 pub use migration::{plan_migration, unplannable};
+pub use names::{plan_traffic_repair, plan_traffic_setup};
 pub use protect::{plan_protect, plan_rejoin};
 pub use shift::plan_shift;
 pub use switchover::{LAG_MAX, advice, plan_switchover, reopens_within};
@@ -87,29 +88,22 @@ const RETRY_NOTICE: Retry =
 /// The grant is one commit; the step waits for nothing that could take this long.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Route 53's control plane answers in less than a second. One that does not for this long has an outage: then people decide
-/// whether to close a writer for a move that no client sees.
-const NAMES_LOOK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The prefix of the warning that no DNS name directs clients.
-const NO_TRAFFIC: &str = "the manifest has no `traffic`";
-
-fn no_traffic(from: &RegionId, to: &RegionId) -> String {
-    format!(
-        "{NO_TRAFFIC}, so no DNS name is changed: clients continue to use {from} unless something else leads them to {to}"
-    )
-}
-
-pub(crate) fn says_no_traffic(warning: &str) -> bool {
-    warning.starts_with(NO_TRAFFIC)
-}
-
 /// The forced move of one service to `to`.
 pub fn plan_failover(service: &Service, to: &RegionId, evidence: &Evidence) -> Result<Plan, PlanError> {
+    plan_failover_of_part(service, to, evidence, &service.manifest)
+}
+
+/// The same for a service whose manifest is only a part of `whole`.
+pub(crate) fn plan_failover_of_part(
+    service: &Service,
+    to: &RegionId,
+    evidence: &Evidence,
+    whole: &Manifest,
+) -> Result<Plan, PlanError> {
     let service = &*service.published();
     let steps = moving(service, to)?.fail_over()?;
     let manifest = &service.manifest;
-    let mut warnings = warnings(manifest, &service.active, to);
+    let mut warnings = warnings(manifest, &service.active, to, !whole.traffic.is_empty());
     warnings.extend(shift::overridden(service));
     warnings.extend(other_standbys(manifest, &service.active, to));
     warnings.extend(copies::warning(manifest, &service.active, to));
@@ -174,59 +168,6 @@ pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
     plan.steps.retain(|step| step.action.snapshot().is_none());
     plan.steps.iter_mut().for_each(|step| step.action.spare_replica());
     (!needs_a_proof(&plan)).then_some(plan)
-}
-
-/// The creation of the fencing token of each traffic record; of the health checks and failover sets, where agents' answers
-/// move the name.
-pub fn plan_traffic_setup(service: &Service) -> Result<Plan, PlanError> {
-    let manifest = &service.manifest;
-    if manifest.traffic.is_empty() {
-        return Err(PlanError::NoTraffic { service: manifest.service.clone() });
-    }
-    let mut steps = steer::set_up(service)?;
-    for record in steer::changed(manifest) {
-        let (action, title) = steer::begin(service, record)?;
-        steps.push(Step {
-            id: step_id(action.name(), &record.name)?,
-            title,
-            region: service.active.clone(),
-            action,
-            after: BTreeSet::new(),
-            timeout: manifest.policy.traffic_timeout,
-            retry: RETRY,
-            reversibility: Reversibility::NothingToUndo,
-            undo: None,
-        });
-    }
-    let warnings = steer::warnings(&steps);
-    finish(service, PlanKind::TrafficSetup, &service.active, steps, warnings, PredictedLoss::Nothing)
-}
-
-/// A plan that restores the records of the active region, or of the current shift, after a skipped step, a controller
-/// or a manual edit left others.
-pub fn plan_traffic_repair(service: &Service) -> Result<Plan, PlanError> {
-    let (manifest, active) = (&service.manifest, &service.active);
-    if manifest.traffic.is_empty() {
-        return Err(PlanError::NoTraffic { service: manifest.service.clone() });
-    }
-    let shares = (!service.shares.is_empty()).then(|| service.shares.to_string());
-    let steps = steer::set_up(service)?;
-    let mut builder = Builder { manifest, from: active, to: active, target_is_new: false, steps };
-    for record in steer::changed(manifest) {
-        let sets = service.answers_now(record).map_err(|reason| PlanError::Unfit { reason })?;
-        let action = steer::replace(record, sets);
-        builder.push(
-            step_id(action.name(), &record.name)?,
-            format!("point {} at {} again", record.record, shares.as_deref().unwrap_or(active.as_str())),
-            active.clone(),
-            action,
-            BTreeSet::new(),
-            manifest.policy.traffic_timeout,
-            RETRY,
-            None,
-        );
-    }
-    finish(service, PlanKind::TrafficRepair, active, builder.steps, Vec::new(), PredictedLoss::Nothing)
 }
 
 /// Is this plan what the planner makes of the service now? Loss and warnings are for people and may have moved on.
@@ -302,39 +243,6 @@ impl Builder<'_> {
         Ok(looks)
     }
 
-    /// Nothing is fenced for a move that no client would see.
-    fn look_at_names(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
-        let mut looks = BTreeSet::new();
-        for record in &self.manifest.traffic {
-            let (title, action) = match record.steer {
-                Steer::Route53Health => self.look_at_steered(record),
-                Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => {
-                    let action = steer::check(record, self.answers(record, self.to)?);
-                    (format!("look whether {} can be pointed at {}", record.record, self.to), action)
-                }
-            };
-            looks.insert(self.push(
-                step_id(action.name(), &record.name)?,
-                title,
-                self.to.clone(),
-                action,
-                BTreeSet::new(),
-                self.manifest.policy.gate_timeout.min(NAMES_LOOK_TIMEOUT),
-                RETRY,
-                None,
-            ));
-        }
-        Ok(looks)
-    }
-
-    fn answers(&self, record: &TrafficRecord, region: &RegionId) -> Result<Vec<RecordSet>, PlanError> {
-        record
-            .active
-            .get(region)
-            .cloned()
-            .ok_or_else(|| PlanError::Unfit { reason: format!("{} has no record sets for {region}", record.record) })
-    }
-
     /// Fence the old region, grant, promote, admit.
     fn move_writer(&mut self, looks: &BTreeSet<StepId>) -> Result<Moved, PlanError> {
         let single = self.manifest.writer == WriterMode::Single;
@@ -348,7 +256,8 @@ impl Builder<'_> {
             closed.insert(self.close_by_hook(hook, looks)?);
         }
         closed.extend(self.close_declared(looks)?);
-        let mut stopped = self.stop_requests(looks)?;
+        let (manifest, policy) = (self.manifest, &self.manifest.policy);
+        let mut stopped = self.place_all(stop_requests(manifest, self.from), self.from, looks, policy.fence_timeout)?;
         stopped.extend(self.stop_declared(looks)?);
         // If no step closes the region, the grant waits for the checks as well, not only for the throttle.
         if closed.is_empty() {
@@ -372,7 +281,12 @@ impl Builder<'_> {
         for hook in hooks.iter().filter(|_| leased) {
             writable.insert(self.open_by_hook(hook, &written)?);
         }
-        writable.extend(self.admit_requests(&written)?);
+        writable.extend(self.place_all(
+            admit_requests(manifest, self.to),
+            self.to,
+            &written,
+            policy.promote_timeout,
+        )?);
         writable.extend(self.open_declared(&written)?);
         if writable.is_empty() {
             writable.insert(grant);
@@ -408,39 +322,6 @@ impl Builder<'_> {
         self.notify(&before_notice)
     }
 
-    fn move_traffic(&mut self, after: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
-        let mut moved: BTreeSet<StepId> =
-            self.steps.iter().filter(|step| step.action.role() == Role::Traffic).map(|step| step.id.clone()).collect();
-        for record in self.manifest.shared_names() {
-            moved.insert(match record.steer {
-                Steer::Route53Health => self.steer(record, after)?,
-                Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => self.point(record, after)?,
-            });
-        }
-        Ok(moved)
-    }
-
-    /// Names that answer with the address of the writer itself.
-    fn move_writer_names(&mut self, after: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
-        let named = self.manifest.traffic.iter().filter(|record| record.follows_writer);
-        named.map(|record| self.point(record, after)).collect()
-    }
-
-    fn point(&mut self, record: &TrafficRecord, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let action = steer::replace(record, self.answers(record, self.to)?);
-        let undo = steer::replace(record, self.answers(record, self.from)?);
-        Ok(self.push(
-            step_id(action.name(), &record.name)?,
-            format!("point {} at {}", record.record, self.to),
-            self.to.clone(),
-            action,
-            after.clone(),
-            self.manifest.policy.traffic_timeout,
-            RETRY,
-            Some(undo),
-        ))
-    }
-
     fn verify(&mut self, after: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
         let mut verified = after.clone();
         for verification in &self.manifest.verify {
@@ -451,17 +332,9 @@ impl Builder<'_> {
                 body_contains: verification.body_contains.as_deref().map(fill),
                 consecutive: verification.consecutive,
             };
-            let url = fill(&verification.url);
-            verified.insert(self.push(
-                step_id(action.name(), &verification.name)?,
-                format!("see {url} answer from {}", self.to),
-                self.to.clone(),
-                action,
-                after.clone(),
-                self.manifest.policy.verify_timeout,
-                RETRY,
-                None,
-            ));
+            let draft = Draft::new(format!("see {} answer from {}", fill(&verification.url), self.to), action);
+            let timeout = self.manifest.policy.verify_timeout;
+            verified.insert(self.place(&verification.name, draft, self.to, after.clone(), timeout)?);
         }
         Ok(verified)
     }
@@ -502,6 +375,30 @@ impl Builder<'_> {
             (true, true) => format!("Its database writes in {} now. No DNS name was changed.", self.to),
             (false, true) => "No DNS name was changed.".to_owned(),
         }
+    }
+
+    /// Adds the step of a kind. `name` is that of its resource in the manifest.
+    fn place(
+        &mut self,
+        name: &str,
+        draft: Draft,
+        region: &RegionId,
+        after: BTreeSet<StepId>,
+        timeout: Duration,
+    ) -> Result<StepId, PlanError> {
+        let id = step_id(draft.action.name(), name)?;
+        Ok(self.push(id, draft.title, region.clone(), draft.action, after, timeout, RETRY, draft.undo))
+    }
+
+    /// Adds steps that run in parallel.
+    fn place_all<'n>(
+        &mut self,
+        drafts: impl IntoIterator<Item = (&'n str, Draft)>,
+        region: &RegionId,
+        after: &BTreeSet<StepId>,
+        timeout: Duration,
+    ) -> Result<BTreeSet<StepId>, PlanError> {
+        drafts.into_iter().map(|(name, draft)| self.place(name, draft, region, after.clone(), timeout)).collect()
     }
 
     #[expect(clippy::too_many_arguments, reason = "one argument for each column of a step")]
@@ -555,7 +452,7 @@ fn finish(
         shares: Shares::default(),
         procedure: None,
     };
-    plan.check().map_err(|reason| PlanError::Unfit { reason })?;
+    plan.check().map_err(unfit)?;
     Ok(plan)
 }
 
@@ -584,22 +481,18 @@ fn other_standbys(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Option
     })
 }
 
-fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if manifest.traffic.iter().any(|record| record.steer == Steer::Route53Records) {
-        let control = partition::of_region(from.as_str()).global_region;
-        let lost = if from.as_str() == control { ", the region this plan leaves" } else { "" };
+/// `has_traffic`: the service has DNS names, even if this plan leaves them out.
+fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId, has_traffic: bool) -> Vec<String> {
+    let mut warnings = Vec::from_iter(dns::warning(manifest, from));
+    if !has_traffic {
         warnings.push(format!(
-            "changing Route 53 records needs the Route 53 control plane in {control}{lost}: while it is down, the \
-             traffic steps wait"
+            "the manifest has no `traffic`, so no DNS name is changed: clients continue to use {from} unless something \
+             else leads them to {to}"
         ));
-    }
-    if manifest.traffic.is_empty() {
-        warnings.push(no_traffic(from, to));
     }
     warnings.extend(clients::warnings(manifest));
     warnings.extend(custom::warnings(manifest, from));
-    warnings.extend(gateways::warnings(manifest, from));
+    warnings.extend(throttle_warnings(manifest, from));
     warnings.extend(manifest.resources.iter().filter_map(|resource| kinds::warning(resource, to)));
     warnings
 }
@@ -609,6 +502,6 @@ fn step_id(action: &str, name: &str) -> Result<StepId, PlanError> {
     StepId::new(format!("{action}-{name}")).map_err(unfit)
 }
 
-fn unfit(error: crate::ids::NameError) -> PlanError {
-    PlanError::Unfit { reason: error.to_string() }
+fn unfit(reason: impl ToString) -> PlanError {
+    PlanError::Unfit { reason: reason.to_string() }
 }

@@ -175,8 +175,7 @@ mod tests {
     use super::*;
     use crate::check;
     use crate::fixtures::{EAST, WEST, maip, region};
-    use crate::lease::{Fence, Fencing};
-    use crate::manifest::Vantage;
+    use crate::manifest::{Fence, Fencing, Vantage};
     use crate::survey::Level;
 
     fn checked() -> Manifest {

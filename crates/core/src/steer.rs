@@ -15,13 +15,12 @@
 //! send clients back to a region that was left. So it lasts until a leader reports another target, through any loss of
 //! quorum.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::fleet::Service;
 use crate::ids::{RegionId, ServiceId};
-use crate::manifest::{Manifest, RecordSet, RegionRole, Routing, Steer, TrafficRecord, WriterMode};
-use crate::plan::Action;
+use crate::manifest::{Manifest, RecordSet, Steer, TrafficRecord, WriterMode};
+use crate::plan::{Action, DnsStep};
 use crate::run::{Run, Work, WorkState};
 
 /// How long the PRIMARY's region keeps saying "yes" after a leader's last report, for a service without leases. It
@@ -115,19 +114,6 @@ pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
     })
 }
 
-/// Does a health check of this [`url`] ask an address that only a check inside a VPC reaches?
-pub fn is_private(url: &str) -> bool {
-    let endpoint = url.strip_prefix("http://").and_then(|rest| rest.split('/').next());
-    match endpoint.and_then(|endpoint| endpoint.parse().ok()) {
-        // VPCs also use the shared range of RFC 6598, which public health checks refuse.
-        Some(SocketAddr::V4(address)) => {
-            address.ip().is_private() || matches!(address.ip().octets(), [100, 64..=127, ..])
-        }
-        Some(SocketAddr::V6(address)) => address.ip().is_unique_local(),
-        None => false,
-    }
-}
-
 /// Does a name of the service follow health checks?
 pub fn follows_health(manifest: &Manifest) -> bool {
     manifest.traffic.iter().any(|record| record.steer == Steer::Route53Health)
@@ -153,7 +139,7 @@ pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
 /// one.
 fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
     let Some(run) = run.filter(|run| run.plan.kind.moves()) else { return &service.active };
-    let steers = run.plan.steps.iter().filter(|step| matches!(step.action, Action::SteerMove { .. }));
+    let steers = run.plan.steps.iter().filter(|step| matches!(step.action, Action::Dns(DnsStep::SteerMove { .. })));
     let (mut forward, mut undone) = (false, false);
     for step in steers.filter_map(|step| run.steps.get(&step.id)) {
         forward |= begun(&step.forward);
@@ -214,7 +200,7 @@ fn writer(manifest: &Manifest, record: &TrafficRecord, sets: &[RecordSet]) -> Op
 /// The record sets that the run has set for the name, or `None` if the run has not touched it.
 fn steered_by(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
     let answers = |action: &Action| {
-        let Action::MeshDnsAnswer { record: name, sets, .. } = action else { return None };
+        let Action::Dns(DnsStep::MeshDnsAnswer { record: name, sets, .. }) = action else { return None };
         (*name == record.record).then(|| sets.clone())
     };
     let (step, after) = run.plan.steps.iter().find_map(|step| Some((step, answers(&step.action)?)))?;
@@ -227,24 +213,6 @@ fn steered_by(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
 
 fn begun(work: &Work) -> bool {
     !work.intents.is_empty() || work.state == WorkState::Done
-}
-
-/// Where Route 53 asks the agents of `region`.
-pub fn url(endpoint: &str, service: &ServiceId, region: &RegionId) -> String {
-    format!("http://{endpoint}/v1/traffic/{service}/{region}")
-}
-
-/// The record sets of a name that follows health checks: those of all regions, which stay. Health checks that the manifest does
-/// not name are missing in them.
-pub fn failover_sets(manifest: &Manifest, record: &TrafficRecord) -> Vec<RecordSet> {
-    let of_region = |(region, sets): (&RegionId, &Vec<RecordSet>)| {
-        let is_primary = manifest.regions.get(region) == Some(&RegionRole::Primary);
-        let routing = if is_primary { Routing::FailoverPrimary } else { Routing::FailoverSecondary };
-        let set_identifier = Some(region.to_string());
-        let of = move |set: &RecordSet| RecordSet { set_identifier: set_identifier.clone(), routing, ..set.clone() };
-        sets.iter().map(of).collect::<Vec<_>>()
-    };
-    record.active.iter().flat_map(of_region).collect()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use mesh_core::detect::{RegionVerdict, Sees, Verdict};
 use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::plan::{Action, PredictedLoss};
+use mesh_core::plan::{Action, DnsStep, PredictedLoss};
 use mesh_core::run::Run;
 use mesh_core::time::{Timestamp, duration_millis};
 use mesh_proto::v1::change_membership_request::Change;
@@ -220,7 +220,7 @@ async fn raise(dir: &Path, programs: Programs, story: &Story<'_>, by_health: boo
 
 /// When the commit was made that changes what agents answer to health checks.
 fn steered_at(run: &Run) -> Option<Timestamp> {
-    let step = run.plan.steps.iter().find(|step| matches!(step.action, Action::SteerMove { .. }))?;
+    let step = run.plan.steps.iter().find(|step| matches!(step.action, Action::Dns(DnsStep::SteerMove { .. })))?;
     run.steps.get(&step.id)?.forward.started_at
 }
 

@@ -19,6 +19,8 @@ use crate::aws::eks::Eks;
 use crate::aws::error::ReadError;
 use crate::aws::lists::Listed;
 
+pub(crate) mod api_gateway;
+
 /// The operations that a module implements for its kind of resource.
 trait Provided: Declares + Sized {
     /// `accepted`: the reference of this intent's call, if AWS has accepted one.
@@ -31,7 +33,7 @@ trait Provided: Declares + Sized {
 
     /// `before` comes from the observation that asked for the call. A kind whose steps change nothing has no call.
     async fn call(_: &Aws, job: &Job, _: &Deed<Self, Self::Does>, _before: &str) -> CallResult {
-        CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", job.action.name()) }
+        no_call(job)
     }
 
     /// Lists the resources in this region, for `meshctl import`. A kind whose draft needs more than its keys has a list
@@ -179,6 +181,10 @@ impl Aws {
     fn metric_period(&self) -> Duration {
         Duration::from_secs(u64::from(self.metric_period_s))
     }
+}
+
+pub(crate) fn no_call(job: &Job) -> CallResult {
+    CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", job.action.name()) }
 }
 
 /// Parses the read-back of a step.

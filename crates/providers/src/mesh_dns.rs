@@ -10,7 +10,7 @@ use futures::future::join_all;
 use mesh_core::execute::{Job, Observation, WARNINGS};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{RecordSet, TrafficRecord};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -47,7 +47,8 @@ struct Shown {
 
 impl Zones {
     pub(crate) async fn observe(&self, job: &Job) -> Observation {
-        let (Action::MeshDnsCheck { zone, record, sets } | Action::MeshDnsAnswer { zone, record, sets }) = &job.action
+        let Action::Dns(DnsStep::MeshDnsCheck { zone, record, sets } | DnsStep::MeshDnsAnswer { zone, record, sets }) =
+            &job.action
         else {
             return Observation::Blocked { reason: format!("{} answers no name", job.action.name()) };
         };

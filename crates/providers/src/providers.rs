@@ -7,33 +7,30 @@ use async_trait::async_trait;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Declared;
-use mesh_core::manifest::{PostgresInstance, Steer, TrafficRecord};
+use mesh_core::manifest::{PostgresInstance, TrafficRecord};
 use mesh_core::plan::Action;
 use mesh_core::time::Timestamp;
 
 use crate::aws::apigateway::ApiGateway;
 use crate::aws::cloudwatch::CloudWatch;
 use crate::aws::rds::Rds;
-use crate::aws::route53::Route53;
 use crate::aws::sns::Sns;
 use crate::aws::sts::{Caller, Sts};
 use crate::clock::unix_now;
 use crate::config::{ProvidersConfig, SetupError};
 use crate::dns::Resolver;
-use crate::gateway::Stages;
 use crate::hook::Hooks;
+use crate::kinds::api_gateway::Stages;
+use crate::names::Names;
 use crate::outlets::Outlets;
 use crate::postgres::Servers;
-use crate::probe::files::Files;
 use crate::probe::{self, Answer, Asker, Asks};
 use crate::program::Programs;
 use crate::rds::Databases;
-use crate::rfc2136::{Fault, Zones};
-use crate::route53::{Records, health};
 use crate::sns::Notices;
 use crate::trouble::Trouble;
 use crate::verify::{self, Question};
-use crate::{Provider, ServerSeen, aws, clients, kinds, mesh_dns, resolvers};
+use crate::{Provider, ServerSeen, aws, clients, kinds, resolvers};
 
 pub struct Providers {
     region: RegionId,
@@ -42,9 +39,7 @@ pub struct Providers {
     resolver: Resolver,
     sts: Sts,
     databases: Databases,
-    records: Records,
-    zones: Zones,
-    served: mesh_dns::Zones,
+    names: Names,
     notices: Notices,
     outlets: Outlets,
     pub(crate) servers: Servers,
@@ -65,18 +60,7 @@ impl Providers {
             call_timeout: config.aws.call_timeout,
             sts: Sts::new(&regional),
             databases: Databases::new(Rds::new(&regional), CloudWatch::new(&regional, config.aws.cloudwatch_period_s)),
-            records: Records::new(
-                Route53::new(&aws::config::for_route53(&regional, &config.region, &config.aws).await),
-                config.route53_nameservers.clone(),
-                resolver.clone(),
-            )
-            .answering_checks(config.answers_checks),
-            served: mesh_dns::Zones(config.name_servers.clone()),
-            zones: Zones::new(
-                config.zones.clone(),
-                Files { dir: config.credentials_dir.clone() },
-                config.aws.call_timeout,
-            ),
+            names: Names::new(&config, &regional, resolver.clone()).await,
             notices: Notices::new(Sns::new(&regional), config.region.clone()),
             outlets: Outlets::new(asker.dialer().clone(), config.aws.call_timeout),
             servers: Servers::new(config.credentials_dir.clone(), &config.postgresql, resolver.clone()),
@@ -112,13 +96,7 @@ impl Providers {
 
     /// Describes the mismatch, if a name does not answer what the manifest says for the active region.
     pub async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
-        match traffic.steer {
-            Steer::Route53Records | Steer::Route53Health => {
-                self.records.astray(traffic, active).await.map_err(aws::error::ReadError::reason)
-            }
-            Steer::Rfc2136 => self.zones.astray(traffic, active).await.map_err(Fault::reason),
-            Steer::MeshDns => self.served.astray(traffic, active).await,
-        }
+        self.names.astray(traffic, active).await
     }
 
     /// How far a PostgreSQL replica is behind its primary, which may be dead. `None` if that cannot be determined now.
@@ -145,8 +123,7 @@ impl Providers {
             | Action::HookFence { .. }
             | Action::HookUnfence { .. }
             | Action::RunProgram { .. }
-            | Action::ApiGatewayClose { .. }
-            | Action::ApiGatewayOpen { .. }
+            | Action::ApiGateway(_)
             | Action::Kind { .. }
             | Action::ResolversAnswer { .. }
             | Action::SnsNotify { .. } => job.region == self.region,
@@ -156,21 +133,7 @@ impl Providers {
                     job.action.name()
                 ));
             }
-            Action::Route53Check { .. }
-            | Action::Route53Replace { .. }
-            | Action::Route53CreateToken { .. }
-            | Action::Route53HealthCheck { .. }
-            | Action::Route53SetUp { .. }
-            | Action::SteerCheck { .. }
-            | Action::SteerMove { .. }
-            | Action::DnsCheck { .. }
-            | Action::DnsReplace { .. }
-            | Action::DnsCreateToken { .. }
-            | Action::MeshDnsCheck { .. }
-            | Action::MeshDnsAnswer { .. }
-            | Action::Notify { .. }
-            | Action::ClientsLeave { .. }
-            | Action::HttpVerify { .. } => true,
+            Action::Dns(_) | Action::Notify { .. } | Action::ClientsLeave { .. } | Action::HttpVerify { .. } => true,
         };
         (!here).then(|| format!("the step is for {}, and this agent acts in {}", job.region, self.region))
     }
@@ -191,23 +154,7 @@ impl Provider for Providers {
         }
         match &job.action {
             Action::Rds(step) => self.databases.observe(job, step, accepted).await,
-            Action::Route53Check { .. } => self.records.check(job).await,
-            Action::Route53Replace { .. } | Action::Route53CreateToken { .. } => {
-                self.records.observe(job, accepted).await
-            }
-            Action::Route53HealthCheck { url, passes, .. } => {
-                self.records.observe_health_check(url, *passes, accepted).await
-            }
-            Action::Route53SetUp { .. } => match health::as_replace(job, unix_now()) {
-                Ok(job) => self.records.observe(&job, accepted).await,
-                Err(observation) => observation,
-            },
-            Action::SteerCheck { zone_id, record, sets } => self.records.look_at_steered(zone_id, record, sets).await,
-            Action::SteerMove { record, sets, .. } => self.records.observe_steered(record, sets).await,
-            Action::DnsCheck { .. } | Action::DnsReplace { .. } | Action::DnsCreateToken { .. } => {
-                self.zones.observe(job).await
-            }
-            Action::MeshDnsCheck { .. } | Action::MeshDnsAnswer { .. } => self.served.observe(job).await,
+            Action::Dns(step) => self.names.observe(job, step, accepted).await,
             Action::SnsNotify { .. } => self.notices.observe(job, accepted, unix_now()).await,
             Action::Notify { .. } => self.outlets.observe(job, accepted).await,
             Action::HttpVerify { url, expect_status, body_contains, consecutive } => {
@@ -225,7 +172,7 @@ impl Provider for Providers {
             }
             Action::ResolversAnswer { names } => resolvers::observe(&self.resolver, names).await,
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.observe(job).await,
-            Action::ApiGatewayClose { .. } | Action::ApiGatewayOpen { .. } => self.stages.observe(job).await,
+            Action::ApiGateway(step) => self.stages.observe(job, step).await,
             Action::RunProgram { program } => self.programs.observe(job, program, accepted).await,
             Action::Kind { act } => self.kinds.observe(job, act, accepted).await,
             Action::Grant | Action::Wait { .. } | Action::Approve { .. } | Action::OtherRun { .. } => {
@@ -240,35 +187,21 @@ impl Provider for Providers {
         }
         match &job.action {
             Action::Rds(step) => self.databases.call(job, step, before).await,
-            Action::Route53Replace { .. } | Action::Route53CreateToken { .. } => self.records.call(job, before).await,
-            Action::Route53HealthCheck { url, .. } => self.records.create_health_check(job, url).await,
-            Action::Route53SetUp { .. } => match health::as_replace(job, unix_now()) {
-                Ok(job) => self.records.call(&job, before).await,
-                Err(_) => CallResult::Rejected { reason: "a health check of the name is not there".to_owned() },
-            },
-            Action::DnsReplace { .. } | Action::DnsCreateToken { .. } => self.zones.call(job, before).await,
+            Action::Dns(step) => self.names.call(job, step, before).await,
             Action::SnsNotify { .. } => self.notices.call(job).await,
             Action::Notify { .. } => self.outlets.call(job).await,
             Action::Postgres(step) => self.servers.call(job, step).await,
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.call(job).await,
-            Action::ApiGatewayClose { .. } | Action::ApiGatewayOpen { .. } => self.stages.call(job, before).await,
+            Action::ApiGateway(step) => self.stages.call(step, before).await,
             Action::RunProgram { program } => self.programs.call(job, program).await,
             Action::Kind { act } => self.kinds.call(job, act, before).await,
             Action::ClientsLeave { .. }
             | Action::ResolversAnswer { .. }
-            | Action::Route53Check { .. }
-            | Action::SteerCheck { .. }
-            | Action::SteerMove { .. }
-            | Action::DnsCheck { .. }
-            | Action::MeshDnsCheck { .. }
-            | Action::MeshDnsAnswer { .. }
             | Action::HttpVerify { .. }
             | Action::Wait { .. }
             | Action::Approve { .. }
             | Action::OtherRun { .. }
-            | Action::Grant => {
-                CallResult::Rejected { reason: format!("{} changes nothing, so it has no call", job.action.name()) }
-            }
+            | Action::Grant => kinds::no_call(job),
         }
     }
 }

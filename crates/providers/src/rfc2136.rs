@@ -12,7 +12,7 @@ use hickory_proto::rr::{RData, Record, RecordType};
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 use serde_json::json;
 
 pub use crate::config::ZoneConfig;
@@ -87,7 +87,7 @@ impl Zones {
         let (zone, record) = place(job).map_err(Fault::Refused)?;
         let mut link = self.link(zone).await?;
         let mut listing = listing(&mut link, record).await?;
-        if let Action::DnsCheck { sets, .. } = &job.action {
+        if let Action::Dns(DnsStep::DnsCheck { sets, .. }) = &job.action {
             listing.others = others(&mut link, record).await?;
             let observation = judge(job, zone, record, sets, &listing);
             if matches!(observation, Observation::Satisfied { .. }) {
@@ -95,7 +95,7 @@ impl Zones {
             }
             return Ok(observation);
         }
-        let decision = if let Action::DnsReplace { sets, .. } = &job.action {
+        let decision = if let Action::Dns(DnsStep::DnsReplace { sets, .. }) = &job.action {
             decide::replace(job.token, record, sets, &listing, adopts(job, "dns-check"))
         } else {
             decide::create_token(record, &listing)
@@ -118,8 +118,8 @@ impl Zones {
         };
         let seen = serde_json::from_str::<Before>(before).ok();
         let changes = match (&job.action, &seen) {
-            (Action::DnsCreateToken { .. }, _) => batch::create_token(record, job.token),
-            (Action::DnsReplace { sets: wanted, .. }, Some(Before { token, sets }))
+            (Action::Dns(DnsStep::DnsCreateToken { .. }), _) => batch::create_token(record, job.token),
+            (Action::Dns(DnsStep::DnsReplace { sets: wanted, .. }), Some(Before { token, sets }))
                 if token.is_some() || adopts(job, "dns-check") =>
             {
                 if let Err(reason) = batch::refuse_empty(wanted) {
@@ -185,9 +185,11 @@ impl Zones {
 }
 
 fn place(job: &Job) -> Result<(&str, &str), String> {
-    let (Action::DnsCheck { zone, record, .. }
-    | Action::DnsReplace { zone, record, .. }
-    | Action::DnsCreateToken { zone, record }) = &job.action
+    let Action::Dns(
+        DnsStep::DnsCheck { zone, record, .. }
+        | DnsStep::DnsReplace { zone, record, .. }
+        | DnsStep::DnsCreateToken { zone, record },
+    ) = &job.action
     else {
         return Err(format!("{} changes no name of a zone", job.action.name()));
     };
@@ -298,7 +300,8 @@ mod tests {
             data: RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.1".to_owned()] },
         }];
         let (zone, record) = ("example.com", "api.example.com");
-        let action = Action::DnsCheck { zone: zone.to_owned(), record: record.to_owned(), sets: sets.clone() };
+        let action =
+            Action::Dns(DnsStep::DnsCheck { zone: zone.to_owned(), record: record.to_owned(), sets: sets.clone() });
         // A person has seen that there is no token.
         let job = Job { retried_by_person: true, ..test_jobs::job("dns-check-api", action) };
         let seen = judge(&job, zone, record, &sets, &Listing::default());

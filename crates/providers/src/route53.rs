@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{RegionId, StepId, Token};
 use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -95,7 +95,7 @@ impl Records {
     }
 
     pub(crate) async fn check(&self, job: &Job) -> Observation {
-        let Action::Route53Check { zone_id, record, sets } = &job.action else {
+        let Action::Dns(DnsStep::Route53Check { zone_id, record, sets }) = &job.action else {
             return Observation::Blocked { reason: format!("{} is not a check of a name", job.action.name()) };
         };
         let read = async {
@@ -145,7 +145,7 @@ impl Records {
         let Some(listing) = listing else {
             return Ok(Observation::Pending { note: format!("{} is PENDING", accepted.unwrap_or("the change")) });
         };
-        let decision = if let Action::Route53Replace { sets, .. } = &job.action {
+        let decision = if let Action::Dns(DnsStep::Route53Replace { sets, .. }) = &job.action {
             decide::replace(job.token, record, sets, &listing, adopts(job, LOOK))
         } else {
             decide::create_token(record, &listing)
@@ -205,7 +205,7 @@ impl Records {
             Err(reason) => return CallResult::Rejected { reason },
         };
         let comment = format!("mesh {} {}", job.token, job.key);
-        let Action::Route53Replace { sets: wanted, .. } = &job.action else {
+        let Action::Dns(DnsStep::Route53Replace { sets: wanted, .. }) = &job.action else {
             return self.route53.change(zone_id, &batch::create_token(record, job.token), &comment).await;
         };
         if let Err(reason) = batch::refuse_empty(wanted) {
@@ -233,7 +233,8 @@ pub(crate) fn adopts(job: &Job, look: &str) -> bool {
 }
 
 fn place(job: &Job) -> Result<(&str, &str), String> {
-    let (Action::Route53Replace { zone_id, record, .. } | Action::Route53CreateToken { zone_id, record }) = &job.action
+    let Action::Dns(DnsStep::Route53Replace { zone_id, record, .. } | DnsStep::Route53CreateToken { zone_id, record }) =
+        &job.action
     else {
         return Err(format!("{} is not a Route 53 action", job.action.name()));
     };

@@ -8,7 +8,7 @@ use mesh_core::execute::{CallResult, Job, Observation, repeat};
 use mesh_core::fleet::Fleet;
 use mesh_core::ids::Token;
 use mesh_core::manifest::RecordSet;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 
 use crate::event::{Call, Event};
 use crate::plant::Bug;
@@ -103,8 +103,10 @@ impl World {
             return (Observation::Satisfied { read_back: "{}".to_owned() }, took);
         }
         let seen = match &job.action {
-            Action::Route53Check { record, .. } => self.look_at_name(job, record),
-            Action::Route53Replace { record, sets, .. } => self.observe_record(job, record, sets, accepted),
+            Action::Dns(DnsStep::Route53Check { record, .. }) => self.look_at_name(job, record),
+            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
+                self.observe_record(job, record, sets, accepted)
+            }
             Action::SnsNotify { .. } => self.observe_topic(agent, job, accepted),
             other => panic!("the model has no {}", other.name()),
         };
@@ -201,7 +203,7 @@ impl World {
             CallResult::NotApplied { reason: "throttled".to_owned() }
         } else {
             match call.job.action.clone() {
-                Action::Route53Replace { record, sets, .. } => self.apply_batch(&call, &record, &sets),
+                Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => self.apply_batch(&call, &record, &sets),
                 Action::SnsNotify { .. } => self.publish(&call),
                 other => panic!("the model has no call {}", other.name()),
             }

@@ -1,8 +1,8 @@
 use mesh_core::kinds::Act;
-use mesh_core::lease::{ApiStage, Throttle};
+use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
 use mesh_core::manifest::RecordSet;
 use mesh_core::manifest::steps::Soak;
-use mesh_core::plan::{Action, FormerInstance, PostgresStep, RdsStep, SecurityGroupPurpose};
+use mesh_core::plan::{Action, DnsStep, FormerInstance, PostgresStep, RdsStep, SecurityGroupPurpose, StageStep};
 use mesh_core::time::duration_millis;
 
 use crate::DecodeError;
@@ -61,47 +61,7 @@ impl From<&Action> for v1::Action {
             Action::Rds(RdsStep::SetBackupRetention { instance, days }) => {
                 Wire::RdsSetBackupRetention(v1::RdsSetBackupRetention { instance, days })
             }
-            Action::Route53Check { zone_id, record, sets } => {
-                Wire::Route53Check(v1::Route53Check { zone_id, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::Route53Replace { zone_id, record, sets } => Wire::Route53Replace(v1::Route53Replace {
-                zone_id,
-                record,
-                sets: sets.iter().map(Into::into).collect(),
-            }),
-            Action::Route53CreateToken { zone_id, record } => {
-                Wire::Route53CreateToken(v1::Route53CreateToken { zone_id, record })
-            }
-            Action::Route53HealthCheck { about, url, passes } => {
-                Wire::Route53HealthCheck(v1::Route53HealthCheck { about: about.into(), url, passes })
-            }
-            Action::Route53SetUp { zone_id, record, sets, checked_by } => Wire::Route53SetUp(v1::Route53SetUp {
-                zone_id,
-                record,
-                sets: sets.iter().map(Into::into).collect(),
-                checked_by: checked_by.into_iter().map(|(set, step)| (set, step.into())).collect(),
-            }),
-            Action::SteerCheck { zone_id, record, sets } => {
-                Wire::SteerCheck(v1::SteeredName { zone_id, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::SteerMove { zone_id, record, sets } => {
-                Wire::SteerMove(v1::SteeredName { zone_id, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::DnsCheck { zone, record, sets } => {
-                Wire::DnsCheck(v1::DnsName { zone, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::DnsReplace { zone, record, sets } => {
-                Wire::DnsReplace(v1::DnsName { zone, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::MeshDnsCheck { zone, record, sets } => {
-                Wire::MeshDnsCheck(v1::DnsName { zone, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::MeshDnsAnswer { zone, record, sets } => {
-                Wire::MeshDnsAnswer(v1::DnsName { zone, record, sets: sets.iter().map(Into::into).collect() })
-            }
-            Action::DnsCreateToken { zone, record } => {
-                Wire::DnsCreateToken(v1::DnsName { zone, record, sets: Vec::new() })
-            }
+            Action::Dns(step) => encode_dns(step),
             Action::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok }) => {
                 Wire::PostgresCheckReplica(v1::PostgresCheckReplica {
                     instance: Some((&instance).into()),
@@ -117,10 +77,10 @@ impl From<&Action> for v1::Action {
                 Wire::OtherRun(v1::OtherRun { kind: v1::PlanKind::from(kind).into(), to: to.to_string() })
             }
             Action::HookUnfence { hook } => Wire::HookUnfence(hook),
-            Action::ApiGatewayClose { api, stage } => {
+            Action::ApiGateway(StageStep::Close { api, stage }) => {
                 Wire::ApiGatewayClose(v1::ApiGatewayStage { api, stage, rate: 0, burst: 0 })
             }
-            Action::ApiGatewayOpen { api, stage, open: Throttle { rate, burst } } => {
+            Action::ApiGateway(StageStep::Open { api, stage, open: Throttle { rate, burst } }) => {
                 Wire::ApiGatewayOpen(v1::ApiGatewayStage { api, stage, rate, burst })
             }
             Action::Postgres(PostgresStep::Fence { instance, replica_ok }) => {
@@ -239,67 +199,39 @@ impl TryFrom<v1::Action> for Action {
                 Ok(Self::Rds(RdsStep::SetBackupRetention { instance, days }))
             }
             Wire::Route53Replace(v1::Route53Replace { zone_id, record, sets }) => {
-                const F: Fields = Fields("Route53Replace");
-                Ok(Self::Route53Replace {
-                    zone_id: F.text("zone_id", zone_id)?,
-                    record: F.text("record", record)?,
-                    sets: F.list("sets", sets)?,
-                })
+                let (zone_id, record, sets) = decode_name(Fields("Route53Replace"), "zone_id", zone_id, record, sets)?;
+                Ok(Self::Dns(DnsStep::Route53Replace { zone_id, record, sets }))
             }
             Wire::Route53Check(v1::Route53Check { zone_id, record, sets }) => {
-                const F: Fields = Fields("Route53Check");
-                Ok(Self::Route53Check {
-                    zone_id: F.text("zone_id", zone_id)?,
-                    record: F.text("record", record)?,
-                    sets: F.list("sets", sets)?,
-                })
+                let (zone_id, record, sets) = decode_name(Fields("Route53Check"), "zone_id", zone_id, record, sets)?;
+                Ok(Self::Dns(DnsStep::Route53Check { zone_id, record, sets }))
             }
             Wire::Route53CreateToken(v1::Route53CreateToken { zone_id, record }) => {
-                const F: Fields = Fields("Route53CreateToken");
-                Ok(Self::Route53CreateToken { zone_id: F.text("zone_id", zone_id)?, record: F.text("record", record)? })
+                let (zone_id, record, _) =
+                    decode_name(Fields("Route53CreateToken"), "zone_id", zone_id, record, vec![])?;
+                Ok(Self::Dns(DnsStep::Route53CreateToken { zone_id, record }))
             }
             Wire::Route53HealthCheck(v1::Route53HealthCheck { about, url, passes }) => {
                 const F: Fields = Fields("Route53HealthCheck");
-                Ok(Self::Route53HealthCheck { about: F.name("about", about)?, url: F.text("url", url)?, passes })
+                let (about, url) = (F.name("about", about)?, F.text("url", url)?);
+                Ok(Self::Dns(DnsStep::Route53HealthCheck { about, url, passes }))
             }
             Wire::Route53SetUp(v1::Route53SetUp { zone_id, record, sets, checked_by }) => {
                 const F: Fields = Fields("Route53SetUp");
+                let (zone_id, record, sets) = decode_name(F, "zone_id", zone_id, record, sets)?;
                 let step = |(set, step): (String, String)| Ok((set, F.name("checked_by", step)?));
-                Ok(Self::Route53SetUp {
-                    zone_id: F.text("zone_id", zone_id)?,
-                    record: F.text("record", record)?,
-                    sets: F.list("sets", sets)?,
-                    checked_by: checked_by.into_iter().map(step).collect::<Result<_, DecodeError>>()?,
-                })
+                let checked_by = checked_by.into_iter().map(step).collect::<Result<_, DecodeError>>()?;
+                Ok(Self::Dns(DnsStep::Route53SetUp { zone_id, record, sets, checked_by }))
             }
-            Wire::SteerCheck(name) => {
-                let (zone_id, record, sets) = decode_steered(name)?;
-                Ok(Self::SteerCheck { zone_id, record, sets })
+            Wire::SteerCheck(it) => {
+                steered(it, |(zone_id, record, sets)| DnsStep::SteerCheck { zone_id, record, sets })
             }
-            Wire::SteerMove(name) => {
-                let (zone_id, record, sets) = decode_steered(name)?;
-                Ok(Self::SteerMove { zone_id, record, sets })
-            }
-            Wire::DnsCheck(name) => {
-                let (zone, record, sets) = decode_dns(name)?;
-                Ok(Self::DnsCheck { zone, record, sets })
-            }
-            Wire::DnsReplace(name) => {
-                let (zone, record, sets) = decode_dns(name)?;
-                Ok(Self::DnsReplace { zone, record, sets })
-            }
-            Wire::MeshDnsCheck(name) => {
-                let (zone, record, sets) = decode_dns(name)?;
-                Ok(Self::MeshDnsCheck { zone, record, sets })
-            }
-            Wire::MeshDnsAnswer(name) => {
-                let (zone, record, sets) = decode_dns(name)?;
-                Ok(Self::MeshDnsAnswer { zone, record, sets })
-            }
-            Wire::DnsCreateToken(name) => {
-                let (zone, record, _) = decode_dns(name)?;
-                Ok(Self::DnsCreateToken { zone, record })
-            }
+            Wire::SteerMove(it) => steered(it, |(zone_id, record, sets)| DnsStep::SteerMove { zone_id, record, sets }),
+            Wire::DnsCheck(it) => plain(it, |(zone, record, sets)| DnsStep::DnsCheck { zone, record, sets }),
+            Wire::DnsReplace(it) => plain(it, |(zone, record, sets)| DnsStep::DnsReplace { zone, record, sets }),
+            Wire::MeshDnsCheck(it) => plain(it, |(zone, record, sets)| DnsStep::MeshDnsCheck { zone, record, sets }),
+            Wire::MeshDnsAnswer(it) => plain(it, |(zone, record, sets)| DnsStep::MeshDnsAnswer { zone, record, sets }),
+            Wire::DnsCreateToken(it) => plain(it, |(zone, record, _)| DnsStep::DnsCreateToken { zone, record }),
             Wire::PostgresCheckReplica(v1::PostgresCheckReplica { instance, source, promoted_ok }) => {
                 const F: Fields = Fields("PostgresCheckReplica");
                 let (instance, source) = (F.message("instance", instance)?, F.message("source", source)?);
@@ -317,14 +249,8 @@ impl TryFrom<v1::Action> for Action {
             }
             Wire::HookFence(hook) => Ok(Self::HookFence { hook: Fields("Action").text("hook_fence", hook)? }),
             Wire::HookUnfence(hook) => Ok(Self::HookUnfence { hook: Fields("Action").text("hook_unfence", hook)? }),
-            Wire::ApiGatewayClose(wire) => {
-                let ApiStage { api, stage, .. } = wire.try_into()?;
-                Ok(Self::ApiGatewayClose { api, stage })
-            }
-            Wire::ApiGatewayOpen(wire) => {
-                let ApiStage { api, stage, open } = wire.try_into()?;
-                Ok(Self::ApiGatewayOpen { api, stage, open })
-            }
+            Wire::ApiGatewayClose(wire) => Ok(ApiStage::try_from(wire)?.closing()),
+            Wire::ApiGatewayOpen(wire) => Ok(ApiStage::try_from(wire)?.opening()),
             Wire::PostgresFence(v1::PostgresFence { instance, replica_ok }) => {
                 Ok(Self::Postgres(PostgresStep::Fence {
                     instance: Fields("PostgresFence").message("instance", instance)?,
@@ -431,10 +357,56 @@ impl TryFrom<v1::RdsFormer> for FormerInstance {
     }
 }
 
-fn decode_steered(wire: v1::SteeredName) -> Result<(String, String, Vec<RecordSet>), DecodeError> {
-    const F: Fields = Fields("SteeredName");
-    let v1::SteeredName { zone_id, record, sets } = wire;
-    Ok((F.text("zone_id", zone_id)?, F.text("record", record)?, F.list("sets", sets)?))
+fn encode_dns(step: DnsStep) -> Wire {
+    let encode = |sets: Vec<RecordSet>| sets.iter().map(Into::into).collect();
+    let steered = |zone_id, record, sets| v1::SteeredName { zone_id, record, sets: encode(sets) };
+    let plain = |zone, record, sets| v1::DnsName { zone, record, sets: encode(sets) };
+    match step {
+        DnsStep::Route53Check { zone_id, record, sets } => {
+            Wire::Route53Check(v1::Route53Check { zone_id, record, sets: encode(sets) })
+        }
+        DnsStep::Route53Replace { zone_id, record, sets } => {
+            Wire::Route53Replace(v1::Route53Replace { zone_id, record, sets: encode(sets) })
+        }
+        DnsStep::Route53CreateToken { zone_id, record } => {
+            Wire::Route53CreateToken(v1::Route53CreateToken { zone_id, record })
+        }
+        DnsStep::Route53HealthCheck { about, url, passes } => {
+            Wire::Route53HealthCheck(v1::Route53HealthCheck { about: about.into(), url, passes })
+        }
+        DnsStep::Route53SetUp { zone_id, record, sets, checked_by } => {
+            let checked_by = checked_by.into_iter().map(|(set, step)| (set, step.into())).collect();
+            Wire::Route53SetUp(v1::Route53SetUp { zone_id, record, sets: encode(sets), checked_by })
+        }
+        DnsStep::SteerCheck { zone_id, record, sets } => Wire::SteerCheck(steered(zone_id, record, sets)),
+        DnsStep::SteerMove { zone_id, record, sets } => Wire::SteerMove(steered(zone_id, record, sets)),
+        DnsStep::DnsCheck { zone, record, sets } => Wire::DnsCheck(plain(zone, record, sets)),
+        DnsStep::DnsReplace { zone, record, sets } => Wire::DnsReplace(plain(zone, record, sets)),
+        DnsStep::DnsCreateToken { zone, record } => Wire::DnsCreateToken(plain(zone, record, Vec::new())),
+        DnsStep::MeshDnsCheck { zone, record, sets } => Wire::MeshDnsCheck(plain(zone, record, sets)),
+        DnsStep::MeshDnsAnswer { zone, record, sets } => Wire::MeshDnsAnswer(plain(zone, record, sets)),
+    }
+}
+
+/// A zone, a name in it, and the name's record sets.
+type Name = (String, String, Vec<RecordSet>);
+
+fn decode_name(
+    of: Fields,
+    zone_field: &'static str,
+    zone: String,
+    record: String,
+    sets: Vec<v1::RecordSet>,
+) -> Result<Name, DecodeError> {
+    Ok((of.text(zone_field, zone)?, of.text("record", record)?, of.list("sets", sets)?))
+}
+
+fn steered(wire: v1::SteeredName, step: fn(Name) -> DnsStep) -> Result<Action, DecodeError> {
+    decode_name(Fields("SteeredName"), "zone_id", wire.zone_id, wire.record, wire.sets).map(step).map(Action::Dns)
+}
+
+fn plain(wire: v1::DnsName, step: fn(Name) -> DnsStep) -> Result<Action, DecodeError> {
+    decode_name(Fields("DnsName"), "zone", wire.zone, wire.record, wire.sets).map(step).map(Action::Dns)
 }
 
 impl TryFrom<v1::ResolvedName> for (String, Vec<RecordSet>) {
@@ -445,12 +417,6 @@ impl TryFrom<v1::ResolvedName> for (String, Vec<RecordSet>) {
         let v1::ResolvedName { record, sets } = wire;
         Ok((F.text("record", record)?, F.list("sets", sets)?))
     }
-}
-
-fn decode_dns(wire: v1::DnsName) -> Result<(String, String, Vec<RecordSet>), DecodeError> {
-    const F: Fields = Fields("DnsName");
-    let v1::DnsName { zone, record, sets } = wire;
-    Ok((F.text("zone", zone)?, F.text("record", record)?, F.list("sets", sets)?))
 }
 
 fn decode_verify(wire: v1::HttpVerify) -> Result<Action, DecodeError> {

@@ -2,8 +2,7 @@
 
 use mesh_core::execute::{CallResult, Job};
 use mesh_core::fleet::{Command, EnrolledKey, Reply, Service};
-use mesh_core::lease::Fence;
-use mesh_core::manifest::{Manifest, Vantage};
+use mesh_core::manifest::{Fence, Manifest, Vantage};
 use mesh_core::plan::{Action, Plan};
 use mesh_core::run::{Approval, Outcome, Run};
 use mesh_core::signal::Signal;

@@ -21,22 +21,23 @@ use mesh_core::fleet::{
 use mesh_core::ids::{
     AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId, Token,
 };
-use mesh_core::lease::{ApiStage, AskList, Fence, Fencing, LEASE_DEFAULT, MergedAsks, Proof, Throttle};
+use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
+use mesh_core::lease::{AskList, LEASE_DEFAULT, MergedAsks, Proof};
 use mesh_core::manifest::infrastructure::{self as deployed, Bucket, Environment, Infrastructure};
 use mesh_core::manifest::migration::{Copied, Migration};
 use mesh_core::manifest::steps::{
     CustomStep, Does, OnFailure, Place, Procedure, ProcedureStep, Question, Side, Soak, Task,
 };
 use mesh_core::manifest::{
-    Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, LossPolicy, Manifest, Metric, Missing, Notice,
-    Objectives, Outlet, Payload, Placement, Policy, PostgresInstance, PostgresqlRole, Probe, ProtectPolicy,
+    Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, Fence, Fencing, LossPolicy, Manifest, Metric, Missing,
+    Notice, Objectives, Outlet, Payload, Placement, Policy, PostgresInstance, PostgresqlRole, Probe, ProtectPolicy,
     RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource, ResourceKind, Routing, RuleScope, SafetyRule,
     Severity, Standby, StandbyServes, Steer, Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
 };
 use mesh_core::notice::{Episode, Episodes, Telling};
 use mesh_core::plan::{
-    Action, Again, Alert, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program, RdsStep, Retry,
-    Reversibility, SecurityGroupPurpose, Step,
+    Action, Again, Alert, DnsStep, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program, RdsStep,
+    Retry, Reversibility, SecurityGroupPurpose, StageStep, Step,
 };
 use mesh_core::protection::{self, Protection};
 use mesh_core::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
@@ -582,22 +583,22 @@ pub fn actions() -> Vec<Action> {
         Action::Grant,
         Action::Rds(RdsStep::Promote { instance: instance.clone(), backup_retention_days: 7 }),
         Action::Rds(RdsStep::SetBackupRetention { instance, days: 8 }),
-        Action::Route53Replace { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() },
-        Action::Route53Check { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() },
-        Action::Route53CreateToken { zone_id: zone_id.clone(), record: record.clone() },
-        Action::Route53HealthCheck {
+        Action::Dns(DnsStep::Route53Replace { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::Route53Check { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::Route53CreateToken { zone_id: zone_id.clone(), record: record.clone() }),
+        Action::Dns(DnsStep::Route53HealthCheck {
             about: id("us-east-1"),
             url: "http://192.0.2.7:9184/v1/traffic/maip/us-east-1".to_owned(),
             passes: true,
-        },
-        Action::Route53SetUp {
+        }),
+        Action::Dns(DnsStep::Route53SetUp {
             zone_id: zone_id.clone(),
             record: record.clone(),
             sets: record_sets(),
             checked_by: BTreeMap::from([("us-east-1".to_owned(), id("health-check-us-east-1"))]),
-        },
-        Action::SteerCheck { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() },
-        Action::SteerMove { zone_id, record, sets: record_sets() },
+        }),
+        Action::Dns(DnsStep::SteerCheck { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::SteerMove { zone_id, record, sets: record_sets() }),
         verify(Some("us-west-2")),
         verify(None),
         Action::Notify { outlet: mail(), alert: alert() },
@@ -652,11 +653,11 @@ fn postgres_actions() -> Vec<Action> {
 pub fn name_actions() -> Vec<Action> {
     let (zone, record) = ("int.example.com".to_owned(), "api.int.example.com".to_owned());
     vec![
-        Action::DnsCheck { zone: zone.clone(), record: record.clone(), sets: record_sets() },
-        Action::DnsReplace { zone: zone.clone(), record: record.clone(), sets: record_sets() },
-        Action::MeshDnsCheck { zone: zone.clone(), record: record.clone(), sets: record_sets() },
-        Action::MeshDnsAnswer { zone: zone.clone(), record: record.clone(), sets: record_sets() },
-        Action::DnsCreateToken { zone, record },
+        Action::Dns(DnsStep::DnsCheck { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::DnsReplace { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::MeshDnsCheck { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::MeshDnsAnswer { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
+        Action::Dns(DnsStep::DnsCreateToken { zone, record }),
     ]
 }
 
@@ -718,8 +719,8 @@ pub fn gateway_actions() -> Vec<Action> {
     let (api, stage) = ("a1b2c3d4e5".to_owned(), "$default".to_owned());
     let open = Throttle { rate: 1001, burst: 502 };
     vec![
-        Action::ApiGatewayClose { api: api.clone(), stage: stage.clone() },
-        Action::ApiGatewayOpen { api, stage, open },
+        Action::ApiGateway(StageStep::Close { api: api.clone(), stage: stage.clone() }),
+        Action::ApiGateway(StageStep::Open { api, stage, open }),
     ]
 }
 

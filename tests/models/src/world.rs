@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use mesh_core::fleet::{AgentRecord, Authority, AuthorityState, Command, Fleet, Reply, Service};
 use mesh_core::ids::{AgentId, Generation, RegionId, RunId, ServiceId};
-use mesh_core::lease::{
-    Ack, Ask, AskList, Fence, Fencing, Holder, MergedAsks, News, Proof, Refused, Stamp, StandingKind, Terms,
-};
+use mesh_core::lease::{Ack, Ask, AskList, Holder, MergedAsks, News, Proof, Refused, Stamp, StandingKind, Terms};
 use mesh_core::ledger::closing::{Case, Closing, FenceSeen, closing};
 use mesh_core::ledger::due::{case_of_returned, givers};
 use mesh_core::ledger::naming::{Naming, naming};
 use mesh_core::ledger::{Ledger, floor};
+use mesh_core::manifest::{Fence, Fencing};
 use mesh_core::time::Timestamp;
 
 use crate::rules::Rules;

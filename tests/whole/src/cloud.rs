@@ -11,7 +11,7 @@ use mesh_agent::prober::Probes;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{AgentId, RegionId};
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, DnsStep, PostgresStep};
 use mesh_core::survey;
 use mesh_core::time::Timestamp;
 use mesh_providers::{Provider, Surveys, permit, probe};
@@ -169,7 +169,7 @@ impl State {
         }
         let result = match &job.action {
             action if action.is_postgres() => self.databases.apply(&job, now, &mut self.rng, site),
-            Action::Route53Replace { record, sets, .. } => {
+            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
                 self.zone.replace(&job, record, sets, &before, now, &mut self.rng, site)
             }
             Action::SnsNotify { .. } => self.zone.notify(&job, now, site),
@@ -250,8 +250,10 @@ impl Hand {
         let State { databases, zone, rng, .. } = &mut *state;
         match &job.action {
             action if action.is_postgres() => databases.observe(job),
-            Action::Route53Check { .. } => zone.look(job, rng, self.site().planted),
-            Action::Route53Replace { record, sets, .. } => zone.observe(job, record, sets, accepted, now()),
+            Action::Dns(DnsStep::Route53Check { .. }) => zone.look(job, rng, self.site().planted),
+            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
+                zone.observe(job, record, sets, accepted, now())
+            }
             Action::SnsNotify { .. } => zone.observe_notice(job, accepted, self.site().wall(None)()),
             other => panic!("the model has no {}", other.name()),
         }

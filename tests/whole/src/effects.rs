@@ -11,7 +11,7 @@ use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId,
 use mesh_core::lease::Proof;
 use mesh_core::manifest::{RecordSet, Routing};
 use mesh_core::notice::{self, Telling};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, DnsStep, PostgresStep};
 use mesh_core::run::{Direction, Intent, OutcomeResult, Run};
 
 use crate::cloud::{Published, Shown};
@@ -170,7 +170,7 @@ impl Judge {
     /// It was told as done: is it so, unless something newer was done since?
     fn look_at_done(&mut self, at: Duration, intent: &Intent, action: &Action) {
         let wrong = match action {
-            Action::Route53Replace { record, sets, .. } => {
+            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
                 let shown = &self.effects.names[record];
                 let newer = shown.token.generation > intent.generation;
                 (!newer && (shown.sets != *sets || shown.in_sync > at)).then(|| format!("{record} is {shown:?}"))
@@ -311,7 +311,7 @@ impl Judge {
         if !sets.iter().any(|set| set.routing != Routing::Weighted(0)) {
             self.violated(at, "NeverEmpty", format!("{name} answers nothing after {}", job.key));
         }
-        if let Action::Route53Replace { sets: wanted, .. } = &job.action
+        if let Action::Dns(DnsStep::Route53Replace { sets: wanted, .. }) = &job.action
             && !sets.is_empty()
             && let Some(set) = wanted.iter().find(|set| !sets.contains(set))
         {

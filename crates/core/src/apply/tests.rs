@@ -8,7 +8,7 @@ use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, maip as fleet_manifest
 use crate::fleet::{Command, Fleet, RefusalCode, Reply};
 use crate::ids::{KeyId, RunId, StepId};
 use crate::manifest::Manifest;
-use crate::plan::{Action, RdsStep, SecurityGroupPurpose};
+use crate::plan::{Action, DnsStep, RdsStep, SecurityGroupPurpose};
 use crate::run::{
     Approval, Direction, INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, Stall, StallKind, WorkState,
 };
@@ -316,7 +316,7 @@ fn two_people_let_a_run_go_on_without_a_step_that_can_never_succeed() {
     accept(&mut fleet, 1, &enroll("bob", "bob", 2, Vec::new()));
     let traffic_fails = |action: &Action| {
         Some(match action {
-            Action::Route53Replace { .. } => OutcomeResult::Refused { retry: false },
+            Action::Dns(DnsStep::Route53Replace { .. }) => OutcomeResult::Refused { retry: false },
             _ => OutcomeResult::Done,
         })
     };
@@ -352,8 +352,9 @@ fn two_people_need_not_wait_for_what_keeps_clients_from_the_new_region() {
     let mut fleet = begun();
     accept(&mut fleet, 1, &enroll("ada", "ada", 1, Vec::new()));
     accept(&mut fleet, 1, &enroll("bob", "bob", 2, Vec::new()));
-    let records_wait =
-        |action: &Action| (!matches!(action, Action::Route53Replace { .. })).then_some(OutcomeResult::Done);
+    let records_wait = |action: &Action| {
+        (!matches!(action, Action::Dns(DnsStep::Route53Replace { .. }))).then_some(OutcomeResult::Done)
+    };
     let step = StepId::new("route53-replace-api").expect("a name");
     let is_open = |run: &Run| run.steps[&step].forward.open_intent().is_some();
     let now = turns(&mut fleet, 2, &[], &records_wait, &is_open);
@@ -377,7 +378,7 @@ fn a_manifest_is_corrected_while_its_run_is_held_except_for_what_the_run_moves()
     let mut fleet = begun();
     let records_refused = |action: &Action| {
         Some(match action {
-            Action::Route53Replace { .. } => OutcomeResult::Refused { retry: false },
+            Action::Dns(DnsStep::Route53Replace { .. }) => OutcomeResult::Refused { retry: false },
             _ => OutcomeResult::Done,
         })
     };

@@ -1,7 +1,7 @@
 use super::*;
 use crate::engine::{self, AgentPresence, View};
 use crate::fixtures::{EAST, HASH, WEST, agent, at, maip, region};
-use crate::lease::{Fence, Fencing};
+use crate::manifest::{Fence, Fencing};
 use crate::run::{Direction, Outcome, OutcomeResult};
 
 const NOW: u64 = 1_000_000;

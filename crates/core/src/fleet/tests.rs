@@ -8,7 +8,7 @@ use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, view};
 use crate::fleet::{AuthorityState, Command, Fleet, RefusalCode, Reply};
 use crate::ids::{Generation, KeyId, RunId};
-use crate::plan::{Action, RdsStep, Step};
+use crate::plan::{Action, DnsStep, RdsStep, Step};
 use crate::run::{Approval, Direction, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
 use crate::time::Timestamp;
 
@@ -281,7 +281,7 @@ fn an_abort_after_the_promotion_may_have_been_sent_is_refused() {
             }
             // What follows the promotion is refused for good, so that the run is held there.
             Action::Rds(RdsStep::Promote { .. })
-            | Action::Route53Replace { .. }
+            | Action::Dns(DnsStep::Route53Replace { .. })
             | Action::Rds(RdsStep::SetBackupRetention { .. }) => Some(outcome(OutcomeResult::Refused { retry: false })),
             _ => Some(outcome(OutcomeResult::Done)),
         });

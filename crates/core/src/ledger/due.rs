@@ -7,10 +7,11 @@ use std::time::Duration;
 use crate::engine::{View, first_change};
 use crate::fleet::{AgentRecord, AuthorityState, Command, Fleet, Service};
 use crate::ids::{AgentId, Generation, RegionId, ServiceId};
-use crate::lease::{ASK_MEMBERS_MAX, ASK_WITNESSES_MAX, Ack, Fencing, LEASE_MAX, Mono, Proof, Terms};
+use crate::lease::{ASK_MEMBERS_MAX, ASK_WITNESSES_MAX, Ack, LEASE_MAX, Mono, Proof, Terms};
 use crate::ledger::Ledger;
 use crate::ledger::closing::{Case, Closing, FenceSeen, closing};
 use crate::ledger::naming::{Naming, naming};
+use crate::manifest::Fencing;
 use crate::plan::{Plan, Role, Step, System};
 use crate::planner::plan_closing;
 use crate::progress::fence::{

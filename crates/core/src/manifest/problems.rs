@@ -15,6 +15,8 @@ pub const TEXT_MAX: usize = 1024;
 pub const SOURCE_BYTES_MAX: usize = 256 * 1024;
 /// Leaves room for `-g<generation>` in the names of its runs.
 pub const SERVICE_NAME_MAX: usize = 40;
+/// The longest name of a hook or throttle. With a prefix, it becomes the id of a step.
+pub(crate) const FENCE_NAME_MAX: usize = 40;
 
 /// One thing that is wrong with a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,4 +83,14 @@ pub(crate) fn check_regions<'a>(
 pub(crate) fn check_text(text: &str, path: &str, found: &mut Problems) {
     let good = !text.is_empty() && text.len() <= 255 && !text.contains(|c: char| c.is_whitespace() || c.is_control());
     found.unless(good, path, format!("{text:?} is empty, too long or has spaces"), "1 to 255 characters");
+}
+
+pub(crate) fn is_host(name: &str) -> bool {
+    let label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_')
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+    };
+    name.len() <= 253 && name.contains('.') && name.split('.').all(label)
 }

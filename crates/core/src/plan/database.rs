@@ -51,22 +51,10 @@ impl Action {
             Self::Postgres(_) => Some(Database::Postgres),
             Self::Kind { .. } => Some(Database::Kind),
             Self::Grant
-            | Self::Route53Check { .. }
-            | Self::Route53Replace { .. }
-            | Self::Route53CreateToken { .. }
-            | Self::Route53HealthCheck { .. }
-            | Self::Route53SetUp { .. }
-            | Self::SteerCheck { .. }
-            | Self::SteerMove { .. }
-            | Self::DnsCheck { .. }
-            | Self::DnsReplace { .. }
-            | Self::DnsCreateToken { .. }
-            | Self::MeshDnsCheck { .. }
-            | Self::MeshDnsAnswer { .. }
+            | Self::Dns(_)
             | Self::HookFence { .. }
             | Self::HookUnfence { .. }
-            | Self::ApiGatewayClose { .. }
-            | Self::ApiGatewayOpen { .. }
+            | Self::ApiGateway(_)
             | Self::HttpVerify { .. }
             | Self::SnsNotify { .. }
             | Self::ClientsLeave { .. }

@@ -46,21 +46,11 @@ impl Action {
         match self {
             Self::Rds(step) => step.role(),
             Self::Postgres(step) => step.role(),
-            Self::Route53Check { .. } | Self::SteerCheck { .. } | Self::DnsCheck { .. } | Self::MeshDnsCheck { .. } => {
-                Role::Look
-            }
+            Self::Dns(step) => step.role(),
+            Self::ApiGateway(step) => step.role(),
             Self::HookFence { .. } => Role::Fence,
-            Self::ApiGatewayClose { .. } => Role::StopRequests,
             Self::Grant => Role::Grant,
-            Self::HookUnfence { .. } | Self::ApiGatewayOpen { .. } => Role::Admit,
-            Self::Route53Replace { .. }
-            | Self::Route53CreateToken { .. }
-            | Self::Route53HealthCheck { .. }
-            | Self::Route53SetUp { .. }
-            | Self::SteerMove { .. }
-            | Self::DnsReplace { .. }
-            | Self::DnsCreateToken { .. }
-            | Self::MeshDnsAnswer { .. } => Role::Traffic,
+            Self::HookUnfence { .. } => Role::Admit,
             Self::HttpVerify { .. } => Role::Verify,
             Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => Role::Clients,
             Self::SnsNotify { .. } | Self::Notify { .. } => Role::Notify,
@@ -75,23 +65,12 @@ impl Action {
         match self {
             Self::Grant | Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } => System::Mesh,
             Self::Rds(_) => System::Rds,
-            Self::Route53Check { .. }
-            | Self::Route53Replace { .. }
-            | Self::Route53CreateToken { .. }
-            | Self::Route53HealthCheck { .. }
-            | Self::Route53SetUp { .. }
-            | Self::SteerCheck { .. }
-            | Self::SteerMove { .. } => System::Route53,
-            Self::DnsCheck { .. }
-            | Self::DnsReplace { .. }
-            | Self::DnsCreateToken { .. }
-            | Self::MeshDnsCheck { .. }
-            | Self::ResolversAnswer { .. }
-            | Self::MeshDnsAnswer { .. } => System::Dns,
+            Self::Dns(step) => step.system(),
+            Self::ResolversAnswer { .. } => System::Dns,
             Self::Postgres(_) => System::Postgresql,
             Self::ClientsLeave { .. } => System::Cloudwatch,
             Self::HookFence { .. } | Self::HookUnfence { .. } => System::Hook,
-            Self::ApiGatewayClose { .. } | Self::ApiGatewayOpen { .. } => System::ApiGateway,
+            Self::ApiGateway(_) => System::ApiGateway,
             Self::HttpVerify { .. } | Self::Notify { .. } => System::Http,
             Self::SnsNotify { .. } => System::Sns,
             Self::RunProgram { .. } => System::Program,
@@ -131,13 +110,13 @@ impl Action {
 
     /// Does it look whether a name can be moved?
     pub const fn looks_at_name(&self) -> bool {
-        matches!((self.system(), self.role()), (System::Route53 | System::Dns, Role::Look))
+        matches!((self, self.role()), (Self::Dns(_), Role::Look))
     }
 
     /// Whether the provider itself refuses the call if a newer change exists. Otherwise an outstanding call must expire
     /// before the next one on the same resource. Each change of records carries the fencing token in its batch, no
     /// record uses a late health check, and a move by health checks makes no call.
     pub const fn provider_checked(&self) -> bool {
-        matches!((self.system(), self.role()), (System::Route53 | System::Dns, Role::Traffic))
+        matches!((self, self.role()), (Self::Dns(_), Role::Traffic))
     }
 }

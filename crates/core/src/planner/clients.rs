@@ -7,10 +7,9 @@ use super::{Builder, PlanError, RETRY, step_id, unfit};
 use crate::clients::{drops_packets, forecast, longest_ttl, ttl};
 use crate::facts::elb;
 use crate::ids::{RegionId, StepId};
+use crate::kinds::dns;
 use crate::manifest::steps::CustomStep;
-use crate::manifest::{
-    Manifest, Predicate, RecordData, RecordSet, Routing, StandbyServes, Steer, TrafficRecord, WriterMode,
-};
+use crate::manifest::{Manifest, Predicate, RecordData, RecordSet, Routing, StandbyServes, TrafficRecord, WriterMode};
 use crate::plan::Action;
 
 /// Resolvers that keep an answer for longer are not waited for.
@@ -34,7 +33,7 @@ impl Builder<'_> {
         }
         for writer in self.writers()? {
             if let Some(watch) = writer.watch_clients(percent) {
-                self.place(&*writer, watch, &to, after.clone(), moved.within)?;
+                self.place(writer.name(), watch, &to, after.clone(), moved.within)?;
             }
         }
         // The old region may be dead: only a switchover asks there.
@@ -55,7 +54,10 @@ impl Builder<'_> {
         let mut names: BTreeMap<String, Vec<RecordSet>> = BTreeMap::new();
         // A public and a private zone can have the same name. A resolver shows one of them.
         for record in &self.manifest.traffic {
-            names.entry(record.record.clone()).or_default().extend(answered(self.answers(record, self.to)?));
+            names
+                .entry(record.record.clone())
+                .or_default()
+                .extend(answered(dns::answers(record, self.to).map_err(unfit)?));
         }
         let Some(moved) = self.manifest.clients.moved.filter(|_| !names.is_empty()) else { return Ok(()) };
         let action = Action::ResolversAnswer { names };
@@ -125,13 +127,12 @@ fn balancers(record: &TrafficRecord, builder: &Builder<'_>) -> BTreeSet<String> 
     named.filter(|name| elb::region_of(name) == Some(builder.from.as_str())).collect()
 }
 
-/// Only where the application in the new region reaches the old writer. The agents that answer health checks expect the usual
-/// order, in which the names follow the promotion.
+/// Names may move before the fence only if the application in the new region reaches the old writer.
 fn may_go_first(manifest: &Manifest) -> bool {
     manifest.writer == WriterMode::Single
         && manifest.standby_serves == StandbyServes::Everything
         && manifest.shared_names().next().is_some()
-        && manifest.traffic.iter().all(|record| record.steer == Steer::Route53Records)
+        && manifest.traffic.iter().all(dns::may_move_first)
         && is_order_free(manifest)
 }
 

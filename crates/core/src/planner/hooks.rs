@@ -2,24 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use super::{Builder, PlanError, RETRY, step_id};
+use super::{Builder, PlanError};
 use crate::ids::StepId;
+use crate::kinds::writer::Draft;
 use crate::plan::Action;
 
 impl Builder<'_> {
     pub(super) fn close_by_hook(&mut self, hook: &str, fit: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let (fence, unfence) = both(hook);
-        let (id, timeout) = (step_id(fence.name(), hook)?, self.manifest.policy.fence_timeout);
-        let title = format!("close {} by the hook {hook}", self.from);
-        Ok(self.push(id, title, self.from.clone(), fence, fit.clone(), timeout, RETRY, Some(unfence)))
+        let (action, undo) = both(hook);
+        let draft = Draft { title: format!("close {} by the hook {hook}", self.from), action, undo: Some(undo) };
+        self.place(hook, draft, self.from, fit.clone(), self.manifest.policy.fence_timeout)
     }
 
     /// Opens the target by a hook. An earlier failover may have closed it, or it was closed from the start.
     pub(super) fn open_by_hook(&mut self, hook: &str, after: &BTreeSet<StepId>) -> Result<StepId, PlanError> {
-        let (fence, unfence) = both(hook);
-        let (id, timeout) = (step_id(unfence.name(), hook)?, self.manifest.policy.promote_timeout);
-        let title = format!("open {} by the hook {hook}", self.to);
-        Ok(self.push(id, title, self.to.clone(), unfence, after.clone(), timeout, RETRY, Some(fence)))
+        let (undo, action) = both(hook);
+        let draft = Draft { title: format!("open {} by the hook {hook}", self.to), action, undo: Some(undo) };
+        self.place(hook, draft, self.to, after.clone(), self.manifest.policy.promote_timeout)
     }
 }
 
@@ -35,8 +34,7 @@ mod tests {
     use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
     use crate::fleet::Service;
     use crate::ids::StepId;
-    use crate::lease::{Fence, Fencing};
-    use crate::manifest::Manifest;
+    use crate::manifest::{Fence, Fencing, Manifest};
     use crate::plan::{Plan, Reversibility, Step};
     use crate::planner::{Evidence, plan_failover};
 

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{Builder, PlanError, RETRY, RETRY_NOTICE, finish, kinds, steer, step_id};
+use super::{Builder, PlanError, RETRY_NOTICE, finish, kinds, step_id, unfit};
 use crate::fleet::{Service, shares};
 use crate::ids::{RegionId, StepId};
-use crate::manifest::{Manifest, RecordData, RecordSet, Severity, StandbyServes, TrafficRecord, WriterMode};
+use crate::kinds::dns;
+use crate::kinds::writer::Draft;
+use crate::manifest::{Severity, StandbyServes, TrafficRecord, WriterMode};
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Step};
 use crate::shift::{self, Shares};
 
 pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError> {
     let service = &*service.published();
     let (manifest, active) = (&service.manifest, &service.active);
-    let unfit = |reason: String| PlanError::Unfit { reason };
     if manifest.shared_names().next().is_none() {
         return Err(PlanError::NoTraffic { service: manifest.service.clone() });
     }
@@ -62,15 +63,9 @@ pub(super) fn undo_to_shares(service: &Service, steps: &mut [Step]) -> Result<()
     if service.shares.is_empty() {
         return Ok(());
     }
-    for step in steps {
-        let Some(Action::Route53Replace { record, sets, zone_id: zone } | Action::MeshDnsAnswer { record, sets, zone }) =
-            &mut step.undo
-        else {
-            continue;
-        };
-        let named = |traffic: &&TrafficRecord| traffic.record == *record && traffic.zone_id == *zone;
-        if let Some(traffic) = service.manifest.traffic.iter().find(named) {
-            *sets = service.answers_now(traffic).map_err(|reason| PlanError::Unfit { reason })?;
+    for undo in steps.iter_mut().filter_map(|step| step.undo.as_mut()) {
+        if let Some((record, sets)) = dns::shiftable(&service.manifest, undo) {
+            *sets = service.answers_now(record).map_err(unfit)?;
         }
     }
     Ok(())
@@ -89,21 +84,11 @@ pub(super) fn overridden(service: &Service) -> Option<String> {
 impl Builder<'_> {
     fn look_at_mixture(&mut self, shares: &Shares) -> Result<BTreeSet<StepId>, PlanError> {
         let manifest = self.manifest;
-        let mut looks = BTreeSet::new();
-        for record in manifest.shared_names() {
-            let action = steer::check(record, mixture(manifest, record, shares)?);
-            looks.insert(self.push(
-                step_id(action.name(), &record.name)?,
-                format!("look whether {} can be answered with {shares}", record.record),
-                self.to.clone(),
-                action,
-                BTreeSet::new(),
-                manifest.policy.gate_timeout.min(super::NAMES_LOOK_TIMEOUT),
-                RETRY,
-                None,
-            ));
-        }
-        Ok(looks)
+        let look = |record: &TrafficRecord| {
+            let action = dns::would_accept(record, shift::answers(manifest, record, shares)?);
+            Ok(Draft::new(format!("look whether {} can be answered with {shares}", record.record), action))
+        };
+        self.place_names(manifest.shared_names(), look, &BTreeSet::new(), self.names_look_timeout())
     }
 
     fn replace_mixture(
@@ -113,23 +98,12 @@ impl Builder<'_> {
         after: &BTreeSet<StepId>,
     ) -> Result<BTreeSet<StepId>, PlanError> {
         let manifest = self.manifest;
-        let mut moved = BTreeSet::new();
-        for record in manifest.shared_names() {
-            let action = steer::replace(record, mixture(manifest, record, shares)?);
-            let undo =
-                steer::replace(record, service.answers_now(record).map_err(|reason| PlanError::Unfit { reason })?);
-            moved.insert(self.push(
-                step_id(action.name(), &record.name)?,
-                format!("answer {} with {shares}", record.record),
-                self.to.clone(),
-                action,
-                after.clone(),
-                manifest.policy.traffic_timeout,
-                RETRY,
-                Some(undo),
-            ));
-        }
-        Ok(moved)
+        let replace = |record: &TrafficRecord| {
+            let action = dns::replace(record, shift::answers(manifest, record, shares)?);
+            let undo = Some(dns::replace(record, service.answers_now(record)?));
+            Ok(Draft { title: format!("answer {} with {shares}", record.record), action, undo })
+        };
+        self.place_names(manifest.shared_names(), replace, after, manifest.policy.traffic_timeout)
     }
 
     fn notify_of_shares(&mut self, shares: &Shares, after: &BTreeSet<StepId>) -> Result<(), PlanError> {
@@ -158,36 +132,12 @@ impl Builder<'_> {
     }
 }
 
-fn mixture(manifest: &Manifest, record: &TrafficRecord, shares: &Shares) -> Result<Vec<RecordSet>, PlanError> {
-    shift::answers(manifest, record, shares).map_err(|reason| PlanError::Unfit { reason })
-}
-
 fn warnings(service: &Service, shares: &Shares, gaining: &[&str], to: &RegionId) -> Vec<String> {
     let (manifest, active) = (&service.manifest, &service.active);
     let mut warnings = Vec::new();
-    let sets = || manifest.shared_names().filter_map(|record| shift::answers(manifest, record, shares).ok()).flatten();
     if shares.sole().is_none() {
-        let ttl = sets().filter_map(|set| match set.data {
-            RecordData::Values { ttl_seconds, .. } => Some(ttl_seconds),
-            RecordData::Alias { .. } => None,
-        });
-        // Route 53 answers an alias of a load balancer with a TTL of 60 s.
-        let ttl = ttl.max().unwrap_or(60);
-        warnings.push(format!(
-            "each resolver sends all its clients to one region for {ttl} s: with few resolvers, a weight of 10 % can \
-             mean none or all of the clients"
-        ));
-        let evaluated = |set: RecordSet| {
-            let by_target = matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
-            by_target || set.health_check_id.is_some()
-        };
-        if sets().any(evaluated) {
-            warnings.push(
-                "Route 53 leaves out a destination that it sees unhealthy: the others then get all traffic, whatever their \
-                 weight"
-                    .to_owned(),
-            );
-        }
+        let sets = manifest.shared_names().filter_map(|record| shift::answers(manifest, record, shares).ok());
+        warnings.extend(dns::weight_warnings(&sets.flatten().collect::<Vec<_>>()));
     }
     let away = shares.weights().keys().filter_map(|name| manifest.region_of(name)).find(|region| *region != active);
     if let (Some(region), WriterMode::Single) = (away, manifest.writer) {

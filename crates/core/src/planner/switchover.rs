@@ -47,7 +47,7 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
     }
     builder.ask_old_resolvers()?;
     let from = &service.active;
-    let mut warnings = warnings(&service.manifest, from, to);
+    let mut warnings = warnings(&service.manifest, from, to, !service.manifest.traffic.is_empty());
     warnings.extend(super::shift::overridden(service));
     warnings.extend(stay_connected(&service.manifest, from));
     let kept = ttl(&service.manifest);

@@ -1,10 +1,9 @@
 //! Places the steps of databases that have one writer. What a step does is in the database's module of [`crate::kinds`].
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::ids::{RegionId, StepId};
+use crate::ids::StepId;
 use crate::kinds::writer::{Draft, Rebuild, Writer};
 use crate::kinds::writers;
 use crate::manifest::WriterMode;
@@ -16,7 +15,7 @@ impl<'m> Builder<'m> {
         let mut looks = BTreeSet::new();
         for writer in self.writers()? {
             let (look, timeout) = (writer.look(self.target_is_new), self.manifest.policy.fence_timeout);
-            looks.insert(self.place(&*writer, look, self.to, BTreeSet::new(), timeout)?);
+            looks.insert(self.place(writer.name(), look, self.to, BTreeSet::new(), timeout)?);
         }
         Ok(looks)
     }
@@ -28,9 +27,9 @@ impl<'m> Builder<'m> {
         for writer in self.writers()? {
             let mut after = looks.clone();
             for fence in writer.fence() {
-                after = BTreeSet::from([self.place(&*writer, fence, self.from, after, policy.fence_timeout)?]);
+                after = BTreeSet::from([self.place(writer.name(), fence, self.from, after, policy.fence_timeout)?]);
             }
-            closed.insert(self.place(&*writer, writer.catch_up(), self.to, after, policy.catch_up_timeout)?);
+            closed.insert(self.place(writer.name(), writer.catch_up(), self.to, after, policy.catch_up_timeout)?);
         }
         Ok(closed)
     }
@@ -39,9 +38,16 @@ impl<'m> Builder<'m> {
         let timeout = self.manifest.policy.promote_timeout;
         let mut moved = Moved::default();
         for writer in self.writers()? {
-            let promoted = self.place(&*writer, writer.promote(), self.to, BTreeSet::from([grant.clone()]), timeout)?;
+            let promoted =
+                self.place(writer.name(), writer.promote(), self.to, BTreeSet::from([grant.clone()]), timeout)?;
             if let Some(rest) = writer.after_promotion() {
-                moved.rest.insert(self.place(&*writer, rest, self.to, BTreeSet::from([promoted.clone()]), timeout)?);
+                moved.rest.insert(self.place(
+                    writer.name(),
+                    rest,
+                    self.to,
+                    BTreeSet::from([promoted.clone()]),
+                    timeout,
+                )?);
             }
             moved.writable.insert(promoted);
         }
@@ -71,18 +77,6 @@ impl<'m> Builder<'m> {
         writers(self.manifest, self.from, self.to)
             .map(|found| found.map_err(|reason| PlanError::Unfit { reason }))
             .collect()
-    }
-
-    pub(super) fn place(
-        &mut self,
-        writer: &dyn Writer,
-        draft: Draft,
-        region: &RegionId,
-        after: BTreeSet<StepId>,
-        timeout: Duration,
-    ) -> Result<StepId, PlanError> {
-        let id = step_id(draft.action.name(), writer.name())?;
-        Ok(self.push(id, draft.title, region.clone(), draft.action, after, timeout, RETRY, draft.undo))
     }
 }
 

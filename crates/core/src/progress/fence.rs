@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::ids::{RegionId, StepId};
-use crate::lease::{Fence, Fencing};
+use crate::manifest::{Fence, Fencing};
 use crate::plan::{Action, Plan, PlanKind, Role, Step, System};
 use crate::run::{Direction, Run, Stall, StallKind, WorkState};
 

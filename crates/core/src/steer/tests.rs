@@ -1,7 +1,7 @@
 use super::*;
 use crate::fixtures::{self, EAST, WEST, at, fleet, region, service, start, view};
 use crate::fleet::{Command, Fleet, Reply};
-use crate::lease::{Fence, Fencing};
+use crate::manifest::{Fence, Fencing};
 use crate::run::{Direction, Outcome, OutcomeResult, RunState};
 
 /// What the agents of a region are and know.

@@ -1,4 +1,5 @@
-use mesh_core::lease::{ApiStage, Fence, Fencing, Throttle};
+use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
+use mesh_core::manifest::{Fence, Fencing};
 
 use super::Fields;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::ids::RegionId;
-use mesh_core::lease::ApiStage;
+use mesh_core::kinds::api_gateway::ApiStage;
 use mesh_core::manifest::{Resource, ResourceKind};
 use mesh_core::survey::{Depth, Examination, Finding};
 

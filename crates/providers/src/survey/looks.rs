@@ -6,9 +6,9 @@ use std::time::Duration;
 use mesh_core::execute::{Job, Observation, WARNINGS};
 use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::kinds::Object;
-use mesh_core::lease::ApiStage;
+use mesh_core::kinds::api_gateway::ApiStage;
 use mesh_core::manifest::{ResourceKind, TrafficRecord};
-use mesh_core::plan::{Action, PostgresStep, Retry};
+use mesh_core::plan::{Action, DnsStep, PostgresStep, Retry};
 use mesh_core::run::Direction;
 use mesh_core::survey::{Examination, Finding, Level};
 use serde_json::Value;
@@ -60,12 +60,8 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination, kind: &Re
 
 /// Checks that a stage could be closed, in the active region, or opened, in any other region.
 pub(super) async fn stage(scene: &Scene<'_>, examination: &Examination, subject: String, of: &ApiStage) -> Finding {
-    let (api, stage) = (of.api.clone(), of.stage.clone());
     let serves = examination.active == *scene.region;
-    let action = match serves {
-        true => Action::ApiGatewayClose { api, stage },
-        false => Action::ApiGatewayOpen { api, stage, open: of.open },
-    };
+    let action = if serves { of.closing() } else { of.opening() };
     let Some(job) = job(scene, examination, action) else {
         return Finding::unknown(subject, "the check could not be made", "report this with the manifest");
     };
@@ -86,7 +82,7 @@ pub(super) async fn stage(scene: &Scene<'_>, examination: &Examination, subject:
 pub(super) async fn served(scene: &Scene<'_>, examination: &Examination, traffic: &TrafficRecord) -> Vec<Finding> {
     let subject = format!("{} dns {}", scene.region, traffic.record);
     let (zone, record) = (traffic.zone_id.clone(), traffic.record.clone());
-    one(scene, examination, subject, Action::MeshDnsCheck { zone, record, sets: Vec::new() }).await.0
+    one(scene, examination, subject, Action::Dns(DnsStep::MeshDnsCheck { zone, record, sets: Vec::new() })).await.0
 }
 
 /// The warnings in a check's evidence, as findings.

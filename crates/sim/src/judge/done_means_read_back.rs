@@ -3,7 +3,7 @@
 use mesh_core::execute::CallResult;
 use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::manifest::RecordSet;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, DnsStep, PostgresStep};
 use mesh_core::run::{Direction, Outcome, OutcomeResult};
 
 use crate::world::World;
@@ -27,7 +27,7 @@ impl World {
             self.reached("it is told late that a name was moved");
             return;
         }
-        if let Some(Action::Route53Replace { record, sets, .. }) = action {
+        if let Some(Action::Dns(DnsStep::Route53Replace { record, sets, .. })) = action {
             self.judge_published(run, &record, &sets);
             return;
         }
@@ -74,7 +74,7 @@ impl World {
         let doubtful = matches!(entry.progress.last_call, Some(CallResult::Unknown { .. }));
         // A later token than its own: it was not applied, or something newer was since.
         let later = match &entry.job.action {
-            Action::Route53Replace { record, .. } => {
+            Action::Dns(DnsStep::Route53Replace { record, .. }) => {
                 matches!(self.zone.names[record].mark, Mark::One(token) if token > entry.job.token)
             }
             _ => false,
@@ -87,7 +87,7 @@ impl World {
 
     /// A newer batch is there, which no older one can follow.
     pub fn is_superseded(&self, action: &Action, by_more_than: Token) -> bool {
-        let Action::Route53Replace { record, .. } = action else { return false };
+        let Action::Dns(DnsStep::Route53Replace { record, .. }) = action else { return false };
         matches!(self.zone.names[record].mark, Mark::One(token) if token > by_more_than)
     }
 }

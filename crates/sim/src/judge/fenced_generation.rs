@@ -2,7 +2,7 @@
 
 use mesh_core::fleet::AuthorityState;
 use mesh_core::lease::Proof;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, DnsStep, PostgresStep};
 
 use crate::event::Call;
 use crate::world::World;
@@ -56,7 +56,7 @@ impl World {
         self.judge.effects.insert(job.token.intent, generation);
         self.judge_arrival(&job.key);
         self.judge_not_refused(call);
-        if let Action::Route53Replace { .. } = &job.action {
+        if let Action::Dns(DnsStep::Route53Replace { .. }) = &job.action {
             if let Mark::One(token) = self.zone.names[thing].mark
                 && token > job.token
             {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use mesh_core::access::Role;
 use mesh_core::execute::Job;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, DnsStep, PostgresStep};
 
 use crate::people::{Asking, PEOPLE};
 use crate::setting::{ZONE, record_of};
@@ -93,7 +93,7 @@ impl World {
             | Action::Postgres(PostgresStep::Unfence { instance })
             | Action::Postgres(PostgresStep::Promote { instance })
             | Action::Postgres(PostgresStep::Rejoin { instance, .. }) => host(&instance.host),
-            Action::Route53Replace { zone_id, record, .. } => {
+            Action::Dns(DnsStep::Route53Replace { zone_id, record, .. }) => {
                 zone_id == ZONE && *record == record_of(job.service.as_str())
             }
             Action::SnsNotify { topic_arn, .. } => *topic_arn == format!("arn:aws:sns:{region}:1:oncall.fifo"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesh_core::execute::Job;
 use mesh_core::manifest::Routing;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 
 use crate::Micros;
 use crate::world::World;
@@ -20,7 +20,9 @@ impl World {
         let sets = &self.zone.names[name].sets;
         let answering = sets.iter().filter(|set| set.routing != Routing::Weighted(0)).count();
         let lacks = job.and_then(|job| match &job.action {
-            Action::Route53Replace { sets: wanted, .. } => wanted.iter().find(|set| !sets.contains(set)).cloned(),
+            Action::Dns(DnsStep::Route53Replace { sets: wanted, .. }) => {
+                wanted.iter().find(|set| !sets.contains(set)).cloned()
+            }
             _ => None,
         });
         self.reached("a name was moved");

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::ids::RunId;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, DnsStep, PostgresStep};
 use mesh_core::run::{Direction, WorkState};
 
 use crate::Micros;
@@ -48,7 +48,7 @@ impl World {
         let mut found = Vec::new();
         for step in &run.plan.steps {
             let seen = match &step.action {
-                Action::Route53Check { record, .. } => {
+                Action::Dns(DnsStep::Route53Check { record, .. }) => {
                     let since = self.zone.names.get(record).and_then(|name| name.unguarded_since);
                     let was_unguarded = since.is_some_and(|since| since < before.at);
                     was_unguarded.then(|| format!("nothing has guarded {record} since before the run began"))

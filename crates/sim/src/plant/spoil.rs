@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mesh_core::fleet::{Applied, AuthorityState, Command, Fleet, Reply, Service};
 use mesh_core::ids::RunId;
-use mesh_core::lease::{ASK_MEMBERS_MAX, Fence};
-use mesh_core::manifest::LossPolicy;
+use mesh_core::lease::ASK_MEMBERS_MAX;
+use mesh_core::manifest::{Fence, LossPolicy};
 use mesh_core::plan::Role;
 use mesh_core::run::{Approval, Cause, Outcome, OutcomeResult, Pause, Run};
 use mesh_core::time::Timestamp;

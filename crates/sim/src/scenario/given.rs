@@ -6,8 +6,7 @@ use std::time::Duration;
 use mesh_core::check;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::kinds::Declared;
-use mesh_core::lease::Fence;
-use mesh_core::manifest::{AutomaticMode, Check, Manifest, Predicate, Probe, RegionRole, ResourceKind, Vantage};
+use mesh_core::manifest::{AutomaticMode, Check, Fence, Manifest, Predicate, Probe, RegionRole, ResourceKind, Vantage};
 
 use super::assumed::{Assumed, Range};
 use crate::setting::Setting;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::{Act, eks};
-use mesh_core::plan::{Action, RdsStep, Role, SecurityGroupPurpose};
+use mesh_core::plan::{Action, DnsStep, RdsStep, Role, SecurityGroupPurpose};
 
 use crate::cloud::{PROMOTION_MAX, PROMOTION_MIN};
 use crate::event::{Call, Event};
@@ -65,7 +65,7 @@ impl World {
             action if action.role() == Role::CatchUp => self.in_time(job, 1),
             Action::HttpVerify { consecutive, .. } => self.in_time(job, u64::from(*consecutive)),
             // Nobody is called.
-            Action::SteerMove { .. } => self.in_time(job, 1),
+            Action::Dns(DnsStep::SteerMove { .. }) => self.in_time(job, 1),
             action if action.mutates() => self.in_place(job, region),
             _ => satisfied(),
         }
@@ -125,7 +125,8 @@ impl World {
 
     fn provider_answers(&self, agent: usize, job: &Job) -> bool {
         let answers = self.set.given.as_ref().is_none_or(|given| given.assumed.route53_answers);
-        if answers || !matches!(job.action, Action::Route53Replace { .. } | Action::Route53Check { .. }) {
+        if answers || !matches!(job.action, Action::Dns(DnsStep::Route53Replace { .. } | DnsStep::Route53Check { .. }))
+        {
             return true;
         }
         let Some(there) = self.names.regions.iter().position(|region| region.as_str() == ROUTE53_REGION) else {
@@ -161,8 +162,8 @@ impl World {
                 eks::Does::ScalePods | eks::Does::RestorePods => "kubernetes-pods",
                 eks::Does::CheckNodes | eks::Does::CheckPods => "provider-call",
             },
-            Action::Route53Replace { .. } | Action::Route53CreateToken { .. } => "route53-insync",
-            Action::SteerMove { .. } => "health-checks",
+            Action::Dns(DnsStep::Route53Replace { .. } | DnsStep::Route53CreateToken { .. }) => "route53-insync",
+            Action::Dns(DnsStep::SteerMove { .. }) => "health-checks",
             Action::HttpVerify { .. } => "verification",
             Action::HookFence { .. } | Action::HookUnfence { .. } => "hook",
             Action::Kind { act } => match act.facts().role {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mesh_core::decide::{self, Judgement, RuleState};
 use mesh_core::fleet::AuthorityState;
 use mesh_core::manifest::AutomaticMode;
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 use mesh_core::run::{Need, Run, RunState, WorkState};
 
 use super::given::micros;
@@ -216,7 +216,8 @@ fn note(world: &World, since: Micros, played: &mut Played) {
 }
 
 fn traffic_moved(run: &Run) -> bool {
-    let moves = |action: &Action| matches!(action, Action::Route53Replace { .. } | Action::SteerMove { .. });
+    let moves =
+        |action: &Action| matches!(action, Action::Dns(DnsStep::Route53Replace { .. } | DnsStep::SteerMove { .. }));
     let mut steps = run.plan.steps.iter().filter(|step| moves(&step.action));
     let done = |step: &mesh_core::plan::Step| run.steps[&step.id].forward.state == WorkState::Done;
     steps.clone().next().is_some() && steps.all(done)

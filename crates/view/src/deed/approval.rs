@@ -5,7 +5,7 @@ use std::time::Duration;
 use mesh_core::access::{loss_subject, proceed_subject, step_subject};
 use mesh_core::ids::StepId;
 use mesh_core::manifest::steps::Question;
-use mesh_core::plan::{Action, PlanKind, Step};
+use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
 use mesh_core::progress::fence::{closes_old_region, unanswered_fence};
 use mesh_core::progress::questions;
 use mesh_core::run::{Need, Run, RunState, WorkState};
@@ -118,7 +118,9 @@ fn consent(run: &Run) -> Result<Offer, NotNow> {
 /// The names that could not be checked, because Route 53 or their server was lost with the region.
 fn names_left(run: &Run) -> Option<String> {
     let unseen = run.plan.steps.iter().filter_map(|step| {
-        let (Action::Route53Check { record, .. } | Action::DnsCheck { record, .. }) = &step.action else { return None };
+        let Action::Dns(DnsStep::Route53Check { record, .. } | DnsStep::DnsCheck { record, .. }) = &step.action else {
+            return None;
+        };
         let state = &run.steps.get(&step.id)?.forward.state;
         matches!(state, WorkState::Skipped { .. }).then_some(record.as_str())
     });

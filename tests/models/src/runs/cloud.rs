@@ -8,7 +8,7 @@ use mesh_core::execute::{CallResult, Job, Observation, repeat};
 use mesh_core::ids::{StepId, Token};
 use mesh_core::kinds::eks::{Does, Nodes};
 use mesh_core::kinds::{Act, Deed};
-use mesh_core::plan::{Action, RdsStep};
+use mesh_core::plan::{Action, DnsStep, RdsStep};
 use mesh_core::time::Timestamp;
 
 pub const SECOND: u64 = 1_000;
@@ -89,7 +89,7 @@ impl Cloud {
                 Some(at) if at > thing.changed_at => satisfied(&is),
                 _ => ready(&is, accepted),
             },
-            Action::Route53Replace { .. } => match thing.token {
+            Action::Dns(DnsStep::Route53Replace { .. }) => match thing.token {
                 Some(token) if token > job.token => Observation::Superseded { found: token.to_string() },
                 Some(token) if token.generation == job.token.generation && is == wanted => satisfied(&is),
                 Some(token) if token.generation == job.token.generation => {
@@ -173,7 +173,7 @@ impl Cloud {
                 harmless = thing.restarted_at.is_some_and(|at| at > thing.changed_at);
                 thing.restarted_at = Some(now + takes(aspect));
             }
-            Action::Route53Replace { .. } => {
+            Action::Dns(DnsStep::Route53Replace { .. }) => {
                 if thing.token.map(|token| token.to_string()).as_deref() != Some(before) {
                     return CallResult::NotApplied {
                         reason: "the token that is to be deleted is not there".to_owned(),
@@ -231,7 +231,7 @@ pub fn wanted(job: &Job) -> Option<(&'static str, String)> {
         Action::HookFence { .. } => ("gate", "closed".to_owned()),
         Action::HookUnfence { .. } => ("gate", "open".to_owned()),
         Action::RunProgram { .. } => ("ran", job.key.clone()),
-        Action::Route53Replace { sets, .. } => ("sets", format!("{sets:?}")),
+        Action::Dns(DnsStep::Route53Replace { sets, .. }) => ("sets", format!("{sets:?}")),
         Action::Kind { act: Act::Eks(deed) } => {
             let own = deed.resource.clusters.get(&deed.to)?;
             match deed.does {

@@ -12,7 +12,7 @@ use mesh_core::fleet::{Command, Fleet, Reply, Service};
 use mesh_core::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
 use mesh_core::lease::{Holder, Stamp};
 use mesh_core::ledger::{Ledger, due};
-use mesh_core::plan::{Action, Plan, PlanKind};
+use mesh_core::plan::{Action, DnsStep, Plan, PlanKind};
 use mesh_core::planner::{self, Evidence};
 use mesh_core::run::{Approval, Cause, Direction, Outcome, OutcomeResult, Run, RunState};
 use mesh_core::time::Timestamp;
@@ -202,7 +202,7 @@ impl Mesh {
         for record in &service.manifest.traffic {
             let (zone_id, name) = (record.zone_id.clone(), record.record.clone());
             let sets = record.active[&active].clone();
-            let action = Action::Route53Replace { zone_id, record: name, sets: sets.clone() };
+            let action = Action::Dns(DnsStep::Route53Replace { zone_id, record: name, sets: sets.clone() });
             let thing = self.cloud.things.entry(action.resource(&active)).or_default();
             thing.values.insert("sets", format!("{sets:?}"));
             thing.token = Some(Token { generation: Generation(0), intent: IntentSeq(1) });

@@ -4,7 +4,8 @@ use super::{accepted, refused};
 use crate::fixtures::{agent, at, fleet, region, service, start};
 use crate::fleet::{Command, Fleet, RefusalCode};
 use crate::ids::JournalId;
-use crate::lease::{AskList, Fence};
+use crate::lease::AskList;
+use crate::manifest::Fence;
 
 const FIRST: JournalId = JournalId([1; 16]);
 const SECOND: JournalId = JournalId([2; 16]);

@@ -8,9 +8,9 @@ use crate::decide::{Conclusion, JudgementRecord, last_look};
 use crate::detect::{Evidence, Pattern, RegionVerdict, Sight, Verdict};
 use crate::execute::Job;
 use crate::ids::AgentId;
-use crate::lease::{AskList, Fence, Fencing, Holder, LEASE_MAX, Lease, News, Proof, Stamp};
+use crate::lease::{AskList, Holder, LEASE_MAX, Lease, News, Proof, Stamp};
 use crate::ledger::{Ledger, due};
-use crate::manifest::{AutomaticMode, LossPolicy};
+use crate::manifest::{AutomaticMode, Fence, Fencing, LossPolicy};
 use crate::plan::PredictedLoss;
 use crate::run::Cause;
 

@@ -10,7 +10,7 @@ use crate::kinds::Declared;
 use crate::kinds::eks::{Eks, EksCluster, Nodes};
 use crate::kinds::msk::Msk;
 use crate::manifest::{Check, Manifest, Probe, Resource, ResourceKind, Vantage};
-use crate::plan::{Action, Plan, PredictedLoss, RdsStep, Step};
+use crate::plan::{Action, DnsStep, Plan, PredictedLoss, RdsStep, Step};
 use crate::planner::{Evidence, plan_failover};
 
 use super::{accepted, refused};
@@ -365,7 +365,7 @@ fn a_repair_points_the_records_at_the_active_region_and_touches_nothing_else() {
     let plan = crate::planner::plan_traffic_repair(service).expect("a plan");
     assert_eq!((&plan.from, &plan.to), (&service.active, &service.active));
     for step in &plan.steps {
-        let Action::Route53Replace { record, sets, .. } = &step.action else { panic!("{step:?}") };
+        let Action::Dns(DnsStep::Route53Replace { record, sets, .. }) = &step.action else { panic!("{step:?}") };
         let traffic = service.manifest.traffic.iter().find(|traffic| traffic.record == *record).expect("its record");
         assert_eq!(sets, &traffic.active[&service.active]);
     }

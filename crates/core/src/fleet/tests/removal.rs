@@ -7,8 +7,7 @@ use super::{accepted, refused};
 use crate::fixtures::{EAST, WEST, at, fleet, maip, region, service, start, steered};
 use crate::fleet::{Command, Entity, Fleet, OpenCall, RefusalCode};
 use crate::ids::Generation;
-use crate::lease::Fence;
-use crate::manifest::Manifest;
+use crate::manifest::{Fence, Manifest};
 
 fn remove() -> Command {
     Command::RemoveService { service: service("maip"), by: "admin".to_owned() }

@@ -7,7 +7,7 @@ use crate::attention::{self, Kind};
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
 use crate::fleet::{Command, Fleet, RefusalCode};
 use crate::manifest::{RecordData, RecordSet};
-use crate::plan::Action;
+use crate::plan::{Action, DnsStep};
 use crate::planner::{plan_protect, plan_traffic_repair};
 use crate::run::Cause;
 use crate::schedule::{LATE_MAX, TTLS_AHEAD, due, late, ttls_due, unwritten};
@@ -113,7 +113,7 @@ fn people_are_notified_of_a_switchover_that_could_not_start_in_time_and_it_never
 fn ttls(command: &Command) -> Vec<u32> {
     let Command::StartRun { plan, .. } = command else { return Vec::new() };
     let sets = plan.steps.iter().filter_map(|step| {
-        let Action::Route53Replace { sets, .. } = &step.action else { return None };
+        let Action::Dns(DnsStep::Route53Replace { sets, .. }) = &step.action else { return None };
         Some(sets)
     });
     let ttl = |set: &RecordSet| match set.data {

@@ -6,7 +6,7 @@ use crate::fixtures::{EAST, HASH, WEST, fleet, region, service, start, view};
 use crate::fleet::{Command, Fleet, Reply, Service};
 use crate::ids::RunId;
 use crate::manifest::{RecordSet, Resource, Routing, StandbyServes, WriterMode};
-use crate::plan::{Action, Plan};
+use crate::plan::{Action, DnsStep, Plan};
 use crate::planner::{self, plan_shift};
 use crate::run::{Cause, OutcomeResult, RunState};
 use crate::shift::Shares;
@@ -62,10 +62,11 @@ fn ten_percent() -> Shares {
 /// What the last step that replaces records sets them to.
 fn records(plan: &Plan) -> (&[RecordSet], Option<&[RecordSet]>) {
     let replaced = plan.steps.iter().find_map(|step| match (&step.action, &step.undo) {
-        (Action::Route53Replace { sets, .. }, Some(Action::Route53Replace { sets: before, .. })) => {
-            Some((sets.as_slice(), Some(before.as_slice())))
-        }
-        (Action::Route53Replace { sets, .. }, _) => Some((sets.as_slice(), None)),
+        (
+            Action::Dns(DnsStep::Route53Replace { sets, .. }),
+            Some(Action::Dns(DnsStep::Route53Replace { sets: before, .. })),
+        ) => Some((sets.as_slice(), Some(before.as_slice()))),
+        (Action::Dns(DnsStep::Route53Replace { sets, .. }), _) => Some((sets.as_slice(), None)),
         _ => None,
     });
     replaced.expect("a plan that replaces records")

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use super::*;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::lease::{Fence, Fencing};
 use crate::manifest::steps::{OnFailure, Procedure, ProcedureStep, Question, Soak};
+use crate::manifest::{Fence, Fencing};
 use crate::planner::{Evidence, is_genuine, plan_failover, plan_switchover};
 
 fn task(run: &str) -> Task {

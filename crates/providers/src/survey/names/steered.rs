@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use mesh_core::kinds::dns::{failover_sets, url};
 use mesh_core::manifest::{Manifest, TrafficRecord};
-use mesh_core::steer::{failover_sets, follows_health, url};
+use mesh_core::steer::follows_health;
 use mesh_core::survey::{Examination, Finding};
 
 use crate::aws::error::ReadError;

@@ -2,7 +2,7 @@
 
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 use mesh_double::WorldFile;
 use mesh_double::route53::Zone;
 use mesh_providers::{Provider, Providers, ProvidersConfig, Resolver};
@@ -58,7 +58,7 @@ fn west() -> Vec<RecordSet> {
 
 /// As `meshctl traffic setup` does.
 async fn set_up(rig: &Rig, zone: &str, record: &str) {
-    let action = Action::Route53CreateToken { zone_id: zone.to_owned(), record: record.to_owned() };
+    let action = Action::Dns(DnsStep::Route53CreateToken { zone_id: zone.to_owned(), record: record.to_owned() });
     let create = job("route53-create-token-api", "6.1", action);
     rig.carry_out(&create).await;
 }
@@ -67,12 +67,13 @@ fn look(zone: &str, record: &str) -> Job {
     job(
         "route53-check-api",
         "7.1",
-        Action::Route53Check { zone_id: zone.to_owned(), record: record.to_owned(), sets: west() },
+        Action::Dns(DnsStep::Route53Check { zone_id: zone.to_owned(), record: record.to_owned(), sets: west() }),
     )
 }
 
 fn replace(record: &str) -> Job {
-    let action = Action::Route53Replace { zone_id: ZONE.to_owned(), record: record.to_owned(), sets: west() };
+    let action =
+        Action::Dns(DnsStep::Route53Replace { zone_id: ZONE.to_owned(), record: record.to_owned(), sets: west() });
     job("route53-replace-api", "7.2", action)
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::{Action, Retry};
+use mesh_core::plan::{Action, DnsStep, Retry};
 use mesh_core::run::Direction;
 use mesh_double::{Running, WorldFile};
 use mesh_providers::rfc2136::ZoneConfig;
@@ -107,8 +107,8 @@ impl Stand {
     pub async fn set_up(&self) {
         let (zone, record) = (self.zone.clone(), self.record.clone());
         let action = match self.server {
-            Server::Route53 { .. } => Action::Route53CreateToken { zone_id: zone, record },
-            Server::Updated { .. } | Server::Gone => Action::DnsCreateToken { zone, record },
+            Server::Route53 { .. } => Action::Dns(DnsStep::Route53CreateToken { zone_id: zone, record }),
+            Server::Updated { .. } | Server::Gone => Action::Dns(DnsStep::DnsCreateToken { zone, record }),
         };
         self.carry_out(&job("6.1", action)).await;
     }
@@ -116,8 +116,8 @@ impl Stand {
     pub async fn look(&self, wanted: &[RecordSet]) -> Observation {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
         let action = match self.server {
-            Server::Route53 { .. } => Action::Route53Check { zone_id: zone, record, sets },
-            Server::Updated { .. } | Server::Gone => Action::DnsCheck { zone, record, sets },
+            Server::Route53 { .. } => Action::Dns(DnsStep::Route53Check { zone_id: zone, record, sets }),
+            Server::Updated { .. } | Server::Gone => Action::Dns(DnsStep::DnsCheck { zone, record, sets }),
         };
         self.observe(&job("7.1", action)).await
     }
@@ -125,8 +125,8 @@ impl Stand {
     pub fn replace(&self, token: &str, wanted: &[RecordSet]) -> Job {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
         let action = match self.server {
-            Server::Route53 { .. } => Action::Route53Replace { zone_id: zone, record, sets },
-            Server::Updated { .. } | Server::Gone => Action::DnsReplace { zone, record, sets },
+            Server::Route53 { .. } => Action::Dns(DnsStep::Route53Replace { zone_id: zone, record, sets }),
+            Server::Updated { .. } | Server::Gone => Action::Dns(DnsStep::DnsReplace { zone, record, sets }),
         };
         job(token, action)
     }
@@ -134,8 +134,13 @@ impl Stand {
     /// The step that moves the name, for each way to steer that needs no AWS: `rfc2136`, `route53-health` and `mesh-dns`.
     pub fn moves(&self, wanted: &[RecordSet]) -> [Job; 3] {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
-        let steered = Action::SteerMove { zone_id: zone.clone(), record: record.clone(), sets: sets.clone() };
-        [self.replace("7.1", wanted), job("7.1", steered), job("7.1", Action::MeshDnsAnswer { zone, record, sets })]
+        let steered =
+            Action::Dns(DnsStep::SteerMove { zone_id: zone.clone(), record: record.clone(), sets: sets.clone() });
+        [
+            self.replace("7.1", wanted),
+            job("7.1", steered),
+            job("7.1", Action::Dns(DnsStep::MeshDnsAnswer { zone, record, sets })),
+        ]
     }
 
     /// The server is the agent's resolver, too.

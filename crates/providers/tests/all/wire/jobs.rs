@@ -6,7 +6,7 @@ use std::time::Duration;
 use mesh_core::execute::Job;
 use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::{Action, RdsStep, Retry, SecurityGroupPurpose};
+use mesh_core::plan::{Action, DnsStep, RdsStep, Retry, SecurityGroupPurpose};
 use mesh_core::run::Direction;
 
 pub fn job(step: &str, action: Action) -> Job {
@@ -64,7 +64,11 @@ pub fn replace() -> Job {
     };
     job(
         "route53-replace-api",
-        Action::Route53Replace { zone_id: "Z1".to_owned(), record: "api.example.com".to_owned(), sets: vec![set] },
+        Action::Dns(DnsStep::Route53Replace {
+            zone_id: "Z1".to_owned(),
+            record: "api.example.com".to_owned(),
+            sets: vec![set],
+        }),
     )
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mesh_core::execute::{CallResult, Observation};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::Action;
+use mesh_core::plan::{Action, DnsStep};
 use mesh_providers::{AwsConfig, Provider};
 
 use super::dns::DnsStub;
@@ -171,7 +171,7 @@ async fn protections_that_nobody_can_read_stop_no_failover() {
         data: RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.1".to_owned()] },
     }];
     let (zone_id, record) = ("Z1".to_owned(), "api.example.com".to_owned());
-    let look = jobs::job("route53-check-api", Action::Route53Check { zone_id, record, sets });
+    let look = jobs::job("route53-check-api", Action::Dns(DnsStep::Route53Check { zone_id, record, sets }));
     for status in [400, 403, 500] {
         let stub = Stub::start(move |request| match &request.head {
             head if head.contains("/rrsetprotection") => Reply::Text(status, "<ErrorResponse/>".to_owned()),

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::ids::{RunId, StepId};
-use crate::lease::{ApiStage, Throttle};
+use crate::kinds::api_gateway::{ApiStage, Throttle};
+use crate::plan::StageStep;
 
 const CLOSE: &str = "api-gateway-close-web";
 
@@ -110,7 +111,7 @@ fn a_throttle_that_failed_is_given_up_with_a_region_that_is_lost_after_it() {
 fn a_throttle_that_fails_leaves_the_proof_of_the_fence_as_it_is() {
     let mut fleet = beside_a_database();
     let mut refuses = |_: &Fleet, _: &engine::View, job: &Job| {
-        let throttled = matches!(job.action, Action::ApiGatewayClose { .. });
+        let throttled = matches!(job.action, Action::ApiGateway(StageStep::Close { .. }));
         Some(outcome(if throttled { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
     let now = play(&mut fleet, 2, &[], &mut refuses);

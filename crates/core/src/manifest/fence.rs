@@ -1,12 +1,13 @@
-//! How a region that has lost its right is kept from writing, as declared in a manifest.
+//! The fences of a manifest: they stop a region from writing after it has lost its write authority.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LEASE_DEFAULT, MARGIN_DEFAULT, Terms};
 use crate::ids::RegionId;
+use crate::kinds::api_gateway::ApiStage;
+use crate::lease::{LEASE_DEFAULT, MARGIN_DEFAULT, Terms};
 
 /// The `fence` list of a manifest and the terms of the leases. A service without fences has no leases: its old region
 /// is closed by the fence steps of a run, or by the consent of two people.
@@ -41,24 +42,6 @@ pub enum Fence {
     ApiGatewayThrottle { name: String, stages: BTreeMap<RegionId, ApiStage> },
     /// Explicitly no fence: a region that cannot be fenced counts as closed.
     Unfenced,
-}
-
-/// One stage of an HTTP API.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ApiStage {
-    pub api: String,
-    pub stage: String,
-    /// The limits to set on opening if no fence noted any, because the stage was closed from the start or had no
-    /// limits.
-    pub open: Throttle,
-}
-
-/// Request limits of a stage. If both are zero, no request passes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Throttle {
-    /// Requests a second.
-    pub rate: u32,
-    pub burst: u32,
 }
 
 impl Fencing {

@@ -5,9 +5,9 @@ use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::fleet::Service;
 use crate::ids::StepId;
-use crate::lease::{ApiStage, Fence, Fencing, Throttle};
-use crate::manifest::{Manifest, WriterMode};
-use crate::plan::{Action, Plan, Reversibility, Step};
+use crate::kinds::api_gateway::{ApiStage, Throttle};
+use crate::manifest::{Fence, Fencing, Manifest, WriterMode};
+use crate::plan::{Action, Plan, Reversibility, StageStep, Step};
 use crate::planner::{Evidence, plan_failover};
 
 fn stage(api: &str) -> ApiStage {
@@ -51,8 +51,8 @@ fn requests_stop_beside_the_fence_and_are_admitted_after_the_promotion() {
     assert!(step(&plan, "route53-replace-api").after.contains(&open.id), "traffic waits for it");
     assert!(open.action.lets_write() && !close.action.lets_write());
     let [Some(undo), Some(close_again)] = [&close.undo, &open.undo] else { panic!("both can be undone") };
-    assert!(matches!(undo, Action::ApiGatewayOpen { api, .. } if api == "aeast"));
-    assert!(matches!(close_again, Action::ApiGatewayClose { api, .. } if api == "awest"));
+    assert!(matches!(undo, Action::ApiGateway(StageStep::Open { api, .. }) if api == "aeast"));
+    assert!(matches!(close_again, Action::ApiGateway(StageStep::Close { api, .. }) if api == "awest"));
     assert_eq!(close.reversibility, Reversibility::Reversible);
     assert!(plan.warnings.iter().any(|text| text.contains("closes nothing by itself")), "{:?}", plan.warnings);
 }

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::{ITEMS_MAX, Problems, RECORD_SETS_MAX, is_host};
-use crate::manifest::problems::{check_regions, check_text};
+use crate::manifest::problems::{ITEMS_MAX, Problems, RECORD_SETS_MAX, check_regions, check_text, is_host};
 use crate::manifest::{Manifest, RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, WriterMode};
 
 mod plain;
 mod steered;
 
-pub(super) fn check_traffic(manifest: &Manifest, record: &TrafficRecord, path: &str, found: &mut Problems) {
+pub(crate) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, found: &mut Problems) {
     check_text(&record.zone_id, &format!("{path}.zone-id"), found);
     found.unless(
         !record.zone_id.contains('/'),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use mesh_core::execute::{Job, Observation};
-use mesh_core::lease::Throttle;
-use mesh_core::plan::Action;
+use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::plan::{Action, StageStep};
 
 use super::note::{NOTE, Note};
 use super::{Before, decide};
@@ -24,7 +24,7 @@ fn stage(default: Limits, routes: &[(&str, Limits)]) -> Stage {
 }
 
 fn close() -> Job {
-    let action = Action::ApiGatewayClose { api: "a1".to_owned(), stage: "prod".to_owned() };
+    let action = Action::ApiGateway(StageStep::Close { api: "a1".to_owned(), stage: "prod".to_owned() });
     test_jobs::job("api-gateway-close-web", action)
 }
 
@@ -33,7 +33,7 @@ const OURS: u64 = 7;
 
 fn open() -> Job {
     let open = Throttle { rate: 100, burst: 50 };
-    let action = Action::ApiGatewayOpen { api: "a1".to_owned(), stage: "prod".to_owned(), open };
+    let action = Action::ApiGateway(StageStep::Open { api: "a1".to_owned(), stage: "prod".to_owned(), open });
     test_jobs::job("api-gateway-open-web", action)
 }
 

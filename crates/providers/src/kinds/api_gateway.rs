@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::lease::Throttle;
-use mesh_core::plan::Action;
+use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::plan::{Action, StageStep};
 use serde_json::json;
 
 use crate::aws::apigateway::{ApiGateway, Change, Limits, Stage};
@@ -24,10 +24,8 @@ use note::{NOTE, Note};
 pub(crate) struct Stages(pub ApiGateway);
 
 impl Stages {
-    pub(crate) async fn observe(&self, job: &Job) -> Observation {
-        let Some((api, stage)) = target(&job.action) else {
-            return Observation::Blocked { reason: format!("{} is no action on a stage", job.action.name()) };
-        };
+    pub(crate) async fn observe(&self, job: &Job, step: &StageStep) -> Observation {
+        let (api, stage) = step.target();
         match self.0.stage(api, stage).await {
             Ok(found) => decide(job, &found),
             Err(ReadError::NotFound(reason)) => Observation::Blocked {
@@ -40,10 +38,8 @@ impl Stages {
         }
     }
 
-    pub(crate) async fn call(&self, job: &Job, before: &str) -> CallResult {
-        let Some((api, stage)) = target(&job.action) else {
-            return CallResult::Rejected { reason: format!("{} sends no call to a stage", job.action.name()) };
-        };
+    pub(crate) async fn call(&self, step: &StageStep, before: &str) -> CallResult {
+        let (api, stage) = step.target();
         match serde_json::from_str::<Before>(before) {
             Ok(Before { to, .. }) => self.0.update(api, stage, &to).await,
             Err(error) => CallResult::Rejected { reason: format!("what was there before: {error}") },
@@ -57,13 +53,6 @@ struct Before {
     default: Limits,
     routes: BTreeMap<String, Limits>,
     to: Change,
-}
-
-fn target(action: &Action) -> Option<(&str, &str)> {
-    let (Action::ApiGatewayClose { api, stage } | Action::ApiGatewayOpen { api, stage, .. }) = action else {
-        return None;
-    };
-    Some((api, stage))
 }
 
 fn decide(job: &Job, found: &Stage) -> Observation {
@@ -83,7 +72,7 @@ fn decide(job: &Job, found: &Stage) -> Observation {
     if let Some(newer) = note.as_ref().filter(|note| note.generation > generation) {
         return Observation::Superseded { found: format!("closed at generation {}", newer.generation) };
     }
-    if let Action::ApiGatewayOpen { open, .. } = &job.action {
+    if let Action::ApiGateway(StageStep::Open { open, .. }) = &job.action {
         return opened(found, note.as_ref(), *open);
     }
     closed(found, note, generation)

@@ -1,0 +1,250 @@
+//! API Gateway stages. A move closes those of the old region alongside the fence, and opens those of the new region
+//! after the promotion.
+//!
+//! AWS applies throttles "on a best-effort basis", so they prove nothing: the grant waits for them, and also for a proof.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::writer::Draft;
+use super::{Arn, Change, Permissions};
+use crate::ids::{RegionId, StepId};
+use crate::manifest::keys::{Kind, Record, Words, default, record, required};
+use crate::manifest::problems::{FENCE_NAME_MAX, Problems};
+use crate::manifest::{Manifest, WriterMode};
+use crate::plan::Action;
+use crate::role::Role;
+
+/// The longest API identifier and stage name that API Gateway accepts.
+const API_ID_MAX: usize = 64;
+const STAGE_NAME_MAX: usize = 128;
+
+/// The keys of `api-gateway-throttle` in a fence of the manifest.
+pub static KEYS: Record = record(&[
+    required("name", Kind::Name, "Its name: 1 to 40 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it."),
+    default("kind", Kind::Word(&API_KIND), "http", "http: an HTTP API. Others are closed by a hook."),
+    required("stages", Kind::Regions(&Kind::Record(&API_STAGE)), "The stage in each region."),
+]);
+
+static API_KIND: Words = Words {
+    accepted: &["http"],
+    when_false: None,
+    refused: &[
+        ("rest", "a REST API (apigateway, not apigatewayv2) is not throttled by the mesh: use a `hook` of your own"),
+        ("websocket", "the connections of a WebSocket API outlast a throttle: use a `hook` of your own"),
+    ],
+};
+
+/// API Gateway stores limits as 32-bit signed integers.
+const LIMIT: Kind = Kind::Integer { min: 1, max: 2_147_483_647 };
+
+static API_STAGE: Record = record(&[
+    required("api", Kind::Text, "API identifier, as `aws apigatewayv2 get-apis` shows it."),
+    required("stage", Kind::Text, "Name of the stage, like prod or $default."),
+    required(
+        "rate",
+        LIMIT,
+        "Requests per second while the region serves. Used if the fence found no limit to restore.",
+    ),
+    required("burst", LIMIT, "Burst limit, likewise."),
+]);
+
+/// One stage of an HTTP API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiStage {
+    pub api: String,
+    pub stage: String,
+    /// The limits to set on opening if no fence noted any, because the stage was closed from the start or had no
+    /// limits.
+    pub open: Throttle,
+}
+
+/// Request limits of a stage. If both are zero, no request passes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Throttle {
+    /// Requests a second.
+    pub rate: u32,
+    pub burst: u32,
+}
+
+/// What one step does to one stage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+pub enum StageStep {
+    /// UpdateStage: blocks the requests of every route, and notes the former limits on the stage.
+    #[serde(rename = "api-gateway-close")]
+    Close { api: String, stage: String },
+    /// Restores exactly the limits that the close noted on the stage, or sets `open` if it noted none.
+    #[serde(rename = "api-gateway-open")]
+    Open { api: String, stage: String, open: Throttle },
+}
+
+impl ApiStage {
+    pub fn closing(&self) -> Action {
+        Action::ApiGateway(StageStep::Close { api: self.api.clone(), stage: self.stage.clone() })
+    }
+
+    pub fn opening(&self) -> Action {
+        Action::ApiGateway(StageStep::Open { api: self.api.clone(), stage: self.stage.clone(), open: self.open })
+    }
+}
+
+impl StageStep {
+    pub const PRECONDITION: &str = "the stage of an HTTP API exists, and no newer close or open was there";
+
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Close { .. } => "api-gateway-close",
+            Self::Open { .. } => "api-gateway-open",
+        }
+    }
+
+    pub const fn role(&self) -> Role {
+        match self {
+            Self::Close { .. } => Role::StopRequests,
+            Self::Open { .. } => Role::Admit,
+        }
+    }
+
+    /// The API and the stage that it acts on.
+    pub fn target(&self) -> (&str, &str) {
+        let (Self::Close { api, stage } | Self::Open { api, stage, .. }) = self;
+        (api, stage)
+    }
+
+    pub fn resource(&self, region: &RegionId) -> String {
+        let (api, stage) = self.target();
+        format!("api-gateway/{region}/{api}/{stage}")
+    }
+
+    /// What it does, with its parameters.
+    pub fn details(&self) -> String {
+        match self {
+            Self::Close { api, stage } => {
+                format!("stage {stage} of API {api}: rate and burst 0 for every route, the former limits noted on it")
+            }
+            Self::Open { api, stage, open: Throttle { rate, burst } } => format!(
+                "stage {stage} of API {api}: the limits that were noted, or {rate} requests a second and {burst} at once"
+            ),
+        }
+    }
+
+    pub const fn read_back(&self) -> &'static str {
+        match self {
+            Self::Close { .. } => "rate and burst of the stage and of each route of its own are 0",
+            Self::Open { .. } => "the former limits are in force, and the stage lets requests through",
+        }
+    }
+}
+
+/// The steps that close the stages of a region, each with the name of its fence.
+pub(crate) fn stop_requests<'m>(manifest: &'m Manifest, from: &'m RegionId) -> impl Iterator<Item = (&'m str, Draft)> {
+    stages(manifest, from).map(|(name, found)| {
+        let title = format!("let no request through {} of API {}", found.stage, found.api);
+        (name, Draft { title, action: found.closing(), undo: Some(found.opening()) })
+    })
+}
+
+/// The steps that open the target's stages, which an earlier failover closed or which were closed from the start.
+pub(crate) fn admit_requests<'m>(manifest: &'m Manifest, to: &'m RegionId) -> impl Iterator<Item = (&'m str, Draft)> {
+    stages(manifest, to).map(|(name, found)| {
+        let title = format!("let requests through {} of API {}", found.stage, found.api);
+        (name, Draft { title, action: found.opening(), undo: Some(found.closing()) })
+    })
+}
+
+pub(crate) fn throttle_warnings(manifest: &Manifest, from: &RegionId) -> Vec<String> {
+    let warning = |(name, found): (&str, &ApiStage)| {
+        format!(
+            "API Gateway applies the throttle {name} of API {} in {from} on a best-effort basis: requests may still \
+             get through, so it closes nothing by itself",
+            found.api
+        )
+    };
+    stages(manifest, from).map(warning).collect()
+}
+
+/// What the agents of a region need for its stages. These ARNs have no account.
+pub fn permissions(manifest: &Manifest, region: &RegionId) -> Permissions {
+    let arn = |rest: String| Arn { service: "apigateway", region: region.to_string(), rest };
+    let changes = stages(manifest, region).flat_map(|(_, ApiStage { api, stage, .. })| {
+        let (api, stage) = (arn(format!("/apis/{api}")), || arn(format!("/apis/{api}/stages/{stage}")));
+        [
+            Change { name: "LookAtTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
+            Change { name: "CloseAndOpenTheStage", actions: &["apigateway:PATCH"], resources: vec![stage()] },
+        ]
+    });
+    Permissions { changes: changes.collect(), ..Permissions::default() }
+}
+
+/// `path` is that of the fence.
+pub(crate) fn check(
+    manifest: &Manifest,
+    name: &str,
+    stages: &BTreeMap<RegionId, ApiStage>,
+    path: &str,
+    found: &mut Problems,
+) {
+    let path = format!("{path}.api-gateway-throttle");
+    let databases = manifest.promoted().count();
+    found.unless(
+        databases > 0 || manifest.fence.is_leased(),
+        &path,
+        "a throttle is not enough: API Gateway applies it on a best-effort basis, and requests may still get through",
+        "name beside it the fence that closes the region: `lease-endpoint`, `watchdog` or `hook`, or a database",
+    );
+    let twice = manifest.fence.throttled().filter(|(other, _)| *other == name).count() > 1;
+    found.unless(
+        !twice,
+        &format!("{path}.name"),
+        format!("{name:?} is the name of another throttle"),
+        "choose another",
+    );
+    found.unless(
+        StepId::new(name).is_ok() && name.len() <= FENCE_NAME_MAX,
+        &format!("{path}.name"),
+        format!("{name:?} is no name of a step"),
+        format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}"),
+    );
+    found.unless(!stages.is_empty(), &format!("{path}.stages"), "no stage", "name the stage of at least one region");
+    for (region, stage) in stages {
+        let path = format!("{path}.stages.{region}");
+        found.unless(
+            manifest.regions.contains_key(region),
+            &path,
+            format!("{region} is no region of the service"),
+            "correct it, or add the region under regions",
+        );
+        let word = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        found.unless(
+            !stage.api.is_empty() && stage.api.len() <= API_ID_MAX && word(&stage.api),
+            &format!("{path}.api"),
+            format!("{:?} is no identifier of an API", stage.api),
+            "as `aws apigatewayv2 get-apis` shows it, like a1b2c3d4e5",
+        );
+        let named = stage.stage.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+        found.unless(
+            stage.stage == "$default" || (!stage.stage.is_empty() && stage.stage.len() <= STAGE_NAME_MAX && named),
+            &format!("{path}.stage"),
+            format!("{:?} is no name of a stage", stage.stage),
+            "as `aws apigatewayv2 get-stages` shows it, like prod or $default",
+        );
+        for (key, number) in [("rate", stage.open.rate), ("burst", stage.open.burst)] {
+            found.unless(
+                number > 0,
+                &format!("{path}.{key}"),
+                "an open stage with a limit of 0 lets nothing through",
+                "the limit that it has while the region serves",
+            );
+        }
+    }
+}
+
+fn stages<'m>(manifest: &'m Manifest, region: &'m RegionId) -> impl Iterator<Item = (&'m str, &'m ApiStage)> {
+    let single = manifest.writer == WriterMode::Single;
+    manifest.fence.throttled().filter(move |_| single).filter_map(|(name, stages)| Some((name, stages.get(region)?)))
+}
+
+#[cfg(test)]
+mod tests;
