@@ -1,7 +1,7 @@
 //! Approvals and the keys that give them. Signatures are verified here, by the leader; the core counts them.
 
 use mesh_core::access::{
-    APPROVALS_NEEDED, Identity, enroll_subject, loss_subject, proceed_subject, revoke_subject, step_subject,
+    APPROVALS_NEEDED, Identity, Signed, enroll_subject, loss_subject, proceed_subject, revoke_subject, step_subject,
 };
 use mesh_core::fleet::{Command, EnrolledKey, Fleet};
 use mesh_core::ids::KeyId;
@@ -37,7 +37,7 @@ pub async fn approve(
         // The core refuses a step that is not in the plan, a step that may not be skipped, and too small a loss.
         let subject = if names_a_step(&approval.subject) || accepts_less(known, &approval.subject) {
             approval.subject.clone()
-        } else if approval.subject.starts_with("proceed ") {
+        } else if Signed::from_subject(&approval.subject) == Some(Signed::Proceed) {
             proceed_subject(&run, &known.plan_hash, &known.loss)
         } else {
             loss_subject(&run, &known.plan_hash, &known.loss)
@@ -55,7 +55,7 @@ pub async fn approve(
     refusal::commit(node, command).await?;
     let missing = node.replica.with_fleet(|fleet| match fleet.runs.get(&run) {
         // Each person may have accepted a different loss.
-        Some(run) if subject.starts_with("accept-loss ") => consents_missing(run, now),
+        Some(run) if Signed::from_subject(&subject) == Some(Signed::Loss) => consents_missing(run, now),
         _ => {
             let missing = needed(fleet, &run, &subject).saturating_sub(owners(fleet, &run, &subject, now));
             u32::try_from(missing).unwrap_or(u32::MAX)
@@ -66,20 +66,22 @@ pub async fn approve(
 
 /// Whether the subject is for this run and plan, possibly with a different loss than is expected now.
 fn accepts_less(run: &Run, subject: &str) -> bool {
-    ["accept-loss", "proceed"].iter().any(|word| subject.starts_with(&format!("{word} {} {} ", run.id, run.plan_hash)))
+    [Signed::Loss, Signed::Proceed]
+        .map(Signed::word)
+        .iter()
+        .any(|word| subject.starts_with(&format!("{word} {} {} ", run.id, run.plan_hash)))
 }
 
 /// The number of signatures that the run needs for this subject. A run that is proceeding needs no more.
 fn needed(fleet: &Fleet, run: &mesh_core::ids::RunId, subject: &str) -> usize {
     let state = fleet.runs.get(run).map(|run| &run.state);
+    let signed = Signed::from_subject(subject);
     match state {
-        Some(RunState::Held { need: Need::Approval { people, .. }, .. }) if subject.starts_with("proceed ") => {
+        Some(RunState::Held { need: Need::Approval { people, .. }, .. }) if signed == Some(Signed::Proceed) => {
             usize::try_from(*people).unwrap_or(APPROVALS_NEEDED)
         }
-        Some(RunState::Running) if subject.starts_with("proceed ") => 0,
-        Some(_) if subject.starts_with("approve-step ") => {
-            fleet.runs.get(run).map_or(1, |run| people_asked(run, subject))
-        }
+        Some(RunState::Running) if signed == Some(Signed::Proceed) => 0,
+        Some(_) if signed == Some(Signed::Step) => fleet.runs.get(run).map_or(1, |run| people_asked(run, subject)),
         _ => APPROVALS_NEEDED,
     }
 }
@@ -94,7 +96,7 @@ fn people_asked(run: &Run, subject: &str) -> usize {
 }
 
 fn names_a_step(subject: &str) -> bool {
-    subject.starts_with("skip-step ") || subject.starts_with("approve-step ")
+    matches!(Signed::from_subject(subject), Some(Signed::Skip | Signed::Step))
 }
 
 /// The number of distinct owners whose approval of this subject is still valid.

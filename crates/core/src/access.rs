@@ -194,15 +194,42 @@ pub const APPROVALS_NEEDED: usize = 2;
 /// The signatures that let a run of mode `fence` continue if the expected loss is within the objective.
 pub const APPROVALS_TO_PROCEED: usize = 1;
 
+/// The decisions about a run that people sign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signed {
+    Loss,
+    Proceed,
+    Skip,
+    Step,
+}
+
+impl Signed {
+    /// `None` if the subject is not about a run.
+    pub fn from_subject(subject: &str) -> Option<Self> {
+        let (word, _) = subject.split_once(' ')?;
+        [Self::Loss, Self::Proceed, Self::Skip, Self::Step].into_iter().find(|signed| signed.word() == word)
+    }
+
+    /// The first word of the subject.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Loss => "accept-loss",
+            Self::Proceed => "proceed",
+            Self::Skip => "skip-step",
+            Self::Step => "approve-step",
+        }
+    }
+}
+
 /// What two people sign to accept that a run's old region is not proven closed and may lose its last writes. It holds
 /// for a loss up to this one.
 pub fn loss_subject(run: &RunId, plan_hash: &Hash32, loss: &PredictedLoss) -> String {
-    format!("accept-loss {run} {plan_hash} {}", loss.bound())
+    format!("{} {run} {plan_hash} {}", Signed::Loss.word(), loss.bound())
 }
 
 /// What is signed to let a run of mode `fence` take its first one-way step. It holds for a loss up to this one.
 pub fn proceed_subject(run: &RunId, plan_hash: &Hash32, loss: &PredictedLoss) -> String {
-    format!("proceed {run} {plan_hash} {}", loss.bound())
+    format!("{} {run} {plan_hash} {}", Signed::Proceed.word(), loss.bound())
 }
 
 /// What two people sign to start exactly this plan although the safety rule of this name does not hold.
@@ -212,12 +239,12 @@ pub fn override_subject(rule: &str, service: &ServiceId, plan_hash: &Hash32) -> 
 
 /// What two people sign to let a held run continue without one of its steps.
 pub fn skip_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
-    format!("skip-step {run} {step} {plan_hash}")
+    format!("{} {run} {step} {plan_hash}", Signed::Skip.word())
 }
 
 /// What a person signs to let a procedure continue past a step that asks for an approval.
 pub fn step_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
-    format!("approve-step {run} {step} {plan_hash}")
+    format!("{} {run} {step} {plan_hash}", Signed::Step.word())
 }
 
 pub fn enroll_subject(key: &KeyId, owner: &str, public_key_hex: &str) -> String {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use mesh_core::access::{Role, is_allowed};
+use mesh_core::access::{Role, Signed, is_allowed};
 use mesh_core::fleet::Freeze;
 use mesh_core::ids::{RunId, ServiceId, StepId};
 use mesh_core::run::Run;
@@ -208,7 +208,7 @@ fn stopped(unacknowledged: &[String], silent_after: Duration) -> String {
 }
 
 fn without_loss(subject: &str) -> &str {
-    let has_loss = subject.starts_with("accept-loss ") || subject.starts_with("proceed ");
+    let has_loss = matches!(Signed::from_subject(subject), Some(Signed::Loss | Signed::Proceed));
     subject.rsplit_once(' ').filter(|_| has_loss).map_or(subject, |(decision, _)| decision)
 }
 

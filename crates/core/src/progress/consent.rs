@@ -51,7 +51,7 @@ pub(crate) fn approved<'s>(run: &Run, subject: &'s str) -> Option<Approved<'s>> 
         return Some(Approved::Step { step: step.id.clone() });
     }
     let of = |word: &str| subject.strip_prefix(&format!("{word} {} {}", run.id, run.plan_hash));
-    match (of("accept-loss"), of("proceed")) {
+    match (of(access::Signed::Loss.word()), of(access::Signed::Proceed.word())) {
         (Some(""), _) => Some(Approved::Loss { bound: None }),
         (Some(bound), _) => Some(Approved::Loss { bound: Some(bound.strip_prefix(' ')?) }),
         (None, Some(bound)) => Some(Approved::Proceed { bound: bound.strip_prefix(' ')? }),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::access::{loss_subject, proceed_subject, step_subject};
+use mesh_core::access::{Signed, loss_subject, proceed_subject, step_subject};
 use mesh_core::ids::StepId;
 use mesh_core::manifest::steps::Question;
 use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
@@ -32,7 +32,7 @@ impl Offer {
 
 /// How long a signature is valid unless the signer chooses. The second answer to a question may come tomorrow.
 pub fn valid_for(subject: &str) -> Duration {
-    Duration::from_secs(60 * if subject.starts_with("approve-step ") { 24 * 60 } else { 15 })
+    Duration::from_secs(60 * if Signed::from_subject(subject) == Some(Signed::Step) { 24 * 60 } else { 15 })
 }
 
 /// Whether the run waits for an approval, or is expected to.
