@@ -117,7 +117,7 @@ impl Fields {
         self.map(field, given, |path, text| self.text(path, text))
     }
 
-    /// An enum as it stands in a message; unspecified and unknown numbers are refused.
+    /// Decodes an enum. Unspecified and unknown numbers are refused.
     pub fn enumeration<W, C>(self, field: &str, given: i32) -> Decoded<C>
     where
         W: TryFrom<i32>,

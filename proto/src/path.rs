@@ -1,4 +1,4 @@
-//! Where a field stands in the message that is being decoded. The text is built only for an error.
+//! The path of a field in the message that is being decoded. Its text is built only for an error.
 
 use crate::DecodeError;
 
@@ -48,7 +48,7 @@ impl<'a> At<'a> {
         DecodeError::new(message, path.trim_start_matches('.'), reason)
     }
 
-    /// The error of a message that stands here and was decoded on its own.
+    /// The error of a message at this path that was decoded on its own.
     pub fn adopt(self, error: DecodeError) -> DecodeError {
         if error.path.is_empty() { self.refuse(error.reason) } else { self.field(&error.path).refuse(error.reason) }
     }

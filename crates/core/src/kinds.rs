@@ -26,12 +26,12 @@ pub(crate) mod writer;
 
 pub(crate) use api_gateway::{admit_requests, stop_requests, throttle_warnings};
 
-/// What a plan, and people who read it, need to know of one step of a kind. In the texts `{target}` and `{source}` stand for
-/// the resource in the region that the service goes to and comes from, `{to}` and `{from}` for these regions, `{all}` for what
-/// the regions share, `{as_of}` and `{lag_max}` for those of the [`Deed`]. [`Declares::words`] adds more.
+/// The role and the texts of one step of a kind. In the texts, `{source}` and `{target}` stand for the resource in the
+/// old and the new region, `{from}` and `{to}` for these regions, `{all}` for the name that all regions share, and
+/// `{as_of}` and `{lag_max}` for the fields of the [`Deed`]. [`Declares::words`] adds more.
 #[derive(Debug)]
 pub struct Facts {
-    /// With the name of the resource behind it, the id of the step.
+    /// The id of the step is this name, followed by the name of the resource.
     pub name: &'static str,
     pub role: Role,
     pub part_of: PartOf,
@@ -50,12 +50,11 @@ pub enum PartOf {
     Switchovers,
     /// `meshctl protect`.
     Protection,
-    /// It takes another step back.
+    /// The step only undoes another one.
     Undo,
 }
 
-/// One step's work on one resource, while the service goes from one region to another. A look at a service that stays has the
-/// same region in both.
+/// One step on one resource, in a move between two regions. For a check without a move, `from` and `to` are the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deed<R, D> {
     pub resource: R,
@@ -82,7 +81,7 @@ pub struct Object {
     pub name: String,
 }
 
-/// What an agent's role in one region has to be allowed, as AWS IAM names it.
+/// The IAM permissions that the agents of one region need.
 #[derive(Debug, Default)]
 pub struct Permissions {
     /// Reads in the agent's own region.
@@ -109,7 +108,7 @@ pub struct Arn {
     pub rest: String,
 }
 
-/// What every kind says about itself.
+/// The description of a kind.
 pub trait Declares {
     /// Its steps.
     type Does;
@@ -120,7 +119,7 @@ pub trait Declares {
     const LAG: Option<&'static str> = None;
     /// What messages call its part in one region.
     const NOUN: &'static str = Self::KEY;
-    /// What a draft of `meshctl import` calls one that could not be read.
+    /// What a draft of `meshctl import` calls a resource of this kind that could not be read.
     const ONE: &'static str = Self::KEY;
     /// The name of its entry in such a draft. None: it follows from the name in AWS.
     const DRAFTED_AS: Option<&'static str> = None;
@@ -148,7 +147,7 @@ pub trait Declares {
         Vec::new()
     }
 
-    /// What a person should know before a plan moves the service to a region.
+    /// A warning for plans that move the service to this region.
     fn warning(&self, _: &RegionId) -> Option<String> {
         None
     }
@@ -164,8 +163,8 @@ pub trait Declares {
     fn permissions(&self, region: &RegionId) -> Permissions;
 }
 
-/// Declares a resource, or a record in one: its type, its keys with defaults and documentation, and how both are turned into
-/// each other. Behind it, `where "a" needs "b"` names optional keys that need another one.
+/// Declares a resource, or a record in one: its type, its keys with defaults and documentation, and the conversions
+/// between them. A trailing `where "a" needs "b"` names optional keys that need another one.
 macro_rules! keys {
     ($(#[$about:meta])* pub struct $Name:ident {
         $( $key:literal $(or $default:literal)? => $field:ident: $type:ty, $doc:literal; )+
@@ -264,7 +263,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(_) => $module::$Kind::KEY, )+ }
             }
 
-            /// What tells how far its copies are behind.
+            /// The signal that shows how far its copies are behind.
             pub const fn lag(&self) -> Option<&'static str> {
                 match self { $( Self::$Kind(_) => $module::$Kind::LAG, )+ }
             }
@@ -313,7 +312,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(resource) => resource.permissions(region), )+ }
             }
 
-            /// Every step that this kind knows, for a way between two regions.
+            /// Every step of this kind, for a move between two regions.
             pub fn acts(&self, from: &RegionId, to: &RegionId) -> Vec<Act> {
                 match self {
                     $( Self::$Kind(resource) => {
@@ -355,7 +354,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(deed) => deed.lag_max, )+ }
             }
 
-            /// The same act with what the planner fixes beside the resource.
+            /// The same act with the parameters that the planner sets.
             #[must_use]
             pub fn with(self, as_of: Option<StepId>, lag_max: Duration) -> Self {
                 match self { $( Self::$Kind(deed) => Self::$Kind(Deed { as_of, lag_max, ..deed }), )+ }
@@ -388,14 +387,14 @@ impl Declared {
         self.acts(&region, &region).iter().any(|act| act.facts().role == Role::Promote)
     }
 
-    /// Does a move take it from the region that serves, or only add to the other one?
+    /// Whether a move takes it away from the active region, and does not only add to the target.
     pub fn is_taken(&self) -> bool {
         let Some(region) = self.names().into_keys().next().cloned() else { return false };
         let takes = [Role::Fence, Role::StopRequests, Role::Promote, Role::Admit];
         self.acts(&region, &region).iter().any(|act| takes.contains(&act.facts().role))
     }
 
-    /// Does a move only look at it?
+    /// Whether a move only checks it.
     pub fn is_only_looked_at(&self) -> bool {
         let Some(region) = self.names().into_keys().next().cloned() else { return false };
         self.acts(&region, &region).iter().all(Act::is_look)
@@ -446,13 +445,13 @@ impl Act {
         matches!(self.facts().role, Role::LookAtTarget | Role::Look)
     }
 
-    /// Does the manifest name what it acts on? If not, no plan has it.
+    /// Whether the manifest names the object that it acts on. If not, no plan has this step.
     pub fn has_object(&self) -> bool {
         let (from, _) = self.way();
         self.object(self.region()).is_some() && (!self.is_of_multi_writer() || self.object(from).is_some())
     }
 
-    /// What no two calls may change at once: `aurora/shop`, `auto-scaling/us-east-1/web`.
+    /// The resource that no two calls may change at once: `aurora/shop`, `auto-scaling/us-east-1/web`.
     pub fn thing(&self, region: &RegionId) -> String {
         let resource = self.resource();
         match (resource.shared(), self.object(region)) {
@@ -498,8 +497,8 @@ impl Manifest {
     }
 }
 
-/// The databases of a service that goes from one region to another, in the order of their steps. `Err`: one of them has nothing in
-/// one of the two regions.
+/// The databases of a move, in the order of their steps. An item is `Err` if that database has no instance in one of
+/// the two regions.
 pub(crate) fn writers<'m>(
     manifest: &'m Manifest,
     from: &'m RegionId,

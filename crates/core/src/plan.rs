@@ -24,7 +24,7 @@ pub use crate::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose
 pub use crate::role::Role;
 pub use role::{KINDS, System};
 
-/// Most steps a plan may have: a bound on the log entry that carries it.
+/// The most steps in a plan. This bounds the log entry that carries it.
 pub const STEPS_MAX: usize = 64;
 /// The id of the step that waits for the TTL after a switchover. The commands that drain the old region wait for it.
 pub const BEFORE_DRAIN: &str = "before-drain";
@@ -221,7 +221,7 @@ pub enum Action {
     Kind { act: Act },
     /// One request to a webhook, or one e-mail. Never part of a plan: it is sent independently of runs.
     Notify { outlet: Outlet, alert: Alert },
-    /// A step on a DB instance. In JSON it has its own `type`, as the variants above do.
+    /// A step on a DB instance. In JSON, this and the following variants have the `type` of their step.
     #[serde(untagged)]
     Rds(RdsStep),
     /// A step on a PostgreSQL server, or on its host.
@@ -333,7 +333,7 @@ impl Action {
         }
     }
 
-    /// The thing it acts on, for outstanding calls: `rds/us-east-1/maip-prod-postgres`.
+    /// The resource that it acts on, as outstanding calls name it: `rds/us-east-1/maip-prod-postgres`.
     pub fn resource(&self, region: &RegionId) -> String {
         match self {
             Self::Rds(step) => format!("rds/{region}/{}", step.instance()),
@@ -409,7 +409,7 @@ impl Plan {
         step.action.role() == Role::Clients || self.drains(step)
     }
 
-    /// Is the step a command with `after: switchover`, or the wait before those?
+    /// Whether the step is a command with `after: switchover`, or the wait before such commands.
     pub fn drains(&self, step: &Step) -> bool {
         let is_wait = |id: &StepId| id.as_str() == BEFORE_DRAIN;
         self.kind == PlanKind::Switchover && (is_wait(&step.id) || step.after.iter().any(is_wait))
@@ -490,7 +490,7 @@ impl PredictedLoss {
         }
     }
 
-    /// Does it exceed the loss that a plan states by more than the tolerance? Then the plan is refused.
+    /// Whether this loss exceeds the one that a plan states by more than the tolerance. The plan is then refused.
     pub fn outgrows(&self, stated: &Self) -> bool {
         match (self.total(), stated.total()) {
             (Some(now), Some(stated)) if stated > Duration::ZERO => now > stated.saturating_add(PLAN_TOLERANCE),

@@ -1,4 +1,4 @@
-//! From manifest, target and evidence to a plan. Same arguments, same plan.
+//! Makes a plan from a manifest, a target and evidence. The same arguments always give the same plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub use shift::plan_shift;
 pub use switchover::{LAG_MAX, advice, plan_switchover, reopens_within};
 use writers::Moved;
 
-/// What was seen lately, for the predicted loss.
+/// Recent measurements, for the predicted loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
     /// The start of the outage, or the current time if there is none.
@@ -55,7 +55,7 @@ impl Evidence {
     }
 }
 
-/// Why no plan can be made. Each says what to do.
+/// Why no plan can be made. Each message says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     #[error("{service} has no region {region}: its regions are {known}")]
@@ -78,14 +78,14 @@ pub enum PlanError {
     Unfit { reason: String },
 }
 
-/// Retries of mutating calls. Route 53 throttles at five requests a second an account, so a second is the first pause
-/// that is surely long enough.
+/// Retries of mutating calls. The pauses grow beyond a second, because AWS limits some APIs to five requests a second
+/// for each account.
 const RETRY: Retry =
     Retry { attempts_max: 8, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(15) };
-/// A notice is worth a few more attempts, not an hour of them.
+/// A notice is retried a few times, not for an hour.
 const RETRY_NOTICE: Retry =
     Retry { attempts_max: 5, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(10) };
-/// The grant is one commit; the step waits for nothing that could take this long.
+/// The grant is a single commit, which takes far less time.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The forced move of one service to `to`.
@@ -117,7 +117,7 @@ pub(crate) fn plan_failover_of_part(
     )
 }
 
-/// Nothing stands in the way of a move to `to`, as far as the service itself shows.
+/// A builder for a move to `to`, or the reason why the service cannot move there.
 fn moving<'s>(service: &'s Service, to: &'s RegionId) -> Result<Builder<'s>, PlanError> {
     let manifest = &service.manifest;
     let from = &service.active;
@@ -139,13 +139,13 @@ fn moving<'s>(service: &'s Service, to: &'s RegionId) -> Result<Builder<'s>, Pla
     Ok(Builder { manifest, from, to, target_is_new, steps: Vec::new() })
 }
 
-/// The steps of a failover without those of the team's own, as far as they follow from the manifest.
+/// The steps of a failover that follow from the manifest, without user-defined steps.
 fn built_in(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Result<Vec<Step>, PlanError> {
     Builder { manifest, from, to, target_is_new: true, steps: Vec::new() }.fail_over()
 }
 
-/// The steps that close `region`, which nobody has looked at since a person named another one as the writer: a replica stays as
-/// it is. None: no step closes it.
+/// The steps that close `region` after a person has named another region as the writer. Its state is unknown, so a
+/// replica is left unchanged. `None` if no step can close it.
 pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
     let manifest = &service.manifest;
     // A resource with one writer for all regions, such as Aurora, is handed over to the named region.
@@ -170,7 +170,7 @@ pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
     (!needs_a_proof(&plan)).then_some(plan)
 }
 
-/// Is this plan what the planner makes of the service now? Loss and warnings are for people and may have moved on.
+/// Whether the planner would make the same plan now. Loss and warnings are only informative and may differ.
 pub fn is_genuine(service: &Service, plan: &Plan) -> Result<bool, PlanError> {
     let made = match plan.kind {
         PlanKind::Failover => plan_failover(service, &plan.to, &Evidence::default())?,
@@ -187,8 +187,8 @@ pub fn is_genuine(service: &Service, plan: &Plan) -> Result<bool, PlanError> {
     Ok(made.steps == plan.steps && made.from == plan.from && made.to == plan.to && made.shares == plan.shares)
 }
 
-/// Sorts services into waves: each stands in a later wave than all it depends on. Dependencies that are not among
-/// them do not count. At most `wave_max` services move at a time.
+/// Sorts services into waves, each later than all services that it depends on. Dependencies outside `services` are
+/// ignored. A wave has at most `wave_max` services.
 pub fn waves(services: &[&Service], wave_max: usize) -> Result<Vec<Vec<ServiceId>>, PlanError> {
     let mut left: BTreeMap<&ServiceId, &BTreeSet<ServiceId>> =
         services.iter().map(|service| (&service.manifest.service, &service.manifest.depends_on)).collect();
@@ -307,7 +307,8 @@ impl Builder<'_> {
     /// Traffic, then the proof that clients are served, then the notice.
     fn serve(&mut self, ready: &BTreeSet<StepId>, rest: BTreeSet<StepId>) -> Result<(), PlanError> {
         let mut served = self.move_traffic(ready)?;
-        // Names that clients share wait until the region is ready. Where there is none, the looks wait for that themselves.
+        // Shared names wait until the region is ready. Without shared names, the verifications wait for that
+        // themselves.
         if self.manifest.shared_names().next().is_none() {
             served.extend(ready.iter().cloned());
         }
@@ -366,7 +367,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// What the notice can promise: a service without records leaves its clients to find the new region themselves.
+    /// The text of the notice. It claims that traffic has moved only if the service has DNS names.
     fn moved_now(&self) -> String {
         let writes = self.manifest.writer == WriterMode::Single;
         match (writes, self.manifest.traffic.is_empty()) {
@@ -456,7 +457,7 @@ fn finish(
     Ok(plan)
 }
 
-/// The last notice of a move says where everything about it is.
+/// Adds the command that shows the report to the last notice of a move.
 fn name_report(service: &Service, steps: &mut [Step]) -> Result<(), PlanError> {
     let run = run_id(&service.manifest.service, service.generation.next()).map_err(unfit)?;
     for step in steps {
@@ -467,7 +468,7 @@ fn name_report(service: &Service, steps: &mut [Step]) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// Where the run goes on if `to` fails.
+/// The warning that names the standbys with which the run continues if `to` fails.
 fn other_standbys(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Option<String> {
     let is_another = |region: &&RegionId| *region != from && *region != to && !manifest.share_fate(region, from);
     let mut others: Vec<&RegionId> = manifest.regions.keys().filter(is_another).collect();

@@ -1,5 +1,5 @@
-//! Values to the core's manifest. What could not be read is left out, so that the rules can still be asked about the
-//! rest; only a complete one is ever given to a caller.
+//! Builds the core's manifest from the values that were read. Unreadable parts are left out, so that the rest can still
+//! be checked. Callers only ever get a complete manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) struct Built {
     pub manifest: Manifest,
     /// Nothing was left out.
     pub complete: bool,
-    /// For each list at the top level, where its entries stand in the file.
+    /// For each top-level list, the positions of its entries in the file.
     kept: BTreeMap<&'static str, Vec<usize>>,
 }
 
@@ -50,7 +50,7 @@ fn original_path(kept: &BTreeMap<&'static str, Vec<usize>>, path: &str) -> Strin
     moved().unwrap_or_else(|| path.to_owned())
 }
 
-/// `None` if not even a name and regions are there.
+/// `None` if the name or the regions are missing.
 pub(crate) fn manifest(values: &Values) -> Option<Built> {
     let top = Fields(&values.top);
     let mut lists = Lists { values, kept: BTreeMap::new(), complete: true };
@@ -114,7 +114,8 @@ fn profile(top: Fields<'_>) -> Profile {
     }
 }
 
-/// It is about nothing but failovers that nobody starts, and off unless somebody says so.
+/// Whether the profile is `fastest` but `policy.automatic` is absent. That profile only affects automatic failovers,
+/// which are off by default.
 pub(crate) fn lacks_automatic(values: &Values) -> bool {
     profile(Fields(&values.top)) == Profile::Fastest && !values.places().contains_key("policy.automatic")
 }
@@ -142,7 +143,7 @@ impl Lists<'_> {
     }
 }
 
-/// Stands for objectives that could not be read; no rule objects to it.
+/// Replaces objectives that could not be read. It passes all rules.
 const UNREAD_OBJECTIVES: Objectives =
     Objectives { rto: Duration::from_secs(1), rpo: Duration::ZERO, protected_again: None };
 
@@ -193,7 +194,7 @@ fn resource(fields: Fields<'_>) -> Option<Resource> {
     Some(Resource { name: fields.text("name")?, kind })
 }
 
-/// Of a kind that declares its own keys.
+/// A resource of a kind that declares its own keys.
 fn written_keys(record: &Record, fields: Fields<'_>) -> Option<BTreeMap<String, Written>> {
     fields.0.iter().map(|(key, value)| Some(((*key).to_owned(), written(&record.field(key)?.kind, value)?))).collect()
 }
@@ -366,7 +367,7 @@ fn rollout(fields: Fields<'_>) -> Option<RolloutSpec> {
 fn drills(fields: Fields<'_>) -> Option<DrillPolicy> {
     Some(DrillPolicy {
         every: fields.duration("every")?,
-        // One that cannot be read was reported by the reader.
+        // The reader has already reported unreadable entries.
         window: fields.text("window").and_then(|text| text.parse().ok()),
         kind: if fields.word("kind") == Some("switchover") { drill::Kind::Switchover } else { drill::Kind::Rehearse },
         required_within: fields.duration("required-within"),
@@ -392,7 +393,7 @@ fn policy(fields: Fields<'_>) -> Policy {
         },
         sustained: duration("sustained", default.sustained),
         cool_down: duration("cool-down", default.cool_down),
-        // One that cannot be read was reported by the reader.
+        // The reader has already reported unreadable entries.
         windows: fields.texts("windows").unwrap_or_default().iter().filter_map(|text| text.parse().ok()).collect(),
         loss: match fields.word("loss") {
             Some("accept") => LossPolicy::Accept,
@@ -473,7 +474,7 @@ impl<'a> Fields<'a> {
         if let Value::Integer(value) = self.0.get(key)? { Some(*value) } else { None }
     }
 
-    /// None given: empty.
+    /// Empty if the key is absent.
     fn by_name<T>(self, key: &str, value: impl Fn(&Value) -> Option<T>) -> Option<BTreeMap<String, T>> {
         let Some(Value::Regions(members)) = self.0.get(key) else { return Some(BTreeMap::new()) };
         members.iter().map(|(name, of)| Some((name.clone(), value(of)?))).collect()

@@ -8,7 +8,7 @@ use mesh_core::manifest::Manifest;
 
 use crate::place::Place;
 
-/// Most diagnostics that are given at once: beyond that the file is of another kind.
+/// The most diagnostics that are reported. A file with more is probably not a manifest.
 pub const DIAGNOSTICS_MAX: usize = 200;
 
 /// One thing that is wrong with a manifest. Shown as `file:line:column: path: message (hint: …)`.
@@ -73,7 +73,8 @@ impl Diagnostics {
         });
     }
 
-    /// Adds what the rules of the core say of what could be read, unless it follows from what is reported already.
+    /// Adds the problems that the core's rules find in the readable parts, unless they follow from an earlier
+    /// diagnostic.
     ///
     /// `original_path` turns a path of the manifest into a path of the file.
     pub fn add_problems(

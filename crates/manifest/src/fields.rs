@@ -1,4 +1,4 @@
-//! The table of keys: what may stand in a manifest, and where. The reader, the JSON Schema and the tests all walk it.
+//! The table of all keys of a manifest. The reader, the JSON Schema and the tests use it.
 
 mod durations;
 mod fences;

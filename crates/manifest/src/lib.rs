@@ -1,8 +1,8 @@
 //! Manifests: YAML in, [`mesh_core::manifest::Manifest`] out, or everything that is wrong with it, each with its place.
 //!
-//! One table ([`fields`]) says which keys there are and what stands in them. The reader and the JSON Schema both come
-//! from it, so they cannot disagree. Rules about several keys at once are [`mesh_core::check`]'s; here their
-//! problems get a line and a column.
+//! One table ([`fields`]) lists the keys and their types. The reader and the JSON Schema both derive from it, so they
+//! cannot disagree. Rules about several keys are in [`mesh_core::check`]; this crate adds line and column to their
+//! problems.
 
 mod build;
 mod diagnostic;
@@ -23,13 +23,14 @@ pub use schema::json_schema;
 
 use diagnostic::Diagnostics;
 
-/// Largest manifest that is read: what the coordinators keep, so that nothing is valid here and refused there.
+/// The largest manifest that is read. It equals the coordinators' limit, so that they refuse nothing that is valid
+/// here.
 pub const MANIFEST_BYTES_MAX: usize = mesh_core::check::SOURCE_BYTES_MAX;
 
 /// Reads one manifest. `file_name` is for the diagnostics only.
 ///
 /// # Errors
-/// Everything that is wrong, by position; of a text that is no YAML, the first thing.
+/// All problems, ordered by position. If the text is not valid YAML, only the first one.
 pub fn parse(yaml: &str, file_name: &str) -> Result<Manifest, Vec<Diagnostic>> {
     let mut found = Diagnostics::new(file_name);
     let manifest = read_all(yaml, &mut found);
@@ -37,7 +38,8 @@ pub fn parse(yaml: &str, file_name: &str) -> Result<Manifest, Vec<Diagnostic>> {
         (Some(manifest), true) => Ok(manifest),
         (_, false) => Err(found.into_sorted()),
         (None, true) => {
-            // The table accepted what the builder does not know: a mistake of ours, never a manifest half read.
+            // The table accepted a value that the builder does not know. That is our bug; never return a partial
+            // manifest.
             found.add(place::Place::START, "", "this manifest cannot be represented", "report this with the file");
             Err(found.into_sorted())
         }

@@ -113,7 +113,8 @@ pub(crate) fn load(yaml: &str, found: &mut Diagnostics) -> Option<Node> {
     root
 }
 
-/// The last tab that indents a line up to this one: YAML forbids it, and what the parser says then never names it.
+/// The last tab in an indentation up to this line. YAML forbids such tabs, but the errors of the parser never mention
+/// them.
 fn tab_before(yaml: &str, line: usize) -> Option<Place> {
     let tab = |(line, text): (usize, &str)| {
         let indent = text.chars().take_while(|char| matches!(char, ' ' | '\t'));

@@ -1,4 +1,4 @@
-//! Where something stands in a file.
+//! Positions in a file.
 
 use saphyr_parser::Span;
 

@@ -74,7 +74,7 @@ pub(crate) fn manifest(root: &Node, found: &mut Diagnostics) -> Values {
                 lists.insert(field.key, reader.items(of, items, path));
                 None
             }
-            // What could be read of it is enough for the rules about it.
+            // The readable part is enough to check the rules.
             (Kind::Record(record), Data::Map(_)) => {
                 reader.places.insert(path.to_owned(), place);
                 reader.record(record, node, place, path).map(|read| Value::Record(read.values))
@@ -137,7 +137,7 @@ impl Reader<'_> {
         read
     }
 
-    /// Lists of words are sets: a doubled one is a slip.
+    /// Lists of words are sets, so a duplicate is a mistake.
     fn without_doubles(&mut self, of: &Kind, list: Value, items: &[Node], path: &str) -> Option<Value> {
         if !matches!(of, Kind::Name | Kind::Text) {
             return Some(list);
@@ -188,7 +188,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Reads a record; `each` reads one field's value. `None` if the node is no map.
+    /// Reads a record; `each` reads one field's value. `None` if the node is not a map.
     fn record_with(
         &mut self,
         record: &Record,
@@ -302,7 +302,7 @@ impl Reader<'_> {
     }
 }
 
-/// A collection is at its key, since its own begin is the next line; a scalar is where it stands.
+/// The position of a collection is that of its key, since it begins on the next line. A scalar has its own position.
 fn place_of_value(key: &Key, node: &Node) -> Place {
     match &node.data {
         Data::Scalar { .. } => node.place,

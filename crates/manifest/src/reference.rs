@@ -17,9 +17,9 @@ pub struct Key {
 #[derive(Clone, Debug)]
 pub enum Found {
     One(Box<Key>),
-    /// Several keys end so.
+    /// Several keys have this ending.
     Several(Vec<String>),
-    /// None does. These are the nearest, if any is near.
+    /// No key matches. These are the nearest, if any.
     None(Vec<String>),
 }
 
@@ -40,7 +40,7 @@ fn below(record: &'static Record, above: &[&'static Field], all: &mut Vec<Key>) 
     }
 }
 
-/// The record that stands at a key, or in what stands there.
+/// The record that is the value of a key, or a member of that value.
 pub fn record_in(kind: Kind) -> Option<&'static Record> {
     match kind {
         Kind::Record(record) => Some(record),
@@ -59,7 +59,7 @@ pub fn record_in(kind: Kind) -> Option<&'static Record> {
     }
 }
 
-/// The key with this path, or the one whose path ends so: `sustained` is `policy.sustained`.
+/// The key whose path is this one, or ends with it: `sustained` is `policy.sustained`.
 pub fn find(wanted: &str) -> Found {
     let all = keys();
     if let Some(key) = all.iter().find(|key| key.path == wanted) {
@@ -85,7 +85,7 @@ fn near(wanted: &str, all: &[Key]) -> Vec<String> {
 }
 
 impl Key {
-    /// What stands there, in words.
+    /// The type of its value, in words.
     pub fn kind(&self) -> String {
         in_words(self.field.kind)
     }
@@ -95,7 +95,7 @@ impl Key {
         record_in(self.field.kind).map_or(&[][..], |record| record.fields)
     }
 
-    /// How it stands in a manifest, as YAML.
+    /// An example of the key, as YAML.
     pub fn example(&self) -> String {
         let mut lines = Lines::default();
         for field in &self.above {
@@ -128,7 +128,7 @@ impl Lines {
         self.begins = false;
     }
 
-    /// Down to the map in which a key stands. `key`: the one that is shown in the end.
+    /// Writes the lines down to the map that holds a key. `key` is the key that the example shows.
     fn enter(&mut self, kind: Kind, key: &str) {
         match kind {
             Kind::List(of) => {

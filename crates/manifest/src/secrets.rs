@@ -1,10 +1,10 @@
 //! What looks like a secret in a manifest's source, comments included.
 //!
-//! A manifest is kept in the history of every coordinator and in every backup, and whoever may read the mesh reads it.
+//! A manifest is kept in every coordinator's history and in every backup, and all viewers can read it.
 
 use crate::Diagnostic;
 
-/// Beginnings that only credentials have, and the fewest characters that follow.
+/// Prefixes that only credentials have, each with the fewest characters that follow it.
 const KNOWN: &[(&str, usize, &str)] = &[
     ("AKIA", 16, "an AWS access key"),
     ("ASIA", 16, "an AWS session's access key"),
@@ -16,7 +16,7 @@ const KNOWN: &[(&str, usize, &str)] = &[
     ("eyJ", 40, "a signed token (JWT)"),
     ("-----BEGIN", 0, "a private key or a certificate"),
 ];
-/// What stands before a value that is none of the reader's business.
+/// Names that usually precede a secret value.
 const NAMES: &[&str] = &[
     "password",
     "passwd",
@@ -34,7 +34,7 @@ const VALUE_LEN_MIN: usize = 8;
 const HINT: &str = "what is applied stays readable in the history and in backups: keep secrets out of manifests, and change \
                     this one if it was applied already";
 
-/// One warning a line that has any.
+/// At most one warning for each line.
 pub fn suspected(source: &str, file_name: &str) -> Vec<Diagnostic> {
     let warn = |(line, (at, what)): (usize, (usize, String))| Diagnostic {
         file: file_name.to_owned(),

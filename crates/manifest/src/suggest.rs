@@ -2,7 +2,7 @@
 
 /// The nearest of `known`: the same but for case, `-` and `_`, or at most a third of the letters away.
 pub(crate) fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // Words longer than every key need no look, and the distance is quadratic.
+    // A word longer than every key cannot match, and computing the distance takes quadratic time.
     if given.len() > 64 {
         return None;
     }

@@ -1,4 +1,4 @@
-//! What the decision to act keeps: why a run began, freezes, notes, losses; and the manifest's rules for it.
+//! The state of automatic decisions (why a run began, freezes, notes, losses), and their rules in the manifest.
 
 use mesh_core::fleet::Freeze;
 use mesh_core::manifest::{LossPolicy, RuleScope, SafetyRule};

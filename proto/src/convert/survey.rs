@@ -12,7 +12,7 @@ use super::kinds::{decode_keys, encode_keys};
 use super::prelude::*;
 use crate::fields::Fields;
 
-/// A name, an ARN, a status of something found: AWS has none longer.
+/// The longest name, ARN or status of a discovered resource. AWS has none longer.
 const FOUND: Limits = PLAIN.bytes(2048);
 const FINDING: Clipped = Clipped(FINDING_TEXT_MAX);
 

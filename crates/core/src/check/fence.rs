@@ -10,7 +10,7 @@ use crate::lease::{DRIFT_PERCENT, LEASE_MAX};
 use crate::manifest::problems::FENCE_NAME_MAX;
 use crate::manifest::{Fence, Fencing, Manifest, WriterMode};
 
-/// Shorter leases end at every lost packet, longer ones keep a dead region's successor waiting.
+/// A shorter lease would end at every lost packet; a longer one would delay the successor of a dead region.
 const LENGTH: RangeInclusive<Duration> = Duration::from_secs(2)..=LEASE_MAX;
 const MARGIN: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(30);
 /// A check interval, the killing of sessions and the longest request, together.

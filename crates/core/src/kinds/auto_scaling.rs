@@ -1,7 +1,7 @@
 //! EC2 Auto Scaling groups: the target's gets as much capacity as the old region had, and traffic waits until it serves.
 //!
-//! A region that is lost cannot be asked how much it had. Then the manifest's `at-least` counts, so `meshctl doctor` compares it
-//! with what the region has while it answers.
+//! A lost region cannot report its capacity. The manifest's `at-least` is used then, so `meshctl doctor` compares it
+//! with the capacity of a healthy region.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Event source mappings of Lambda: they read a queue or a stream and call a function. Those of the region that serves are
 //! enabled, those of the others are not, so that no event is worked on twice.
 //!
-//! A function that runs when its mapping is disabled finishes its batch. So this proves nothing about writes, and the old region's
-//! mappings are disabled beside the fence, before the new ones are enabled.
+//! A running function finishes its batch after its mapping is disabled, so this step proves nothing about writes. The
+//! old region's mappings are disabled alongside the fence, before the new ones are enabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 

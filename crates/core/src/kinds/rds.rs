@@ -47,9 +47,9 @@ static INSTANCE: Record = record(&[
 pub struct RdsInstance {
     /// DB instance identifier.
     pub instance: String,
-    /// The security groups of an instance that may be written: what un-fence restores.
+    /// The security groups of a writable instance. Un-fence restores them.
     pub security_groups: BTreeSet<String>,
-    /// A security group without ingress rules: what fence puts in their place.
+    /// A security group without ingress rules. A fence replaces the others with it.
     pub closed_security_group: String,
     pub placement: Placement,
 }

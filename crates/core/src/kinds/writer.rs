@@ -7,15 +7,15 @@ use crate::ids::Generation;
 use crate::manifest::Manifest;
 use crate::plan::Action;
 
-/// A database of the manifest, or why it cannot go this way.
+/// A database of the manifest, or why it cannot be moved between these regions.
 pub type Found<'m> = Result<Box<dyn Writer + 'm>, String>;
 
-/// One database on the way from the region that serves, which has the source, to another one, which has the target.
+/// One database in a move: the source is in the active region, the target in another one.
 pub trait Writer {
     /// The name of the database's resource in the manifest.
     fn name(&self) -> &str;
 
-    /// Looks whether the target can take over. `promoted_ok`: also if somebody has promoted it by hand.
+    /// Checks whether the target can take over. With `promoted_ok`, a manually promoted target is accepted.
     fn look(&self, promoted_ok: bool) -> Draft;
 
     /// Waits until the target is at most `lag_max` behind. Returns the target's name, and the action.
@@ -70,7 +70,7 @@ pub struct Protection {
     pub warning: Option<String>,
 }
 
-/// A step that makes a replica again. Its role does not tell where it runs or how long it takes.
+/// A step that rebuilds a replica. Its region and its timeout do not follow from its role.
 pub struct Rebuild {
     pub draft: Draft,
     /// It runs in the source's region, not in the target's.

@@ -45,7 +45,7 @@ pub enum Fence {
 }
 
 impl Fencing {
-    /// Are there leases for this service?
+    /// Whether the service has leases.
     pub fn is_leased(&self) -> bool {
         self.fences.iter().any(Fence::closes)
     }

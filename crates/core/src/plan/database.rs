@@ -1,16 +1,16 @@
-//! What the rules of a run ask about a step on a database, beyond its role.
+//! Properties of steps on databases that do not follow from their role.
 
 use super::{Action, PostgresStep, RdsStep, Role, SecurityGroupPurpose};
 
 enum Database<'a> {
     Rds(&'a RdsStep),
     Postgres,
-    /// A resource of [`crate::kinds`]: the role of the step tells whether it is a database.
+    /// A resource of [`crate::kinds`]. The role of the step shows whether it is a database.
     Kind,
 }
 
 impl Action {
-    /// Does a look at this fence tell whether its database accepts writes?
+    /// Whether observing this fence shows if its database accepts writes.
     pub const fn shows_writer(&self) -> bool {
         let shows = match self.database() {
             // A reboot ends the sessions of an instance that is closed already.
@@ -21,7 +21,7 @@ impl Action {
         shows && matches!(self.role(), Role::Fence)
     }
 
-    /// May a new run begin while a call of this action can still arrive?
+    /// Whether a new run may begin while a call of this action can still arrive.
     pub const fn is_harmless_when_late(&self) -> bool {
         match self.database() {
             Some(Database::Rds(step)) => step.is_harmless_when_late(),
@@ -35,7 +35,7 @@ impl Action {
         Some(snapshot)
     }
 
-    /// Makes a fence leave its database as it is if that is a replica.
+    /// Makes a fence leave its database unchanged if that is a replica.
     pub(crate) fn spare_replica(&mut self) {
         if let Self::Rds(RdsStep::SetSecurityGroups { purpose: purpose @ SecurityGroupPurpose::Fence, .. }) = self {
             *purpose = SecurityGroupPurpose::FencePrimary;

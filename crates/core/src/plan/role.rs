@@ -1,5 +1,5 @@
-//! What each action is for, and which system carries it out. Every rule about kinds of steps follows from these two: which
-//! steps prove a region closed, which need write authority, which cannot be undone, which wait for older calls.
+//! The role of each action, and the system that carries it out. All rules about steps derive from these two: which
+//! steps prove a region closed, need write authority, cannot be undone, or wait for older calls.
 //!
 //! A new action that is missing here does not compile.
 
@@ -7,7 +7,7 @@ use super::Action;
 
 pub use crate::role::Role;
 
-/// What manifests call steps, with their rank: in every plan a kind of a lower rank comes before one of a higher rank.
+/// The names that manifests use for groups of steps, with their rank. In every plan, a lower rank comes first.
 pub const KINDS: &[(&str, u8)] = &[
     ("look", 0),
     ("fence", 1),
@@ -31,7 +31,7 @@ pub enum System {
     Dns,
     ApiGateway,
     Cloudwatch,
-    /// A command of the operator's own, by its name in the agent's configuration.
+    /// An operator's command, named in the agent's configuration.
     Hook,
     Http,
     Sns,
@@ -78,37 +78,37 @@ impl Action {
         }
     }
 
-    /// Does it change anything outside?
+    /// Whether it changes an external system.
     pub const fn mutates(&self) -> bool {
         self.role().mutates()
     }
 
-    /// Does it make a region one that can write, or let it write again?
+    /// Whether it enables writes in a region.
     pub const fn lets_write(&self) -> bool {
         self.role().lets_write()
     }
 
-    /// Does it make a region's database one that can be written?
+    /// Whether it makes a region's database writable.
     pub const fn is_promotion(&self) -> bool {
         matches!(self.role(), Role::Promote)
     }
 
-    /// Is it carried out by a PostgreSQL server or on its host?
+    /// Whether it runs on a PostgreSQL server or its host.
     pub const fn is_postgres(&self) -> bool {
         matches!(self.system(), System::Postgresql)
     }
 
-    /// Is it about a copy of data that every region writes?
+    /// Whether it acts on data that every region writes.
     pub const fn is_of_multi_writer(&self) -> bool {
         matches!(self, Self::Kind { act } if act.is_of_multi_writer())
     }
 
-    /// Does it look at the target's copy of the data?
+    /// Whether it checks the target's copy of the data.
     pub const fn looks_at_replica(&self) -> bool {
         matches!((self.role(), self.is_of_multi_writer()), (Role::LookAtTarget, _) | (Role::Look, true))
     }
 
-    /// Does it look whether a name can be moved?
+    /// Whether it checks that a name can be moved.
     pub const fn looks_at_name(&self) -> bool {
         matches!((self, self.role()), (Self::Dns(_), Role::Look))
     }

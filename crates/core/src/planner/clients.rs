@@ -1,4 +1,4 @@
-//! Who still uses the old region after a move, and names that move before the old writer is closed.
+//! Steps that watch clients leave the old region, and names that move before the old writer is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// As [`Self::watch_clients`] has it for the other regions.
+    /// Asks the resolvers of the old region, as [`Self::watch_clients`] does in the others.
     pub(super) fn ask_old_resolvers(&mut self) -> Result<(), PlanError> {
         let asked = self.steps.iter().find(|step| matches!(step.action, Action::ResolversAnswer { .. }));
         let Some(after) = asked.map(|step| step.after.clone()) else { return Ok(()) };
@@ -69,8 +69,9 @@ impl Builder<'_> {
 
     /// Moves the names of the writer in a switchover, and returns their steps and the steps that the fence waits for.
     ///
-    /// A client that dials a fence which drops packets hangs for minutes, so the names move first, and their TTL passes. Where the
-    /// fence refuses, they move beside it: that client tries again at once, and nobody reaches the replica earlier than necessary.
+    /// If the fence drops packets, a client hangs for minutes, so the names move first and the fence waits for their
+    /// TTL. If the fence refuses connections, the names move alongside it: clients retry at once, and none reaches the
+    /// replica earlier than necessary.
     pub(super) fn writer_names_first(
         &mut self,
         near: &BTreeSet<StepId>,
@@ -88,8 +89,9 @@ impl Builder<'_> {
         Ok((named, before_fence))
     }
 
-    /// Where the new region can serve while the old one still writes, its names move first, and resolvers get the time to forget
-    /// the old answers: then hardly a client dials a database that has just been closed. None: the names follow the promotion.
+    /// If the new region can serve while the old one still writes, moves the names first and waits for resolvers to
+    /// forget the old answers. Few clients then connect to a database that was just closed. `None` if the names must
+    /// follow the promotion.
     pub(super) fn names_first(&mut self, ready: &BTreeSet<StepId>) -> Result<Option<BTreeSet<StepId>>, PlanError> {
         if !may_go_first(self.manifest) {
             return Ok(None);
@@ -111,13 +113,13 @@ pub(super) fn forgotten_after(manifest: &Manifest) -> Duration {
     ttl(manifest).min(FORGOTTEN_MAX)
 }
 
-/// The sets that are answered while all is well. The others may lead to the old region.
+/// The sets that are answered while all are healthy. The others may lead to the old region.
 fn answered(sets: Vec<RecordSet>) -> Vec<RecordSet> {
     let is_spare = |set: &RecordSet| matches!(set.routing, Routing::Weighted(0) | Routing::FailoverSecondary);
     sets.into_iter().filter(|set| !is_spare(set)).collect()
 }
 
-/// Load balancers of the region that is left, to which the name leads while that is active.
+/// The old region's load balancers to which the name points while that region is active.
 fn balancers(record: &TrafficRecord, builder: &Builder<'_>) -> BTreeSet<String> {
     let sets = record.active.get(builder.from).into_iter().flatten();
     let named = sets.flat_map(|set| match &set.data {
@@ -136,13 +138,13 @@ fn may_go_first(manifest: &Manifest) -> bool {
         && is_order_free(manifest)
 }
 
-/// Commands of the team's own, copies and safety rules may expect that no name moves before the fence.
+/// User-defined commands, copies and safety rules may expect that no name moves before the fence.
 fn is_order_free(manifest: &Manifest) -> bool {
     let is_order = |rule: &crate::manifest::SafetyRule| matches!(rule.rule, Predicate::After { .. });
     manifest.steps.iter().all(CustomStep::drains) && !manifest.copies_data() && !manifest.safety.iter().any(is_order)
 }
 
-/// What the clients that the manifest names will see of the fence.
+/// Warnings about how the fence affects the clients that the manifest names.
 pub(super) fn warnings(manifest: &Manifest) -> Vec<String> {
     let slow: Vec<&str> =
         forecast(manifest).into_iter().filter(|one| !one.planned.is_soon()).map(|one| one.client).collect();

@@ -7,14 +7,14 @@ use crate::ids::StepId;
 use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Step};
 use crate::progress::fence::leaves_old_region;
 
-/// How often a region that does not answer is asked: the writer is open for at most this long after its return, beyond
-/// what the provider itself takes.
+/// How often a silent region is asked. After the region returns, its writer stays open for at most this pause plus the
+/// time that the provider needs.
 pub(crate) const LOOK: Retry =
     Retry { attempts_max: 8, backoff_min: Duration::from_millis(250), backoff_max: Duration::from_secs(1) };
-/// AWS allows a snapshot of a large database this long.
+/// A snapshot of a large database can take this long.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
-/// The steps in the old region that close it, and a copy of what only that region has.
+/// The steps that close the old region, and that keep a copy of the data that only it has.
 pub(crate) fn closing_plan(failover: &Plan) -> Plan {
     let given_up = |step: &&Step| leaves_old_region(failover, step) && step.region == failover.from;
     let mut steps: Vec<Step> = failover.steps.iter().filter(given_up).cloned().collect();
@@ -37,7 +37,7 @@ pub(crate) fn closing_plan(failover: &Plan) -> Plan {
     }
 }
 
-/// After the reboot nothing writes any more, so the snapshot has all of it.
+/// The snapshot after a reboot. Nothing writes by then, so it has every write.
 fn copy(failover: &Plan, rebooted: &Step) -> Option<Step> {
     let Action::Rds(RdsStep::Reboot { instance }) = &rebooted.action else { return None };
     let snapshot = format!("{instance}-left-at-g{}", failover.generation);

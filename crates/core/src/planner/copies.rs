@@ -1,5 +1,5 @@
-//! Data that nothing replicates. A planned move copies it twice: while clients write, which may take hours, and after the fence,
-//! which takes as long as what was written in between.
+//! Data without replication. A switchover copies it twice: first while clients write, which may take hours, then after
+//! the fence, for the writes made in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::manifest::migration::Copied;
 use crate::manifest::steps::{OnFailure, Side, Task};
 use crate::plan::{Action, Again, Reversibility, Step};
 
-/// DynamoDB keeps the changes of a table for 24 hours: there are several turns in this time, should one fail.
+/// DynamoDB keeps the changes of a table for 24 hours. Several copies fit into that time, in case one fails.
 const AGAIN_EVERY: Duration = Duration::from_secs(6 * 3600);
 
 /// One copy from `from` to `to`, under this name.
@@ -27,7 +27,7 @@ pub(super) fn copy(
     command(name, of.to(manifest, to), (from, to), timeout, after)
 }
 
-/// The same again and again until `until` is done, so that little is left to copy at any time.
+/// Repeats the copy until `until` is done, so that little is left to copy at any time.
 pub(super) fn copy_again(
     name: &str,
     of: &Copied,
@@ -43,7 +43,7 @@ pub(super) fn copy_again(
     Ok(step)
 }
 
-/// The notes of a copy are where its command runs, and that is always the region that gets the data.
+/// A copy keeps its notes where its command runs, which is always the region that receives the data.
 fn command(
     name: &str,
     run: &str,
@@ -79,7 +79,7 @@ impl Builder<'_> {
         Ok(copied)
     }
 
-    /// The target may write only when it has everything, and when what it writes can be brought back.
+    /// The target may write only when it has all data, and when its writes can be copied back.
     pub(super) fn copy_the_rest(&mut self) -> Result<(), PlanError> {
         if !self.manifest.copies_data() {
             return Ok(());

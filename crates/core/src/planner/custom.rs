@@ -1,4 +1,4 @@
-//! Steps of the team's own: put into a failover where the manifest says, or one after another as a procedure.
+//! User-defined steps: inserted into a move where the manifest says, or run in sequence as a procedure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::plan::{
 };
 use crate::words;
 
-/// A command that failed is repeated only if it says that it may be.
+/// A failed command is repeated only if it is declared repeatable.
 const RETRY_PROGRAM: Retry = Retry { attempts_max: 4, ..RETRY };
-/// How much of a command line stands in a step's title; `--verbose` shows all of it.
+/// How much of a command line a step's title shows. `--verbose` shows all of it.
 const TITLE_MAX: usize = 200;
 
 /// The regions of one plan.
@@ -127,7 +127,7 @@ pub fn custom_steps(manifest: &Manifest, active: &RegionId) -> Vec<Step> {
     found
 }
 
-/// Every step of the team's own in a plan that moves the service, each at its place.
+/// Inserts the user-defined steps into a plan that moves the service.
 pub(super) fn insert(
     manifest: &Manifest,
     from: &RegionId,
@@ -153,7 +153,7 @@ fn insert_one(
     if custom.drains() {
         return Ok(());
     }
-    // Those of one place go one after another.
+    // Steps with the same position run in sequence.
     let same = earlier.iter().filter(|other| other.place == custom.place).map(|other| other.name.as_str()).collect();
     let (after, before) = neighbours(custom, &same, steps)?;
     let new = step(&custom.name, &custom.task, Ends { source: from, target: Some(to) }, &BTreeMap::new(), after)?;
@@ -202,7 +202,7 @@ fn name_taken(custom: &CustomStep) -> PlanError {
     PlanError::Unfit { reason: format!("step {} has the name of another step of this plan: rename it", custom.name) }
 }
 
-/// What a person should know of them before the plan runs.
+/// Warnings about user-defined steps.
 pub(super) fn warnings(manifest: &Manifest, from: &RegionId) -> Vec<String> {
     use crate::manifest::steps::OnFailure;
     let there = |side: &Side| match side {
@@ -222,8 +222,8 @@ pub(super) fn warnings(manifest: &Manifest, from: &RegionId) -> Vec<String> {
     manifest.steps.iter().filter(holds).map(warning).collect()
 }
 
-/// Custom steps that would spoil the plan of a move to some region, by number, each with the reason: found when the manifest
-/// is applied, not in the night of the failover.
+/// The index of each custom step that would make the plan of some move invalid, with the reason. This is checked when
+/// the manifest is applied, so that no failover fails on it.
 pub fn misplaced(manifest: &Manifest) -> Option<(usize, String)> {
     let from = manifest.primary().filter(|_| !manifest.steps.is_empty())?;
     let standbys = manifest.regions.iter().filter(|(_, role)| **role == RegionRole::Standby).map(|(region, _)| region);
@@ -268,8 +268,8 @@ fn neighbours(
         Some(_) => ids(&|step| step.action.role().kind() == Some(anchor)),
         None => ids(&|step| step.id.as_str() == anchor),
     };
-    // Where a region closes by its lease alone, the grant is the proof that it has. No lease is ended before all that the grant
-    // waits for is done.
+    // If only its lease closes a region, the grant is the proof that it is closed. No lease is ended until all
+    // predecessors of the grant are done.
     let anchors = match anchor {
         "fence" if anchors.is_empty() => ids(&|step| step.action.role() == Role::Grant),
         _ => anchors,
@@ -313,7 +313,7 @@ fn neighbours(
     })
 }
 
-/// All that these steps wait for, directly or not.
+/// All direct and indirect predecessors of these steps.
 fn ancestors(steps: &[Step], of: &BTreeSet<StepId>) -> BTreeSet<StepId> {
     let mut found = BTreeSet::new();
     for step in steps.iter().rev() {

@@ -1,4 +1,4 @@
-//! Steps of the kinds that have a module of their own. Their roles say where each stands in a plan.
+//! Places the steps of declared kinds in a plan, by their roles.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,18 +10,19 @@ use crate::manifest::{Policy, Resource, ResourceKind, WriterMode};
 use crate::plan::{Action, Role};
 
 impl Builder<'_> {
-    /// Each look is committed: it says whether the target can serve, and what an undo has to restore.
+    /// The result of each check is committed. It shows whether the target can serve, and what an undo has to restore.
     pub(super) fn look_at_resources(&mut self) -> Result<Vec<StepId>, PlanError> {
         self.add(PartOf::Moves, &[Role::LookAtTarget, Role::Look], &BTreeSet::new(), "")
     }
 
-    /// Capacity in the target, and data that has arrived there: what traffic waits for beside the promotions.
+    /// Adds capacity in the target, and waits for data to arrive there. Traffic waits for these steps and the
+    /// promotions.
     pub(super) fn make_room(&mut self, looks: &BTreeSet<StepId>) -> Result<BTreeSet<StepId>, PlanError> {
         let added = self.add(PartOf::Moves, &[Role::Capacity, Role::AwaitLag], looks, "")?;
         Ok(looks.iter().cloned().chain(added).collect())
     }
 
-    /// Before the old writer is closed. `nth` tells a second wait from the first.
+    /// The waits before the old writer is closed. `nth` distinguishes a second wait from the first.
     pub(super) fn await_declared(&mut self, after: &BTreeSet<StepId>, nth: &str) -> Result<Vec<StepId>, PlanError> {
         self.add(PartOf::Switchovers, &[Role::AwaitLag], after, nth)
     }
@@ -61,7 +62,7 @@ impl Builder<'_> {
         Ok(steps)
     }
 
-    /// Databases that their provider makes replicas again: the mesh sees that it does.
+    /// Waits for databases that their provider turns into replicas automatically.
     pub(super) fn follow_again_by_itself(&mut self) -> Result<(), PlanError> {
         self.add(PartOf::Protection, &[Role::AwaitLag], &BTreeSet::new(), "").map(|_| ())
     }
@@ -106,7 +107,7 @@ impl Builder<'_> {
     }
 }
 
-/// What a person should know about a resource before the plan runs.
+/// The warning about a resource's settings, if any.
 pub(super) fn warning(Resource { name, kind }: &Resource, to: &RegionId) -> Option<String> {
     let ResourceKind::Declared(declared) = kind else { return None };
     if !declared.names().contains_key(to) {

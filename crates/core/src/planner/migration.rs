@@ -18,7 +18,7 @@ use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibilit
 
 /// Removing a region needs two people.
 const PEOPLE_TO_FINISH: u32 = 2;
-/// Clients follow a cutover as late as this.
+/// Clients may take this long to follow a cutover.
 const TTL_MAX_SECONDS: u32 = 60;
 const PREPARE: &str = "prepare";
 
@@ -32,7 +32,7 @@ pub fn plan_migration(service: &Service, to: &RegionId) -> Result<Plan, PlanErro
         let reason = format!("{from} is not the primary region: write `{from}: primary` in the manifest, and apply it");
         return Err(PlanError::Unfit { reason });
     }
-    // What cannot be planned now could not be done in two weeks either.
+    // A switchover that cannot be planned now would also fail in two weeks.
     plan_switchover(service, to)?;
     let steps = migration_steps(manifest, from, to)?;
     let mut plan = finish(service, PlanKind::Procedure, to, steps, warnings(manifest, from), PredictedLoss::Nothing)?;
@@ -40,7 +40,7 @@ pub fn plan_migration(service: &Service, to: &RegionId) -> Result<Plan, PlanErro
     Ok(plan)
 }
 
-/// Why the migration to some region could not be planned: found when the manifest is applied, not after two weeks.
+/// Why the migration to some region cannot be planned. This is checked when the manifest is applied, not weeks later.
 pub fn unplannable(manifest: &Manifest) -> Option<String> {
     let from = manifest.primary()?;
     let others = manifest.regions.keys().filter(|region| *region != from);
@@ -91,7 +91,7 @@ impl Phases<'_> {
 
     fn own(&mut self, phase: &str, given: &ProcedureStep, after: BTreeSet<StepId>) -> Result<StepId, PlanError> {
         let mut step = procedure_step(&format!("{phase}.{}", given.name), given, self.ends, &self.saved, after)?;
-        // Gates judge the region of their step. Once the new region is being built, that is the one in question.
+        // Gates check the region of their step. From the start of the build, that is the new region.
         let has_gates = matches!(&step.action, Action::Wait { gates, .. } if !gates.is_empty());
         if let Some(target) = self.ends.target.filter(|_| has_gates && phase != PREPARE) {
             step.region = target.clone();
@@ -183,7 +183,7 @@ impl Phases<'_> {
         Ok(BTreeSet::from([self.push(step)]))
     }
 
-    /// Until two people let the old region go, the service can go back there.
+    /// The service can return to the old region until two people release it.
     fn watch(
         &mut self,
         manifest: &Manifest,
@@ -223,13 +223,13 @@ impl Phases<'_> {
         let question = Question { by: migration.decided_by.clone(), people: PEOPLE_TO_FINISH, ..Question::new(text) };
         let title = format!("ask {} whether {from} can be removed", question.whom());
         let ended = of_mesh(FINISH, title, to, Action::Approve { question }, Duration::ZERO, over)?;
-        // Nothing is taken away under a copy that is going.
+        // Nothing is removed while a copy is running.
         brought.insert(self.push(Step { reversibility: Reversibility::OneWay, ..ended }));
         Ok(brought)
     }
 }
 
-/// What a person should know two weeks before the cutover.
+/// Warnings that matter weeks before the cutover.
 fn warnings(manifest: &Manifest, from: &RegionId) -> Vec<String> {
     let slow = manifest.traffic.iter().filter(|record| {
         let mut sets = record.active.get(from).into_iter().flatten();

@@ -7,7 +7,7 @@ use crate::kinds::writer::Past;
 use crate::kinds::writers;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
 
-/// The databases of `region` follow those of the active one. Without one: of the region that the service left last.
+/// Makes the databases of `region` replicas of the active ones. The default is the region that the service left last.
 pub fn plan_protect(service: &Service, region: Option<&RegionId>) -> Result<Plan, PlanError> {
     let manifest = &service.manifest;
     let region = match region {

@@ -1,4 +1,4 @@
-//! A change of shares: capacity where traffic will arrive, then the records.
+//! A shift: first adds capacity where traffic will arrive, then changes the records.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError>
         return Err(PlanError::NoTraffic { service: manifest.service.clone() });
     }
     shift::check(manifest, active, shares).map_err(unfit)?;
-    // While a shift is going, traffic may be anywhere between.
+    // During a shift, the real shares may be anywhere between the old and the new ones.
     if *shares == service.shares_now() && service.current_run.is_none() {
         return Err(unfit(format!("the traffic of {} goes to {shares} already: nothing to do", manifest.service)));
     }
@@ -41,7 +41,7 @@ pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError>
     Ok(plan)
 }
 
-/// The region that gains traffic, whose capacity is looked at; the active one if no other does.
+/// The region that gains traffic and so needs capacity. The active region if no other gains.
 fn target<'s>(service: &'s Service, gaining: &[&str]) -> Result<&'s RegionId, PlanError> {
     let regions = gaining.iter().filter_map(|name| service.manifest.region_of(name));
     let regions: BTreeSet<&RegionId> = regions.filter(|region| **region != service.active).collect();
@@ -58,7 +58,7 @@ fn target<'s>(service: &'s Service, gaining: &[&str]) -> Result<&'s RegionId, Pl
     }
 }
 
-/// Undoing a step brings back what the names answer now: the shares of a shift, if there is one.
+/// Makes each undo restore the current answers of its name, which differ from the manifest after a shift.
 pub(super) fn undo_to_shares(service: &Service, steps: &mut [Step]) -> Result<(), PlanError> {
     if service.shares.is_empty() {
         return Ok(());
@@ -71,7 +71,7 @@ pub(super) fn undo_to_shares(service: &Service, steps: &mut [Step]) -> Result<()
     Ok(())
 }
 
-/// A move of the whole service ends what was shifted, and says so.
+/// The warning that a move ends the current shift.
 pub(super) fn overridden(service: &Service) -> Option<String> {
     (!service.shares.is_empty()).then(|| {
         format!(

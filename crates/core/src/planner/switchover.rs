@@ -1,5 +1,5 @@
-//! The planned move. Capacity comes first, the old writer is closed for as short a time as its replica needs, and until the
-//! promotion the old region can have it back.
+//! The planned move. Capacity is added first, and writes stop only as long as the replica needs. Until the promotion,
+//! the old region can be reopened.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
     let mut ready = builder.make_room(&looks)?;
     let near = builder.await_near(&ready, "")?;
     let named = builder.names_first(&near)?;
-    // Minutes have passed since then, under the load of the new region.
+    // The lag is checked again: minutes have passed, and the new region is under load.
     let near = match &named {
         Some(named) => builder.await_near(named, "second-")?,
         None => near,
@@ -81,7 +81,7 @@ pub fn reopens_within(plan: &Plan) -> Option<Duration> {
     closing().next().map(|_| longest(true) + longest(false) + copying(plan))
 }
 
-/// The longest command that the grant waits for, such as the last copy of what nothing replicates.
+/// The longest command that the grant waits for, such as the last copy of unreplicated data.
 fn copying(plan: &Plan) -> Duration {
     let grant = plan.steps.iter().find(|step| step.action == Action::Grant);
     let waits = |step: &&Step| grant.is_some_and(|grant| grant.after.contains(&step.id));
@@ -89,8 +89,8 @@ fn copying(plan: &Plan) -> Duration {
     commands.map(|step| step.timeout).max().unwrap_or_default()
 }
 
-/// Which of the two commands fits the active region better than the one that was asked for. `Err`: the other one alone can
-/// work.
+/// Advises failover or switchover, if the other one suits the state of the active region better. `Err` if only the
+/// other one can work.
 pub fn advice(
     kind: PlanKind,
     service: &ServiceId,
@@ -122,7 +122,7 @@ pub fn advice(
 }
 
 impl Builder<'_> {
-    /// Writers are not stopped for a replica that has hours to catch up. `nth` tells a second look from the first.
+    /// Writers are not stopped for a replica that is hours behind. `nth` distinguishes a second check from the first.
     fn await_near(&mut self, after: &BTreeSet<StepId>, nth: &str) -> Result<BTreeSet<StepId>, PlanError> {
         let timeout = self.manifest.policy.catch_up_timeout;
         let mut near = after.clone();

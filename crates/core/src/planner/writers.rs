@@ -69,7 +69,7 @@ impl<'m> Builder<'m> {
         Ok(())
     }
 
-    /// What has to be fenced and promoted.
+    /// The databases that a move fences and promotes.
     pub(super) fn writers(&self) -> Result<Vec<Box<dyn Writer + 'm>>, PlanError> {
         if self.manifest.writer == WriterMode::Multi {
             return Ok(Vec::new());

@@ -3,7 +3,7 @@ use mesh_core::manifest::infrastructure::{Bucket, Environment, Infrastructure, T
 
 use super::{Fields, Value};
 
-/// As far as it could be read: what could not was reported by the reader.
+/// Builds the readable parts. The reader has reported the others.
 pub(super) fn infrastructure(fields: Fields<'_>) -> Infrastructure {
     let list = |key: &str| fields.0.get(key).and_then(Value::list).unwrap_or_default().iter().filter_map(Value::record);
     let mut environments = Vec::new();

@@ -1,4 +1,4 @@
-//! Health questions.
+//! Health checks.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub(super) fn check(fields: Fields<'_>) -> Option<Check> {
 
 type Build = fn(Fields<'_>) -> Option<Probe>;
 
-/// The reader has seen to it that there is exactly one.
+/// The reader has checked that there is exactly one.
 fn probe(fields: Fields<'_>) -> Option<Probe> {
     let kinds: [(&str, Build); 9] = [
         ("http", http),

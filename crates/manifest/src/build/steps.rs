@@ -26,13 +26,13 @@ pub(super) fn procedures(given: &Value) -> Option<Vec<Procedure>> {
     procedures.iter().map(procedure).collect()
 }
 
-/// None given: empty.
+/// Empty if the key is absent.
 fn steps_of(fields: Fields<'_>, key: &str) -> Option<Vec<ProcedureStep>> {
     let Some(given) = fields.0.get(key) else { return Some(Vec::new()) };
     given.list()?.iter().map(|step| procedure_step(step.record()?)).collect()
 }
 
-/// As far as it could be read: what could not was reported by the reader.
+/// Builds the readable parts. The reader has reported the others.
 pub(super) fn migration(fields: Fields<'_>) -> Migration {
     let steps = |key| steps_of(fields, key).unwrap_or_default();
     let data = fields.0.get("data").and_then(Value::list).unwrap_or_default();

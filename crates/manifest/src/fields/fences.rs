@@ -1,4 +1,4 @@
-//! How a region that may not write is kept from it.
+//! Keys of fences and leases.
 
 use mesh_core::kinds::api_gateway;
 use mesh_core::lease::{LEASE_DEFAULT, MARGIN_DEFAULT};

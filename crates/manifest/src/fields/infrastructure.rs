@@ -1,4 +1,4 @@
-//! What a team's own tools deploy.
+//! Keys of the infrastructure that the user's own tools deploy.
 
 use super::{Kind, Record, Words, default, optional, record, required, words};
 

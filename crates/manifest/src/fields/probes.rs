@@ -1,4 +1,4 @@
-//! Keys of the health questions.
+//! Keys of health checks.
 
 use super::{Field, Kind, NAME, Record, STATUS, TEXT_BY_REGION, Words, default, optional, record, required, words};
 

@@ -81,7 +81,7 @@ pub(super) fn scalar(kind: Kind, text: &str, plain: bool) -> Result<Value, Refus
     }
 }
 
-/// What a draft leaves open: `<the closed security group of us-east-1>`. No value of AWS looks like it.
+/// A placeholder of a draft, like `<the closed security group of us-east-1>`. No AWS value has this form.
 fn is_blank(text: &str) -> bool {
     text.len() > 2 && text.starts_with('<') && text.ends_with('>')
 }
@@ -94,7 +94,7 @@ fn name(text: &str) -> Result<Value, Refusal> {
     }
 }
 
-/// The core reads it again: here it is only told where it is wrong.
+/// The core parses it again. It is parsed here only to report the position of an error.
 fn well_formed<T: FromStr<Err: Display>>(text: &str) -> Result<Value, Refusal> {
     match text.parse::<T>() {
         Ok(_) => Ok(Value::Text(text.to_owned())),

@@ -11,8 +11,8 @@ use crate::role::Role;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 pub enum PostgresStep {
-    /// Looks whether the target can take over: in recovery, a replica of `source`, and how far it is (or, with `promoted_ok`,
-    /// promoted already).
+    /// Checks that the target can take over: it is in recovery and a replica of `source` (or, with `promoted_ok`,
+    /// promoted already). Also records its position.
     #[serde(rename = "postgres-check-replica")]
     CheckReplica { instance: PostgresInstance, source: PostgresInstance, promoted_ok: bool },
     /// No database takes sessions any more but a superuser's, new transactions are read-only, open sessions are ended.
@@ -28,7 +28,7 @@ pub enum PostgresStep {
     /// Waits until the replica streams from `source` and is at most `lag_max` behind it.
     #[serde(rename = "postgres-await-lag")]
     AwaitLag { instance: PostgresInstance, source: PostgresInstance, lag_max: Duration },
-    /// pg_promote on the timeline that the look saw, until the server can be written on a newer one.
+    /// Calls pg_promote on the timeline that the check saw, and waits until the server is writable on a newer one.
     #[serde(rename = "postgres-promote")]
     Promote { instance: PostgresInstance },
     /// Makes a former primary a replica of `source`, by pg_rewind or a base backup, on its own host.

@@ -8,7 +8,7 @@ use crate::kinds::writer::{Draft, Found, Past, Protection, Rebuild, Writer};
 use crate::manifest::{Manifest, PostgresInstance};
 use crate::plan::Action;
 
-/// A data directory is rebuilt twice at most before a person looks.
+/// A data directory is rebuilt at most twice before a person has to check it.
 const REJOINS_MAX: u32 = 2;
 
 struct Servers<'m> {

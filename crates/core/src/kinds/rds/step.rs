@@ -13,9 +13,9 @@ use crate::role::Role;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 pub enum RdsStep {
-    /// Looks whether the target can take over, before anything is touched: an available replica of `source_instance` in
-    /// `source_region` (or, with `standalone_ok`, one that an agent saw replicate from it before somebody promoted it), and
-    /// not fenced itself.
+    /// Checks, before any change, that the target can take over: it is not fenced, and is an available replica of
+    /// `source_instance` in `source_region`. With `standalone_ok`, it may have been promoted manually, if an agent saw
+    /// it replicate from that source before.
     #[serde(rename = "rds-check-replica")]
     CheckReplica {
         instance: String,
@@ -45,8 +45,8 @@ pub enum RdsStep {
     /// Waits until the replica is available, replicates, and is at most `lag_max` behind its source.
     #[serde(rename = "rds-await-lag")]
     AwaitLag { instance: String, lag_max: Duration },
-    /// Looks at what stands where a replica is to be: a closed former primary, a replica of another source, or what was set
-    /// aside already.
+    /// Checks the instance whose place the replica will take: a closed former primary, a replica of another source, or
+    /// one that was set aside already.
     #[serde(rename = "rds-check-former")]
     CheckFormer { former: FormerInstance },
     /// ModifyDBInstance with a new identifier: the name is free for the replica, the data is kept.
@@ -76,7 +76,8 @@ pub struct FormerInstance {
     pub security_groups: BTreeSet<String>,
     pub source_instance: String,
     pub source_region: RegionId,
-    /// The database's instance in each region of the service: a replica of anything else is somebody else's, and stays.
+    /// The database's instance in each region of the service. A replica of any other instance is not ours, and is left
+    /// alone.
     pub instances: BTreeMap<RegionId, String>,
     /// Where a replica is created if there is no old instance.
     pub placement: Placement,
@@ -143,7 +144,7 @@ impl RdsStep {
         }
     }
 
-    /// Whenever its call arrives, it neither opens nor closes a database, nor changes which one it follows.
+    /// Whether a late call neither opens nor closes a database, nor changes its source.
     pub const fn is_harmless_when_late(&self) -> bool {
         match self {
             Self::CheckReplica { .. }

@@ -15,7 +15,7 @@ use crate::plan::Action;
 
 /// RDS renames an instance within minutes (AWS, "Renaming a DB instance").
 const RENAME_TIMEOUT: Duration = Duration::from_secs(3600);
-/// A snapshot or a copy of many terabytes to another region takes this long at most; a retry waits on.
+/// The longest time for a snapshot, or a cross-region copy, of many terabytes. A retry continues to wait.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Longest identifier of a DB instance.
 const IDENTIFIER_MAX: usize = 63;
