@@ -445,7 +445,7 @@ impl Plan {
                 return Err(format!("step {} waits for {missing}, which does not stand before it", step.id));
             }
             if seen.insert(&step.id, step).is_some() {
-                return Err(format!("step {} stands in the plan twice", step.id));
+                return Err(format!("step {} is in the plan twice", step.id));
             }
             if (step.reversibility == Reversibility::Reversible) != step.undo.is_some() {
                 return Err(format!("step {}: a reversible step, and no other, names what undoes it", step.id));

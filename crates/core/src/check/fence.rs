@@ -41,7 +41,7 @@ pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
         found.unless(
             !fencing.fences.iter().take(i).any(|earlier| earlier == fence),
             &path,
-            "it stands in the list twice",
+            "it is listed twice",
             "name each fence once",
         );
         match fence {
@@ -58,7 +58,7 @@ pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
             Fence::Hook { name } => found.unless(
                 StepId::new(name.as_str()).is_ok() && name.len() <= FENCE_NAME_MAX,
                 &format!("{path}.hook"),
-                format!("{name:?} is no name of a hook"),
+                format!("{name:?} is not a valid hook name"),
                 format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}: as the agents' configuration has it"),
             ),
             Fence::ApiGatewayThrottle { name, stages } => api_gateway::check(manifest, name, stages, &path, found),

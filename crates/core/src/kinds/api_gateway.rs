@@ -204,7 +204,7 @@ pub(crate) fn check(
     found.unless(
         StepId::new(name).is_ok() && name.len() <= FENCE_NAME_MAX,
         &format!("{path}.name"),
-        format!("{name:?} is no name of a step"),
+        format!("{name:?} is not a valid step name"),
         format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}"),
     );
     found.unless(!stages.is_empty(), &format!("{path}.stages"), "no stage", "name the stage of at least one region");
@@ -213,21 +213,21 @@ pub(crate) fn check(
         found.unless(
             manifest.regions.contains_key(region),
             &path,
-            format!("{region} is no region of the service"),
+            format!("{region} is not a region of the service"),
             "correct it, or add the region under regions",
         );
         let word = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
         found.unless(
             !stage.api.is_empty() && stage.api.len() <= API_ID_MAX && word(&stage.api),
             &format!("{path}.api"),
-            format!("{:?} is no identifier of an API", stage.api),
+            format!("{:?} is not an API identifier", stage.api),
             "as `aws apigatewayv2 get-apis` shows it, like a1b2c3d4e5",
         );
         let named = stage.stage.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
         found.unless(
             stage.stage == "$default" || (!stage.stage.is_empty() && stage.stage.len() <= STAGE_NAME_MAX && named),
             &format!("{path}.stage"),
-            format!("{:?} is no name of a stage", stage.stage),
+            format!("{:?} is not a valid stage name", stage.stage),
             "as `aws apigatewayv2 get-stages` shows it, like prod or $default",
         );
         for (key, number) in [("rate", stage.open.rate), ("burst", stage.open.burst)] {

@@ -230,7 +230,7 @@ impl EksCluster {
             found.unless(
                 is_kubernetes_name(name),
                 &format!("{at}.{name}"),
-                format!("{name:?} is no name of a deployment"),
+                format!("{name:?} is not a valid deployment name"),
                 "1 to 253 of a-z, 0-9, '-' and '.'",
             );
         }

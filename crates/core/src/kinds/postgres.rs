@@ -107,7 +107,7 @@ fn check_instance(instance: &PostgresInstance, at: &str, found: &mut Problems) {
         found.unless(
             name.as_deref().is_none_or(is_file_name),
             &format!("{at}.{key}"),
-            format!("{:?} is no file name", name.as_deref().unwrap_or_default()),
+            format!("{:?} is not a file name", name.as_deref().unwrap_or_default()),
             "the name alone: agents look for it in the directory that their configuration names",
         );
     }
@@ -120,7 +120,7 @@ fn check_instance(instance: &PostgresInstance, at: &str, found: &mut Problems) {
     found.unless(
         instance.data_directory.as_deref().is_none_or(is_plain_path),
         &format!("{at}.data-directory"),
-        "is no plain absolute path",
+        "is not a plain absolute path",
         "like /var/lib/postgresql/15/main, without `..`",
     );
 }

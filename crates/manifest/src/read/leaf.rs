@@ -58,7 +58,7 @@ pub(super) fn scalar(kind: Kind, text: &str, plain: bool) -> Result<Value, Refus
         Kind::Duration | Kind::Seconds if given == Type::Text => {
             let value = duration(text).ok_or_else(wrong)?;
             if matches!(kind, Kind::Seconds) && value.subsec_millis() != 0 {
-                return Err((format!("{text} is no whole number of seconds"), "like 60s".to_owned()));
+                return Err((format!("{text} is not a whole number of seconds"), "like 60s".to_owned()));
             }
             Ok(Value::Duration(value))
         }
@@ -90,7 +90,9 @@ fn name(text: &str) -> Result<Value, Refusal> {
     // Every name of the core follows the same rule.
     match StepId::new(text) {
         Ok(_) => Ok(Value::Text(text.to_owned())),
-        Err(error) => Err((format!("{:?} is no name: it {}", error.given, error.rule), "like maip-api".to_owned())),
+        Err(error) => {
+            Err((format!("{:?} is not a valid name: it {}", error.given, error.rule), "like maip-api".to_owned()))
+        }
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, fou
     found.unless(
         is_host(record.record.strip_prefix("*.").unwrap_or(&record.record)),
         &format!("{path}.record"),
-        format!("{:?} is no fully qualified name", record.record),
+        format!("{:?} is not a fully qualified name", record.record),
         "lower case, at least two labels, without the final dot; a wildcard begins with `*.`",
     );
     let at = format!("{path}.{}", if record.follows_writer { "writer" } else { "active" });
@@ -72,7 +72,7 @@ fn check_variants(manifest: &Manifest, record: &TrafficRecord, path: &str, found
             "`active` says what a region answers: choose another name",
         );
         let good = name.len() <= 32 && crate::ids::StepId::new(name.as_str()).is_ok();
-        found.unless(good, &at, format!("{name:?} is no name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
+        found.unless(good, &at, format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
         check_regions(manifest, [&variant.region].into_iter(), &format!("{at}.region"), found);
         let others = manifest.traffic.iter().filter_map(|other| other.variants.get(name));
         let alike = others.into_iter().all(|other| other.region == variant.region);
@@ -115,7 +115,7 @@ fn check_record_sets(sets: &[RecordSet], path: &str, found: &mut Problems) {
         found.unless(
             !set.lacks_health_check(),
             &at,
-            "a primary failover set that is no alias and has no health check: Route 53 refuses it",
+            "a primary failover set that is not an alias and has no health check: Route 53 refuses it",
             "name its health-check-id (aws route53 create-health-check), or use weighted sets",
         );
         check_record_data(set, &at, found);
@@ -177,7 +177,7 @@ fn check_record_data(set: &RecordSet, path: &str, found: &mut Problems) {
                 found.unless(
                     good,
                     &format!("{path}.values"),
-                    format!("{value:?} is no value of type {}", set.kind.as_str()),
+                    format!("{value:?} is not a value of type {}", set.kind.as_str()),
                     "an address for A and AAAA, one host name for CNAME",
                 );
             }
@@ -187,7 +187,7 @@ fn check_record_data(set: &RecordSet, path: &str, found: &mut Problems) {
             found.unless(
                 is_host(&dns_name.trim_end_matches('.').to_ascii_lowercase()),
                 &format!("{path}.alias.dns-name"),
-                format!("{dns_name:?} is no name"),
+                format!("{dns_name:?} is not a valid name"),
                 "the DNS name of the load balancer, as the console shows it",
             );
             found.unless(

@@ -9,7 +9,7 @@ pub(super) fn check(record: &TrafficRecord, path: &str, found: &mut Problems) {
     found.unless(
         is_zone,
         &format!("{path}.zone-id"),
-        format!("{zone:?} is no zone's name"),
+        format!("{zone:?} is not the name of a zone"),
         "with `steer: rfc2136` and `mesh-dns`, write the name of the zone: lower case, without the final dot",
     );
     let is_apex = record.record == zone;
@@ -23,7 +23,7 @@ pub(super) fn check(record: &TrafficRecord, path: &str, found: &mut Problems) {
     found.unless(
         record.variants.is_empty() || record.steer == Steer::MeshDns,
         &format!("{path}.variants"),
-        "variants of a name that knows no weights",
+        "variants of a name that does not support weights",
         "traffic can be shifted with `steer: route53-records` and `mesh-dns`",
     );
     let active = record.active.iter().map(|(region, sets)| (format!("{path}.active.{region}"), sets));
