@@ -195,7 +195,9 @@ impl Programs {
             (Some(path), _) => path,
             (None, Some(agent)) => agent,
             (None, None) => {
-                return Err(Failed::NotStarted(format!("{name}: the built-in program is available only in mesh-agent")));
+                return Err(Failed::NotStarted(format!(
+                    "{name}: the built-in program is available only in mesh-agent"
+                )));
             }
         };
         let mut command = match &self.supervisor {

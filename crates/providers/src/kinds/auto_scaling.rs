@@ -270,9 +270,9 @@ fn serving(group: &Group, needed: u32, unhealthy: &BTreeSet<String>) -> Observat
     let serves: u32 = serves.map(|instance| instance.weighted_capacity).sum();
     match serves >= needed {
         true => satisfied(&json!({ "desired": group.desired_capacity, "max": group.max_size, "serving": serves })),
-        false => {
-            pending(format!("{runs} of {needed} wanted are in service, and {serves} are healthy for the load balancers"))
-        }
+        false => pending(format!(
+            "{runs} of {needed} wanted are in service, and {serves} are healthy for the load balancers"
+        )),
     }
 }
 

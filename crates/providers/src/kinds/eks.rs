@@ -172,7 +172,9 @@ fn stuck(found: &NodeGroup) -> Observation {
         true => String::new(),
         false => format!(" ({})", issues(found)),
     };
-    Observation::Blocked { reason: format!("the node group is {}{issues}, and will not recover automatically", found.status) }
+    Observation::Blocked {
+        reason: format!("the node group is {}{issues}, and will not recover automatically", found.status),
+    }
 }
 
 fn ready(found: &NodeGroup, to: Sizes) -> Observation {
