@@ -18,6 +18,7 @@ mod check;
 mod combine;
 mod discover;
 mod failure;
+mod model;
 mod objects;
 mod quota;
 mod restore;

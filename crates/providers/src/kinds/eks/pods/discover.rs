@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::apps::v1::Deployment as ApiDeployment;
-use kube::Resource;
-use kube::api::ListParams;
-use kube::core::{ObjectList, Request};
 use mesh_core::survey::{DEPLOYMENTS_MAX, NAMESPACES_MAX};
 
 use super::api::Api;
+use super::model::{Deployment, Kind, List};
 use crate::aws::error::ReadError;
 
 /// Only one page of this size is read; a cluster with more deployments is drafted by hand.
@@ -21,15 +18,12 @@ impl Api {
         cluster: &str,
     ) -> Result<(BTreeMap<String, BTreeMap<String, u32>>, bool), ReadError> {
         let what = format!("kubernetes: list deployments of {cluster}");
-        let unreadable = |error: &dyn std::fmt::Display| ReadError::Unreadable(format!("{what}: {error}"));
-        let request = Request::new(ApiDeployment::url_path(&(), None));
-        let built = request.list(&ListParams::default().limit(LISTED_MAX)).map_err(|error| unreadable(&error))?;
-        let answer = self.send(cluster, built).await?.map_err(|failure| failure.read_error(&what))?;
-        let page: ObjectList<ApiDeployment> = serde_json::from_slice(&answer).map_err(|error| unreadable(&error))?;
-        let mut whole = page.metadata.continue_.is_none_or(|token| token.is_empty());
+        let path = format!("{}/{}?limit={LISTED_MAX}", Deployment::API, Deployment::PLURAL);
+        let page: List<Deployment> = self.page(cluster, &path, &what).await?;
+        let mut whole = page.metadata.r#continue.is_empty();
         let mut namespaces: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
         for found in page.items {
-            let (Some(namespace), Some(name)) = (found.metadata.namespace, found.metadata.name) else { continue };
+            let (namespace, name) = (found.metadata.namespace, found.metadata.name);
             if namespace.starts_with("kube-") {
                 continue;
             }
@@ -39,8 +33,7 @@ impl Api {
             }
             let deployments = namespaces.entry(namespace).or_default();
             if deployments.len() < DEPLOYMENTS_MAX {
-                let replicas = found.spec.replicas.unwrap_or(1);
-                deployments.insert(name, u32::try_from(replicas).unwrap_or_default());
+                deployments.insert(name, found.spec.replicas());
             } else {
                 whole = false;
             }

@@ -1,11 +1,13 @@
 //! How a request to a Kubernetes API failed: may I try again, and did it happen?
 
-use std::error::Error;
-
 use mesh_core::execute::CallResult;
+use serde::Deserialize;
 
 use crate::aws::error::ReadError;
 use crate::trouble::chain;
+
+/// An answer that is not a `Status`, such as the page of a proxy, is quoted up to this length.
+const QUOTED_CHARS_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
@@ -21,21 +23,27 @@ pub(super) enum Failure {
     Malformed(String),
 }
 
+/// The body of an error of the Kubernetes API.
+#[derive(Deserialize)]
+struct Status {
+    #[serde(default)]
+    reason: String,
+    message: String,
+}
+
 impl Failure {
-    pub(super) fn of(error: &kube::Error) -> Self {
-        #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors of `kube` are told apart by their causes")]
-        match error {
-            kube::Error::Api(status) => {
-                let message = match status.reason.as_str() {
-                    "" => status.message.clone(),
-                    reason => format!("{reason}: {}", status.message),
-                };
-                Self::Answered { code: status.code, message }
-            }
-            kube::Error::BuildRequest(_) | kube::Error::HttpError(_) => Self::Malformed(chain(error)),
-            other if never_connected(other) => Self::NeverSent(chain(other)),
-            other => Self::Lost(chain(other)),
-        }
+    pub(super) fn answered(code: u16, body: &[u8]) -> Self {
+        let message = match serde_json::from_slice(body) {
+            Ok(Status { reason, message }) if reason.is_empty() => message,
+            Ok(Status { reason, message }) => format!("{reason}: {message}"),
+            Err(_) => String::from_utf8_lossy(body).trim().chars().take(QUOTED_CHARS_MAX).collect(),
+        };
+        Self::Answered { code, message }
+    }
+
+    /// Only a failure of the name lookup, of TCP or of the TLS handshake proves that nothing was sent.
+    pub(super) fn unanswered(error: &hyper_util::client::legacy::Error) -> Self {
+        if error.is_connect() { Self::NeverSent(chain(error)) } else { Self::Lost(chain(error)) }
     }
 
     pub(super) fn read_error(self, what: &str) -> ReadError {
@@ -72,22 +80,17 @@ impl Failure {
     }
 }
 
-/// Did it end at connecting: the name, TCP, TLS?
-fn never_connected(error: &(dyn Error + 'static)) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        let connecting = error.downcast_ref::<hyper_util::client::legacy::Error>();
-        if connecting.is_some_and(hyper_util::client::legacy::Error::is_connect) {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_is_quoted_from_its_status_or_else_from_its_first_characters() {
+        let status = br#"{"kind":"Status","reason":"Forbidden","message":"no access","code":403}"#;
+        let answered = |code, message: &str| Failure::Answered { code, message: message.to_owned() };
+        assert_eq!(Failure::answered(403, status), answered(403, "Forbidden: no access"));
+        assert_eq!(Failure::answered(502, &[b'x'; 5000]), answered(502, &"x".repeat(QUOTED_CHARS_MAX)));
+    }
 
     #[test]
     fn a_conflict_is_certainly_not_applied_and_a_lost_answer_is_unknown() {

@@ -2,17 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::apps::v1::{Deployment as ApiDeployment, StatefulSet};
-use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Pod, PodSpec, ResourceQuota};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
-use kube::api::{ListParams, Patch, PatchParams};
-use kube::core::Request;
-use kube::{Resource, ResourceExt};
 use mesh_core::execute::CallResult;
 use serde_json::json;
 
 use super::api::Api;
+use super::model::{self, HorizontalPodAutoscaler, Kind, ManagedFields, Pod, PodSpec, ResourceQuota, StatefulSet};
 use super::quota::{self, Amounts, Quota};
 use crate::aws::error::ReadError;
 use crate::images;
@@ -91,35 +85,34 @@ pub(super) struct Wanted<'a> {
 
 impl Api {
     pub(super) async fn deployments(&self, cluster: &str, namespace: &str) -> Result<Vec<Deployment>, ReadError> {
-        Ok(self.list::<ApiDeployment>(cluster, namespace, "").await?.iter().map(deployment).collect())
+        Ok(self.list::<model::Deployment>(cluster, namespace, &[]).await?.iter().map(deployment).collect())
     }
 
     pub(super) async fn autoscalers(&self, cluster: &str, namespace: &str) -> Result<Vec<Autoscaler>, ReadError> {
-        let found = self.list::<HorizontalPodAutoscaler>(cluster, namespace, "").await?;
+        let found = self.list::<HorizontalPodAutoscaler>(cluster, namespace, &[]).await?;
         Ok(found.iter().filter_map(autoscaler).collect())
     }
 
     /// Quotas that concern the pods of deployments.
     pub(super) async fn quotas(&self, cluster: &str, namespace: &str) -> Result<Vec<Quota>, ReadError> {
-        let found = self.list::<ResourceQuota>(cluster, namespace, "").await?;
+        let found = self.list::<ResourceQuota>(cluster, namespace, &[]).await?;
         Ok(found.iter().filter_map(Quota::read).collect())
     }
 
     /// Stateful sets that want no pods.
     pub(super) async fn idle_sets(&self, cluster: &str, namespace: &str) -> Result<Vec<String>, ReadError> {
-        let found = self.list::<StatefulSet>(cluster, namespace, "").await?;
-        let is_idle = |set: &&StatefulSet| set.spec.replicas == Some(0);
-        Ok(found.iter().filter(is_idle).map(ResourceExt::name_any).collect())
+        let found = self.list::<StatefulSet>(cluster, namespace, &[]).await?;
+        Ok(found.into_iter().filter(|set| set.spec.replicas() == 0).map(|set| set.metadata.name).collect())
     }
 
     /// Argo Rollouts that have pods. Their pods name them, so this needs no permission for the Rollouts themselves.
     pub(super) async fn rollouts(&self, cluster: &str, namespace: &str) -> Result<BTreeSet<String>, ReadError> {
-        let found = self.list_with::<Pod>(cluster, namespace, ListParams::default().labels(ROLLOUT_HASH)).await?;
+        let found = self.list::<Pod>(cluster, namespace, &[("labelSelector", ROLLOUT_HASH)]).await?;
         Ok(found.iter().filter_map(rollout).collect())
     }
 
     pub(super) async fn waiting_pods(&self, cluster: &str, namespace: &str) -> Result<Vec<WaitingPod>, ReadError> {
-        let found = self.list::<Pod>(cluster, namespace, "status.phase=Pending").await?;
+        let found = self.list::<Pod>(cluster, namespace, &[("fieldSelector", "status.phase=Pending")]).await?;
         Ok(found.iter().filter_map(waiting).collect())
     }
 
@@ -132,93 +125,66 @@ impl Api {
             },
             "spec": { "replicas": wanted.replicas },
         });
-        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-        let path = ApiDeployment::url_path(&(), Some(namespace));
-        let request = match Request::new(path).patch(wanted.deployment, &params, &Patch::Merge(patch)) {
-            Ok(request) => request,
-            Err(error) => return CallResult::Rejected { reason: format!("{what}: {error}") },
-        };
-        match self.send(cluster, request).await {
-            Ok(Ok(_)) => CallResult::Accepted { reference: format!("{}={}", wanted.deployment, wanted.replicas) },
-            Ok(Err(failure)) => failure.call_result(&what),
-            Err(error) => CallResult::NotApplied { reason: format!("{what}: {}", error.reason()) },
+        let path = format!("{}/{}", model::Deployment::path(namespace), wanted.deployment);
+        match self.patch(cluster, &path, FIELD_MANAGER, &patch, &what).await {
+            Ok(()) => CallResult::Accepted { reference: format!("{}={}", wanted.deployment, wanted.replicas) },
+            Err(result) => result,
         }
     }
 }
 
 pub(super) fn rollout(pod: &Pod) -> Option<String> {
-    let hash = pod.labels().get(ROLLOUT_HASH)?;
-    let set = pod.owner_references().iter().find(|owner| owner.kind == "ReplicaSet")?;
-    Some(set.name.strip_suffix(hash.as_str())?.strip_suffix('-')?.to_owned())
+    owner(pod, ROLLOUT_HASH)
 }
 
-fn count(n: Option<i32>) -> u32 {
-    n.and_then(|n| u32::try_from(n).ok()).unwrap_or_default()
-}
-
-pub(super) fn deployment(found: &ApiDeployment) -> Deployment {
-    let spec = &found.spec;
-    let status = found.status.as_ref();
-    let annotation = |name: &str| found.annotations().get(name).cloned();
-    let generation = found.meta().generation.unwrap_or_default();
-    let failure = status.and_then(|status| {
-        let conditions = status.conditions.as_deref().unwrap_or_default();
-        conditions.iter().find(|condition| {
-            condition.type_.as_deref() == Some("ReplicaFailure") && condition.status.as_deref() == Some("True")
-        })
-    });
+pub(super) fn deployment(found: &model::Deployment) -> Deployment {
+    let model::Deployment { metadata, spec, status } = found;
+    let annotation = |name: &str| metadata.annotations.get(name).cloned();
+    let failure =
+        status.conditions.iter().find(|condition| condition.r#type == "ReplicaFailure" && condition.status == "True");
     Deployment {
-        name: found.name_any(),
-        // Kubernetes' own default.
-        replicas: spec.replicas.map_or(1, |n| count(Some(n))),
-        paused: spec.paused.unwrap_or_default(),
-        observed: status.and_then(|status| status.observed_generation).unwrap_or_default() >= generation,
-        updated: count(status.and_then(|status| status.updated_replicas)),
-        ready: count(status.and_then(|status| status.ready_replicas)),
-        resource_version: found.resource_version().unwrap_or_default(),
+        name: metadata.name.clone(),
+        replicas: spec.replicas(),
+        paused: spec.paused,
+        observed: status.observed_generation >= metadata.generation,
+        updated: status.updated_replicas,
+        ready: status.ready_replicas,
+        resource_version: metadata.resource_version.clone(),
         token: annotation(TOKEN),
         run: annotation(RUN),
         set_by_run: annotation(REPLICAS).and_then(|replicas| replicas.parse().ok()),
         replica_failure: failure.and_then(|condition| condition.message.clone()),
-        each_pod: quota::of_pod(spec.template.spec.as_ref()),
-        kept_by: keeper(found),
-        images_from: images_from(spec.template.spec.as_ref()),
+        each_pod: quota::of_pod(&spec.template.spec),
+        kept_by: keeper(&metadata.managed_fields),
+        images_from: images_from(&spec.template.spec),
     }
 }
 
-fn images_from(pod: Option<&PodSpec>) -> BTreeSet<String> {
-    let containers = pod.into_iter().flat_map(|pod| pod.containers.iter().chain(pod.init_containers.iter().flatten()));
-    images::regions(containers.filter_map(|container| container.image.as_deref()))
+fn images_from(pod: &PodSpec) -> BTreeSet<String> {
+    images::regions(pod.containers.iter().chain(&pod.init_containers).map(|container| container.image.as_str()))
 }
 
 /// The GitOps tool that owns the `replicas` field. Only that owner counts, because manifests without the field leave it
 /// unchanged.
-fn keeper(found: &ApiDeployment) -> Option<&'static str> {
-    let owns_replicas = |entry: &&ManagedFieldsEntry| {
-        entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer("/f:spec/f:replicas").is_some())
-    };
-    let owners = found.managed_fields().iter().filter(owns_replicas).filter_map(|entry| entry.manager.as_deref());
-    owners
-        .flat_map(|owner| KEEPERS.iter().filter(move |(name, _)| owner.starts_with(*name)))
-        .map(|(_, who)| *who)
-        .next()
+fn keeper(managed: &[ManagedFields]) -> Option<&'static str> {
+    let mut owners = managed.iter().filter(|entry| entry.fields_v1.pointer("/f:spec/f:replicas").is_some());
+    owners.find_map(|owner| KEEPERS.iter().find(|(name, _)| owner.manager.starts_with(name))).map(|(_, tool)| *tool)
 }
 
 fn autoscaler(found: &HorizontalPodAutoscaler) -> Option<Autoscaler> {
     let spec = &found.spec;
     (spec.scale_target_ref.kind == "Deployment").then(|| Autoscaler {
-        name: found.name_any(),
+        name: found.metadata.name.clone(),
         deployment: spec.scale_target_ref.name.clone(),
-        min: spec.min_replicas.map_or(1, |n| count(Some(n))),
-        max: count(Some(spec.max_replicas)),
+        min: spec.min_replicas.unwrap_or(1),
+        max: spec.max_replicas,
     })
 }
 
 fn waiting(found: &Pod) -> Option<WaitingPod> {
-    let status = found.status.as_ref()?;
-    let conditions = status.conditions.as_deref().unwrap_or_default();
+    let status = &found.status;
     let unscheduled =
-        conditions.iter().find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
+        status.conditions.iter().find(|condition| condition.r#type == "PodScheduled" && condition.status == "False");
     let text = |reason: Option<&str>, message: Option<&str>| match (reason, message) {
         (Some(reason), Some(message)) => format!("{reason}: {message}"),
         (Some(text), None) | (None, Some(text)) => text.to_owned(),
@@ -228,19 +194,18 @@ fn waiting(found: &Pod) -> Option<WaitingPod> {
         // Use the scheduler's message, which names what is lacking. Its reason is always the same word.
         Some(condition) => text(None, condition.message.as_deref().or(condition.reason.as_deref())),
         None => {
-            let containers = status.container_statuses.as_deref().unwrap_or_default();
-            let waiting = containers.iter().find_map(|container| container.state.as_ref()?.waiting.as_ref())?;
+            let waiting = status.container_statuses.iter().find_map(|container| container.state.waiting.as_ref())?;
             text(waiting.reason.as_deref(), waiting.message.as_deref())
         }
     };
-    Some(WaitingPod { deployment: owner(found), unschedulable: unscheduled.is_some(), reason })
+    Some(WaitingPod { deployment: owner(found, "pod-template-hash"), unschedulable: unscheduled.is_some(), reason })
 }
 
-/// A deployment's replica set is named `<deployment>-<hash>`, and its pods carry the hash as a label.
-fn owner(pod: &Pod) -> Option<String> {
-    let set = pod.owner_references().iter().find(|owner| owner.kind == "ReplicaSet")?;
-    let hash = pod.labels().get("pod-template-hash")?;
-    Some(set.name.strip_suffix(hash)?.strip_suffix('-')?.to_owned())
+/// A replica set is named `<owner>-<hash>`, and its pods carry the hash in the label `hash_label`.
+fn owner(pod: &Pod, hash_label: &str) -> Option<String> {
+    let set = pod.metadata.owner_references.iter().find(|owner| owner.kind == "ReplicaSet")?;
+    let hash = pod.metadata.labels.get(hash_label)?;
+    Some(set.name.strip_suffix(hash.as_str())?.strip_suffix('-')?.to_owned())
 }
 
 /// By the deployment that each one sets the replicas of.

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceQuota};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use kube::ResourceExt;
 use mesh_core::execute::Observation;
+
+use super::model::{Container, PodSpec, Quantities, ResourceQuota};
 
 /// Amounts by their name in a quota: `pods`, `requests.cpu`, `limits.memory`. The unit is billionths, the finest that
 /// Kubernetes uses.
@@ -27,18 +26,15 @@ pub(crate) struct Quota {
 impl Quota {
     /// `None` for one that does not concern all pods of a deployment.
     pub(super) fn read(found: &ResourceQuota) -> Option<Self> {
-        let spec = found.spec.as_ref();
-        let scopes = spec.and_then(|spec| spec.scopes.as_deref()).unwrap_or_default();
-        let is_selective = spec.is_some_and(|spec| spec.scope_selector.is_some());
-        if is_selective || scopes.iter().any(|scope| OTHER_SCOPES.contains(&scope.as_str())) {
+        let spec = &found.spec;
+        if spec.scope_selector.is_some() || spec.scopes.iter().any(|scope| OTHER_SCOPES.contains(&scope.as_str())) {
             return None;
         }
         let status = found.status.as_ref()?;
-        let amounts = |given: Option<&BTreeMap<String, Quantity>>| -> Amounts {
-            let read = |(name, quantity): (&String, &Quantity)| Some((full_name(name), amount(&quantity.0)?));
-            given.into_iter().flatten().filter_map(read).collect()
+        let amounts = |given: &Quantities| -> Amounts {
+            given.iter().filter_map(|(name, quantity)| Some((full_name(name), amount(quantity)?))).collect()
         };
-        Some(Self { name: found.name_any(), hard: amounts(status.hard.as_ref()), used: amounts(status.used.as_ref()) })
+        Some(Self { name: found.metadata.name.clone(), hard: amounts(&status.hard), used: amounts(&status.used) })
     }
 
     /// `more`: what the failover adds to the namespace.
@@ -61,14 +57,12 @@ impl Quota {
 }
 
 /// The quota that one pod uses. A container without a request may get one from a LimitRange, which is not known here.
-pub(super) fn of_pod(spec: Option<&PodSpec>) -> Amounts {
+pub(super) fn of_pod(spec: &PodSpec) -> Amounts {
     let mut all = Amounts::from([("pods".to_owned(), ONE)]);
-    let Some(spec) = spec else { return all };
     let (beside, before): (Vec<&Container>, Vec<&Container>) = spec
         .init_containers
         .iter()
-        .flatten()
-        .partition(|container| container.restart_policy.as_deref() == Some("Always"));
+        .partition(|container| container.restart_policy == "Always");
     for container in spec.containers.iter().chain(beside) {
         for (name, amount) in of_container(container) {
             *all.entry(name).or_default() += amount;
@@ -79,24 +73,24 @@ pub(super) fn of_pod(spec: Option<&PodSpec>) -> Amounts {
         let sum = all.entry(name).or_default();
         *sum = (*sum).max(amount);
     }
-    for (name, quantity) in spec.overhead.iter().flatten() {
-        *all.entry(format!("requests.{name}")).or_default() += amount(&quantity.0).unwrap_or_default();
+    for (name, quantity) in &spec.overhead {
+        *all.entry(format!("requests.{name}")).or_default() += amount(quantity).unwrap_or_default();
     }
     all
 }
 
 fn of_container(container: &Container) -> Amounts {
-    let Some(resources) = &container.resources else { return Amounts::new() };
+    let resources = &container.resources;
     let mut all = Amounts::new();
-    for (name, quantity) in resources.limits.iter().flatten() {
-        if let Some(amount) = amount(&quantity.0) {
+    for (name, quantity) in &resources.limits {
+        if let Some(amount) = amount(quantity) {
             // Without a request of its own a container requests its limit.
             all.insert(format!("requests.{name}"), amount);
             all.insert(format!("limits.{name}"), amount);
         }
     }
-    for (name, quantity) in resources.requests.iter().flatten() {
-        all.extend(amount(&quantity.0).map(|amount| (format!("requests.{name}"), amount)));
+    for (name, quantity) in &resources.requests {
+        all.extend(amount(quantity).map(|amount| (format!("requests.{name}"), amount)));
     }
     all
 }
@@ -185,7 +179,7 @@ mod tests {
             "initContainers": [{ "name": "migrate", "resources": { "requests": { "cpu": "400m", "memory": "1Gi" } } }],
         }))
         .expect("a pod");
-        let pod = of_pod(Some(&spec));
+        let pod = of_pod(&spec);
         let with = |hard: &str, value: &str, used: &str| {
             let of = |value: &str| serde_json::json!({ hard: value });
             let status = serde_json::json!({ "hard": of(value), "used": of(used) });

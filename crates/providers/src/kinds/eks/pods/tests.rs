@@ -135,7 +135,7 @@ fn an_argo_rollout_is_named_as_not_scaled() {
 
 #[test]
 fn a_standby_whose_images_are_in_the_region_that_may_be_lost_is_named() {
-    let found: k8s_openapi::api::apps::v1::Deployment = serde_json::from_value(serde_json::json!({
+    let found: super::model::Deployment = serde_json::from_value(serde_json::json!({
         "metadata": { "name": "api" },
         "spec": { "selector": {}, "template": { "spec": {
             "containers": [{ "name": "api", "image": "123456789012.dkr.ecr.us-east-1.amazonaws.com/api:1" }],
@@ -163,7 +163,7 @@ fn a_region_in_which_nothing_is_ready_takes_no_clients_though_it_was_so_before()
 #[test]
 fn a_controller_that_puts_replicas_back_to_what_git_says_is_named() {
     let of = |manager: &str, field: &str| {
-        let found: k8s_openapi::api::apps::v1::Deployment = serde_json::from_value(serde_json::json!({
+        let found: super::model::Deployment = serde_json::from_value(serde_json::json!({
             "metadata": { "name": "api", "managedFields": [
                 { "manager": "kube-controller-manager", "fieldsV1": { "f:status": {} } },
                 { "manager": manager, "operation": "Update", "fieldsV1": { "f:spec": { field: {} } } },
