@@ -1,7 +1,6 @@
 # `make demo` needs the Rust toolchain and nothing else. `make test` says what it installs before it does.
 CARGO ?= cargo
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
-BIN := $(CARGO_TARGET_DIR)/debug
 
 .PHONY: help build demo test lint fmt docs bench soak simulate fuzz
 
@@ -18,12 +17,13 @@ help:
 build:
 	$(CARGO) build --locked --workspace --bins
 
-# With --workspace the features of all crates are those of `make build`, so `make test` builds nothing twice.
+# rustc is quicker with huge pages, and aws-lc's measurement of clock jitter takes long to compile and to start.
 demo:
-	$(CARGO) build --locked --workspace $(addprefix --bin ,mesh-demo meshctl mesh-coordinator mesh-agent mesh-double)
-	$(BIN)/mesh-demo --scenario incident
+	MALLOC_CONF=thp:always AWS_LC_SYS_NO_JITTER_ENTROPY=1 \
+	  $(CARGO) build --locked --profile demo $(addprefix -p ,mesh-demo meshctl mesh-coordinator mesh-agent mesh-double)
+	$(CARGO_TARGET_DIR)/demo/mesh-demo --scenario incident
 
-test: build
+test:
 	./tests/run.sh
 
 lint:

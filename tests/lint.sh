@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
-# Formatting, clippy, and the rules that no compiler checks.
+# Formatting, clippy, and the rules that no compiler checks. --no-clippy is for .ci/run, whose build runs clippy.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo fmt --all --check
 # A macro declares these modules, so `cargo fmt` does not find them.
 rustfmt --check crates/{core,providers}/src/kinds/*.rs
-cargo clippy --locked --workspace --all-targets -- -D warnings
-# Its features differ, so that everything beneath is checked a second time; what `make test` has built there is not built again.
-(
-  cd tests/whole
-  export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-../../target}/whole"
-  cargo fmt --check -p mesh-whole -p mesh-providers -p validit
-  cargo clippy --locked -p mesh-whole -p mesh-providers -p validit --lib --bins --tests -- -D warnings
-)
+(cd tests/whole && cargo fmt --check -p mesh-whole -p mesh-providers -p validit)
+if [ "${1:-}" != --no-clippy ]; then
+  cargo clippy --locked --workspace --all-targets -- -D warnings
+  # Its features differ, so that everything beneath is checked a second time.
+  (
+    cd tests/whole
+    export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-../../target}/whole"
+    cargo clippy --locked -p mesh-whole -p mesh-providers -p validit --lib --bins --tests -- -D warnings
+  )
+fi
 
 fail=0
 complain() { echo "lint: $*" >&2; fail=1; }

@@ -15,3 +15,7 @@ pub mod world;
 pub use explore::{Found, explore};
 pub use rules::Rules;
 pub use world::{Scenario, World};
+
+/// A search clones states all the time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

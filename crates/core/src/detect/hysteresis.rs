@@ -111,7 +111,7 @@ impl Hysteresis {
 
     /// Records `passes` passes at once. The reading must be steady, and no gap between them may exceed `gap_max`.
     pub fn pass_again(&mut self, passes: u32, last: Stamp) {
-        debug_assert!(self.is_steady(), "the answers in between would count");
+        assert!(self.is_steady(), "the answers in between would count");
         self.passes = self.passes.saturating_add(passes);
         self.answers = self.answers.saturating_add(u64::from(passes));
         let oldest = self.answers.saturating_sub(WINDOW);

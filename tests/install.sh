@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# Installs what `make test` needs, and names it first: Debian packages if run as root, and Python packages into the venv VENV.
+# usage: tests/install.sh VENV
+set -euo pipefail
+cd "$(dirname "$0")/.."
+venv=$1
+PATH=$PATH:/usr/sbin:/sbin:/usr/local/sbin
+requirements=(tests/{boto3,moto,deploy}/requirements.txt)
+
+echo "make test uses: cargo, python3 with venv; it installs into $venv: $(sort -u "${requirements[@]}" | tr '\n' ' ')"
+
+missing=()
+# need PROGRAM PACKAGES PURPOSE
+need() {
+  command -v "$1" >/dev/null || compgen -G "$1" >/dev/null || {
+    echo "make test installs $2, for $3"
+    missing+=("$2")
+  }
+}
+# RUNLEVEL=1 keeps Debian from starting a server.
+install() { RUNLEVEL=1 apt-get install --yes --quiet --no-install-recommends "$@" >/dev/null; }
+
+if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+  need ip iproute2 "the tests of regions far apart"
+  need haproxy haproxy "the test of the proxy that asks for the lease"
+  need promtool prometheus "promtool's checks of the metrics and the alert rules"
+  need '/usr/lib/postgresql/*/bin/initdb' postgresql "the tests with real servers (it creates no cluster)"
+  need named bind9 "the tests with real name servers"
+  need knotd knot "the tests with real name servers"
+  need pdns_server "pdns-server pdns-backend-sqlite3" "the tests with real name servers"
+  need sqlite3 sqlite3 "the zones of PowerDNS"
+  if [[ " ${missing[*]} " = *" postgresql "* ]]; then
+    mkdir -p /etc/postgresql-common/createcluster.d
+    echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/mesh-tests.conf
+  fi
+  # One at a time, so that a package that fails does not keep the others out.
+  for packages in "${missing[@]}"; do
+    read -ra names <<<"$packages"
+    install "${names[@]}" || { apt-get update --quiet >/dev/null && install "${names[@]}"; } || echo "$packages cannot be installed"
+  done
+fi
+
+if command -v python3 >/dev/null && { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; }; then
+  # Only a small part of these packages is ever imported.
+  "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "${requirements[@]/#/--requirement=}"
+fi
