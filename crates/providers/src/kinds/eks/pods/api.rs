@@ -132,7 +132,11 @@ impl Api {
     }
 
     /// The outer error means that the request could not be attempted; the inner error, that the attempt failed.
-    async fn send(&self, cluster: &str, mut request: Request<Full<Bytes>>) -> Result<Result<Bytes, Failure>, ReadError> {
+    async fn send(
+        &self,
+        cluster: &str,
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<Result<Bytes, Failure>, ReadError> {
         let Kept { client, endpoint, since: _ } = self.client(cluster).await?;
         match format!("{}{}", endpoint.url.trim_end_matches('/'), request.uri()).parse() {
             Ok(uri) => *request.uri_mut() = uri,
@@ -187,11 +191,14 @@ impl Api {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().wrap_connector(tcp);
+        let connector =
+            HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().wrap_connector(tcp);
         // The limit covers the TLS handshake too, so a server that hangs in it certainly got no request.
         let mut connector = TimeoutConnector::new(connector);
         connector.set_connect_timeout(Some((self.call_timeout / 2).min(CONNECT_MAX)));
-        Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector))
+        Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .build(connector))
     }
 
     fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Kept>> {

@@ -59,10 +59,8 @@ impl Quota {
 /// The quota that one pod uses. A container without a request may get one from a LimitRange, which is not known here.
 pub(super) fn of_pod(spec: &PodSpec) -> Amounts {
     let mut all = Amounts::from([("pods".to_owned(), ONE)]);
-    let (beside, before): (Vec<&Container>, Vec<&Container>) = spec
-        .init_containers
-        .iter()
-        .partition(|container| container.restart_policy == "Always");
+    let (beside, before): (Vec<&Container>, Vec<&Container>) =
+        spec.init_containers.iter().partition(|container| container.restart_policy == "Always");
     for container in spec.containers.iter().chain(beside) {
         for (name, amount) in of_container(container) {
             *all.entry(name).or_default() += amount;
