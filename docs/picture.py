@@ -1,6 +1,6 @@
 """Draws docs/incident.svg: what `mesh-demo --scenario incident` prints.
 
-    make build && pip install rich==15.0.0 && python3 docs/picture.py target/debug/mesh-demo docs/incident.svg
+    make demo && pip install rich==15.0.0 && python3 docs/picture.py target/demo/mesh-demo docs/incident.svg
 """
 
 import fcntl

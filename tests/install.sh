@@ -40,7 +40,7 @@ if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
   done
 fi
 
-if command -v python3 >/dev/null && { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; }; then
+if command -v python3 >/dev/null && { [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"; }; then
   # Only a small part of these packages is ever imported.
   "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile "${requirements[@]/#/--requirement=}"
 fi

@@ -37,7 +37,7 @@ installing=$!
 # Errors show when the simulations are run, further down.
 beside simulations-build nice -n 19 tests/simulations.sh --no-run
 cargo build --locked --workspace --bins --tests --examples
-wait "$installing"
+wait "$installing" || { echo "FAILED: tests/install.sh" >&2; failed=1; }
 
 compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
   skip "the tests with real PostgreSQL servers need it (Debian: postgresql); without root it is not installed"

@@ -24,8 +24,6 @@ pub const FORMAT: &str = "mesh-recording/1";
 pub const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Earlier measurements of lag that are kept of one observer, as a coordinator does.
 const LAGS_MAX: usize = 64;
-const DOUBTS: &str = "the observer doubts itself";
-const PASSED_LAST: &str = "its last answer was a pass";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Moment {
@@ -175,9 +173,9 @@ impl Eyes {
 }
 
 fn sight(signal: &Signal, view: Option<&View>, at: Timestamp, heard_at: Timestamp) -> Sight {
-    let failing_since = match (&signal.reading, view.map(|view| (&view.sees, view.because.as_str()))) {
-        (Reading::Failing { .. }, Some((_, because))) if because.contains(PASSED_LAST) => None,
-        (Reading::Failing { .. }, Some((Sees::Failing { since, .. }, _))) => Some(*since),
+    let failing_since = match (&signal.reading, view.map(|view| &view.sees)) {
+        (Reading::Failing { .. }, _) if view.is_some_and(View::is_recovering) => None,
+        (Reading::Failing { .. }, Some(Sees::Failing { since, .. })) => Some(*since),
         (Reading::Failing { since, .. }, _) => Some(*since),
         _ => None,
     };
@@ -195,5 +193,5 @@ fn view<'a>(judgement: &'a JudgementRecord, signal: &Signal) -> Option<&'a View>
 /// votes.
 fn doubt(judgement: &JudgementRecord, agent: &AgentId) -> Option<Doubt> {
     let mut views = judgement.regions.values().flat_map(|region| &region.views);
-    views.any(|view| view.observer == *agent && view.because.starts_with(DOUBTS)).then_some(Doubt::TimersSlip)
+    views.any(|view| view.observer == *agent && view.doubts_itself()).then_some(Doubt::TimersSlip)
 }

@@ -57,8 +57,8 @@ fn point_to_the_demo(error: clap::Error) -> clap::Error {
     if error.get(ContextKind::InvalidSubcommand) != Some(&ContextValue::String("demo".to_owned())) {
         return error;
     }
-    let message = "the demo is a separate program, `mesh-demo`. In the source tree, run `make demo`; or `make build`, then \
-                   `target/debug/mesh-demo up`\n";
+    let message = "the demo is a separate program, `mesh-demo`. In the source tree, run `make demo`, then \
+                   `target/demo/mesh-demo up`\n";
     clap::Error::raw(ErrorKind::InvalidSubcommand, message)
 }
 

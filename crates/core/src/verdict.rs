@@ -110,6 +110,21 @@ pub struct View {
     pub because: String,
 }
 
+/// The wire has only the text of `because`, so a replay recovers two facts from its first words.
+impl View {
+    pub(crate) const DOUBTS: &str = "the observer doubts itself";
+    pub(crate) const RECOVERING: &str = "fresh; its last answer was a pass";
+
+    pub fn doubts_itself(&self) -> bool {
+        self.because.starts_with(Self::DOUBTS)
+    }
+
+    /// Whether the check counts as failing although its last answer was a pass.
+    pub fn is_recovering(&self) -> bool {
+        self.because.starts_with(Self::RECOVERING)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "sees")]
 pub enum Sees {

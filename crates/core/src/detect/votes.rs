@@ -125,7 +125,7 @@ impl<'a> Vote<'a> {
         match self.standing {
             Standing::Votes if !self.outside => "the region's own view is compared, not counted".to_owned(),
             Standing::Votes if self.fails() && self.sight.failing_since.is_none() => {
-                "fresh; its last answer was a pass, but recovery needs more passes".to_owned()
+                format!("{}, but recovery needs more passes", View::RECOVERING)
             }
             Standing::Votes if self.fails() => format!("fresh; failures seen over {}", words(self.seen_failing_for())),
             Standing::Votes => "fresh".to_owned(),
@@ -134,7 +134,7 @@ impl<'a> Vote<'a> {
             Standing::Unregistered => "the observer is not registered".to_owned(),
             Standing::Silent(Some(silence)) => format!("the observer has been silent for {}", words(silence)),
             Standing::Silent(None) => "this leader has not heard from the observer".to_owned(),
-            Standing::Doubts(doubt) => format!("the observer doubts itself: {doubt}"),
+            Standing::Doubts(doubt) => format!("{}: {doubt}", View::DOUBTS),
             Standing::Stale(age) => format!("seen {} ago, too old", words(age)),
             Standing::Superseded => "seen before the checks were changed".to_owned(),
             Standing::NoOpinion => "the observer could not determine a result".to_owned(),

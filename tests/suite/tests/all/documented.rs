@@ -101,7 +101,7 @@ fn blocks(page: &str) -> Vec<Vec<String>> {
 
 fn command(line: &str) -> Option<String> {
     let line = line.trim();
-    let line = line.strip_prefix("target/debug/").unwrap_or(line);
+    let line = line.strip_prefix("target/demo/").unwrap_or(line);
     let known = ["meshctl ", "mesh-demo ", "make ", "export "].iter().any(|start| line.starts_with(start));
     known.then(|| line.split("  #").next().unwrap_or(line).split(" # ").next().unwrap_or(line).trim().to_owned())
 }
