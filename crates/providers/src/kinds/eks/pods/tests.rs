@@ -20,7 +20,7 @@ fn deployment(name: &str, replicas: u32) -> Deployment {
         updated: replicas,
         ready: replicas,
         resource_version: "17".to_owned(),
-        each_pod: quota::of_pod(None),
+        each_pod: quota::of_pod(&super::model::PodSpec::default()),
         ..Deployment::default()
     }
 }
