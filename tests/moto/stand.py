@@ -7,7 +7,6 @@ import pathlib
 import random
 import socket
 import subprocess
-import sys
 import threading
 import time
 import urllib.request
@@ -15,6 +14,7 @@ import urllib.request
 import boto3
 import botocore.config
 
+import fresh_moto
 from names import Names
 
 REGIONS = ["us-east-1", "us-west-2", "eu-central-1"]
@@ -105,7 +105,7 @@ class Stand:
             child.kill()
         for _, child in self.processes:
             child.wait()
-        for stop in self.stops:
+        for stop in reversed(self.stops):
             stop()
 
     def client(self, service, region=OLD):
@@ -121,7 +121,7 @@ class Stand:
     def raise_moto(self):
         port = free_port("127.0.0.1")
         self.aws = f"http://127.0.0.1:{port}"
-        self.start("moto", [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)])
+        self.stops.append(fresh_moto.start(port, self.dir / "moto.log"))
 
         def up():
             try:
@@ -130,7 +130,7 @@ class Stand:
                 return False
 
         wait_for("moto answers", up)
-        # moto loads a service on its first call. On a busy machine that takes longer than an agent waits for RDS.
+        # moto also builds its data for a region at the first call there, which takes longest for RDS.
         self.client("rds").describe_db_instances()
         self.names = Names(self.client("route53"))
         self.stops.append(self.names.stop)

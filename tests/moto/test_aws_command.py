@@ -10,6 +10,7 @@ import urllib.request
 import boto3
 import pytest
 
+import fresh_moto
 from stand import BINARIES, free_port, wait_for
 
 REGION = "us-west-2"
@@ -30,8 +31,7 @@ ENVIRONMENT = {
 def endpoint():
     port = free_port("127.0.0.1")
     url = f"http://127.0.0.1:{port}"
-    command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
-    moto = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    stop = fresh_moto.start(port)
 
     def up():
         try:
@@ -44,8 +44,7 @@ def endpoint():
         fill(url)
         yield url
     finally:
-        moto.kill()
-        moto.wait()
+        stop()
 
 
 def client(url, service, region=REGION):
