@@ -60,6 +60,20 @@ async fn every_deployment_is_scaled_in_one_call_and_restored_to_what_was_looked_
 }
 
 #[tokio::test]
+async fn a_deployment_on_a_later_page_of_the_list_is_scaled() {
+    let rig = Rig::start(|file| {
+        roomy(file);
+        for deployments in file.eks.iter_mut().flat_map(|cluster| cluster.namespaces.values_mut()) {
+            // In the order of names, `worker` is then on the second page.
+            deployments.extend((0..110).map(|n| (format!("idle-{n}"), 0)));
+        }
+    })
+    .await;
+    let (scaled, _) = rig.carry_out(&scale_with("7.6", 9, &[("worker", 3)])).await;
+    assert_eq!(scaled["deployments"]["worker"]["replicas"], 3);
+}
+
+#[tokio::test]
 async fn only_what_is_named_is_scaled_and_nothing_is_lowered() {
     let rig = Rig::start(roomy).await;
     rig.carry_out(&scale_with("7.6", 9, &[("api", 3), ("worker", 5)])).await;
