@@ -28,7 +28,7 @@ if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
   need named bind9 "the tests with real name servers"
   need knotd knot "the tests with real name servers"
   need pdns_server "pdns-server pdns-backend-sqlite3" "the tests with real name servers"
-  need sqlite3 sqlite3 "the zones of PowerDNS"
+  need /usr/bin/sqlite3 sqlite3 "the zones of PowerDNS"
   if [[ " ${missing[*]} " = *" postgresql "* ]]; then
     mkdir -p /etc/postgresql-common/createcluster.d
     echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/mesh-tests.conf
