@@ -3,8 +3,8 @@
 //! What must not happen is known from the faults, not from what anybody saw: the primary's workload lives all the time, and
 //! no two other regions have lost their way to it, nor does one flap or fail questions, for as long as `sustained`.
 //!
-//! With [`Profile::Fastest`] a question has half a second, so all links to the primary at once are slower or lose
-//! packets only as far as it can be answered by then. A single link can still be arbitrarily bad.
+//! With [`Profile::Fastest`] a probe times out after half a second. So noise that affects all links to the primary
+//! stays mild enough for a probe to finish in that time. A single link can still be arbitrarily bad.
 
 use std::collections::BTreeMap;
 

@@ -231,7 +231,7 @@ impl Setting {
         )
     }
 
-    /// Of the fences that close automatically, each of which covers some of the writers.
+    /// The longest reaction time among the dead-man fences. Each fence stops only some writers, so the slowest counts.
     pub const fn slowest_reaction_s(&self) -> u64 {
         if self.mix.life.slow_fence { self.reaction_s + SLOWER_S } else { self.reaction_s }
     }
