@@ -5,6 +5,8 @@ service: web
 writer: multi
 regions: { us-east-1: primary, us-west-2: standby }
 objectives: { rto: 2m, rpo: 0s }
+# If us-west-2 is active and none of its agents answers, Route 53 sends clients to us-east-1. Run two agents or more there.
+accepted-risks: [route53-health-fail-open]
 
 traffic:
   - name: www

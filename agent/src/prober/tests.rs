@@ -136,6 +136,7 @@ fn watched(active: &str, path: &str) -> Watched {
         drills: None,
         migration: None,
         infrastructure: None,
+        accepted_risks: Default::default(),
         safety: Vec::new(),
         standby_serves: Default::default(),
         clients: Default::default(),

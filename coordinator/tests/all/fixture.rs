@@ -99,6 +99,7 @@ pub fn maip() -> Manifest {
         drills: None,
         migration: None,
         infrastructure: None,
+        accepted_risks: Default::default(),
     }
 }
 

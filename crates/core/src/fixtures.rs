@@ -110,6 +110,7 @@ pub fn maip() -> Manifest {
         drills: None,
         migration: None,
         infrastructure: None,
+        accepted_risks: Default::default(),
         fence: Default::default(),
         standby_serves: Default::default(),
         clients: Default::default(),
@@ -120,6 +121,7 @@ pub fn maip() -> Manifest {
 /// The same service, its name moved by health checks.
 pub fn steered() -> Manifest {
     let mut manifest = maip();
+    manifest.accepted_risks.insert(crate::manifest::Risk::Route53HealthFailOpen);
     for record in &mut manifest.traffic {
         record.steer = Steer::Route53Health;
         record.health_endpoints =

@@ -21,12 +21,14 @@ pub mod infrastructure;
 pub mod keys;
 pub mod migration;
 mod notice;
+mod risks;
 pub mod safety;
 pub mod steps;
 pub mod window;
 
 pub use fence::{Fence, Fencing};
 pub use notice::{Channel, Notice, Outlet, Payload, Severity};
+pub use risks::Risk;
 pub use safety::{Predicate, PredicateError, RuleScope, SafetyRule};
 pub use window::Window;
 mod probe;
@@ -76,6 +78,9 @@ pub struct Manifest {
     pub migration: Option<migration::Migration>,
     /// What `meshctl check` compares with AWS.
     pub infrastructure: Option<infrastructure::Infrastructure>,
+    /// Known risks that the owner accepts. A configuration with any other one is refused.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted_risks: BTreeSet<Risk>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -317,7 +317,7 @@ pub fn steered(yaml: &str, endpoints: &BTreeMap<String, String>) -> String {
     let endpoints: String = sites.map(by_region).collect();
     let steer = format!("    steer: route53-health\n    health-endpoints:\n{endpoints}    active:\n");
     let own_health = yaml.replace("evaluate-target-health: true", "evaluate-target-health: false");
-    own_health.replacen("    active:\n", &steer, 1)
+    format!("{}\naccepted-risks: [route53-health-fail-open]\n", own_health.replacen("    active:\n", &steer, 1))
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use mesh_core::manifest::keys::{Kind, Record, Written};
 use mesh_core::manifest::{
     AutomaticMode, Channel, Decimal, LossPolicy, Manifest, Notice, Objectives, Outlet, Payload, Placement, Policy,
     PostgresInstance, ProtectPolicy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource,
-    ResourceKind, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer, TrafficRecord, Variant,
-    Verification, WriterMode,
+    ResourceKind, Risk, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer, TrafficRecord,
+    Variant, Verification, WriterMode,
 };
 use mesh_core::profile::Profile;
 use mesh_core::rollout::{RolloutSpec, Stage};
@@ -101,10 +101,16 @@ pub(crate) fn manifest(values: &Values) -> Option<Built> {
         drills: top.record("drills").and_then(drills),
         migration: top.record("migration").map(steps::migration),
         infrastructure: top.record("infrastructure").map(infrastructure::infrastructure),
+        accepted_risks: accepted_risks(top),
     };
     let kept = lists.kept;
     profile(top).fill(&mut manifest, |path| values.places().contains_key(&original_path(&kept, path)));
     Some(Built { manifest, complete, kept })
+}
+
+fn accepted_risks(top: Fields<'_>) -> BTreeSet<Risk> {
+    let listed = top.0.get("accepted-risks").and_then(Value::list).unwrap_or_default();
+    listed.iter().filter_map(Value::word).filter_map(Risk::from_name).collect()
 }
 
 fn profile(top: Fields<'_>) -> Profile {

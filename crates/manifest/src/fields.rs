@@ -8,9 +8,9 @@ mod steps;
 
 use mesh_core::clients::{MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT};
 use mesh_core::kinds;
-use mesh_core::manifest::Policy;
 pub use mesh_core::manifest::keys::{Field, Kind, Presence, Record, Words};
 use mesh_core::manifest::keys::{default, joined, optional, record, required, words};
+use mesh_core::manifest::{Policy, Risk};
 
 use self::durations::written;
 
@@ -94,6 +94,11 @@ pub static MANIFEST: Record = record(&[
         "infrastructure",
         Kind::Record(&infrastructure::INFRASTRUCTURE),
         "Buckets and tables of each environment, which `meshctl check` checks (docs/check.md).",
+    ),
+    optional(
+        "accepted-risks",
+        Kind::List(&Kind::Word(&words(Risk::NAMES))),
+        "Known risks that you accept. A configuration that has any other one is refused.",
     ),
 ]);
 

@@ -1,5 +1,5 @@
 use mesh_core::manifest::{
-    AutomaticMode, COOL_DOWN_DEFAULT, Manifest, Objectives, Policy, ProtectPolicy, RegionRole, Resource,
+    AutomaticMode, COOL_DOWN_DEFAULT, Manifest, Objectives, Policy, ProtectPolicy, RegionRole, Resource, Risk,
     SUSTAINED_DEFAULT, Standby, Verification, WriterMode,
 };
 
@@ -21,6 +21,7 @@ enums! {
     v1::WriterMode, "WriterMode" => WriterMode { Single, Multi }
     v1::RegionRole, "RegionRole" => RegionRole { Primary, Standby }
     v1::AutomaticMode, "AutomaticMode" => AutomaticMode { Off, Notify, Fence, Full }
+    v1::Risk, "Risk" => Risk { Route53HealthFailOpen, LateArcCall }
 }
 
 flag!(ProtectPolicy { false => Manual, true => Automatic });
@@ -52,6 +53,7 @@ messages! {
         drills,
         migration,
         infrastructure,
+        accepted_risks,
     };
     Standby => Standby { rank, shares_fate_with };
     Verification => Verification { name, url, expect_status: HTTP_STATUS, body_contains, consecutive };

@@ -35,6 +35,8 @@ fn a_manifest_comes_back_as_it_was() {
 
 #[test]
 fn every_action_plan_and_loss_comes_back_as_it_was() {
+    let accepted_risks = mesh_core::manifest::Risk::ALL.iter().copied().collect();
+    round_trip::<_, v1::Manifest>(&Manifest { accepted_risks, ..values::manifest() });
     round_trip::<_, v1::TrafficRecord>(&values::steered());
     for steer in [Steer::Rfc2136, Steer::MeshDns] {
         round_trip::<_, v1::TrafficRecord>(&TrafficRecord { steer, ..values::steered() });

@@ -182,6 +182,7 @@ pub fn manifest() -> Manifest {
         drills: None,
         migration: None,
         infrastructure: None,
+        accepted_risks: Default::default(),
     }
 }
 

@@ -86,7 +86,9 @@ async fn checked(site: &Site, changes: u32) -> anyhow::Result<()> {
     let named: String = endpoints.iter().map(|(region, at)| format!("      {region}: \"{at}\"\n")).collect();
     let (zone_id, zone) = HOSTED_ZONE;
     let yaml = manifest("route53-health", zone_id, &format!("www.{zone}"));
-    let id = ground.adopt(&format!("{yaml}    health-endpoints:\n{named}")).await?;
+    let id = ground
+        .adopt(&format!("{yaml}    health-endpoints:\n{named}accepted-risks: [route53-health-fail-open]\n"))
+        .await?;
     let watch = |to: &str, _| {
         let one =
             |(region, at)| tokio::spawn(ask::until_checked(at, format!("/v1/traffic/{id}/{region}"), region == to));

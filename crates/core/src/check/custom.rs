@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{ITEMS_MAX, Problems, TEXT_MAX};
 use crate::ids::StepId;
-use crate::manifest::Manifest;
 use crate::manifest::steps::{Does, ProcedureStep, Question, Side, Task};
+use crate::manifest::{Manifest, Risk};
 use crate::plan::{self, STEPS_MAX};
 use crate::{planner, words};
 
@@ -35,7 +35,7 @@ const SECRET: &[&str] = &[
 pub(super) fn check_custom(manifest: &Manifest, found: &mut Problems) {
     let before = found.0.len();
     for (i, step) in manifest.steps.iter().enumerate() {
-        check_task(&step.task, &format!("steps[{i}]"), &BTreeSet::new(), found);
+        check_task(manifest, &step.task, &format!("steps[{i}]"), &BTreeSet::new(), found);
         found.unless(
             !step.drains() || step.task.undo.is_none(),
             &format!("steps[{i}].undo"),
@@ -110,7 +110,7 @@ pub(super) fn check_steps(
         );
         match &step.does {
             Does::Task(task) => {
-                check_task(task, &at, saved, found);
+                check_task(manifest, task, &at, saved, found);
                 saved.extend(task.save.clone());
             }
             Does::Wait(soak) => {
@@ -151,7 +151,24 @@ fn check_question(question: &Question, at: &str, found: &mut Problems) {
     );
 }
 
-pub(super) fn check_task(task: &Task, at: &str, saved: &BTreeSet<String>, found: &mut Problems) {
+fn check_routing_controls(manifest: &Manifest, task: &Task, at: &str, found: &mut Problems) {
+    let switches = |line: &str| {
+        let is_shipped = line.split_whitespace().next() == Some("arc-switch") && !line.contains("--show");
+        is_shipped || line.contains("update-routing-control-state")
+    };
+    if let Some((key, _)) = task.lines().find(|(_, line)| switches(line)) {
+        manifest.require_accepted(
+            Risk::LateArcCall,
+            &format!("{at}.{key}"),
+            "routing controls of ARC have no fencing token: a delayed call can send clients back to a fenced region",
+            "move the name with an entry under `traffic`",
+            found,
+        );
+    }
+}
+
+pub(super) fn check_task(manifest: &Manifest, task: &Task, at: &str, saved: &BTreeSet<String>, found: &mut Problems) {
+    check_routing_controls(manifest, task, at, found);
     found.unless(
         task.run.is_some() || task.check.is_some(),
         at,

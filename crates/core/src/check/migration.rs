@@ -70,7 +70,7 @@ fn check_data(manifest: &Manifest, data: &[Copied], found: &mut Problems) {
         for (key, line) in std::iter::once(("copy", &of.copy)).chain(others) {
             // The problems of a command are reported under `run`.
             let mut own = Problems::default();
-            check_task(&task(line, of.timeout), &at, &BTreeSet::new(), &mut own);
+            check_task(manifest, &task(line, of.timeout), &at, &BTreeSet::new(), &mut own);
             for mut problem in own.0 {
                 problem.path = problem.path.replace(&format!("{at}.run"), &format!("{at}.{key}"));
                 found.0.push(problem);

@@ -22,3 +22,4 @@ traffic:
       us-east-1: [{ type: A, ttl: 30s, values: [192.0.2.1] }]
       us-west-2: [{ type: A, ttl: 30s, values: [192.0.2.2] }]
       eu-west-1: [{ type: A, ttl: 30s, values: [192.0.2.3] }]
+accepted-risks: [route53-health-fail-open]

@@ -31,6 +31,7 @@ const MORE: &[(&str, &str)] = &[
     ("procedures", "#procedures"),
     ("migration", "#migration"),
     ("infrastructure", "#infrastructure"),
+    ("accepted-risks", "#accepted-risks"),
     ("policy.protect", "operations.md#without-a-person"),
     ("resources.rds.instances.subnet-group", "operations.md#the-old-region-is-gone-for-good"),
     ("traffic.variants", "traffic.md#variants"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::{Problems, check_regions, is_host};
-use crate::manifest::{Manifest, RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
+use crate::manifest::{Manifest, RecordData, RecordKind, RecordSet, Risk, Routing, TrafficRecord};
 
 /// Route 53 knows no third role.
 const REGIONS: usize = 2;
@@ -16,6 +16,13 @@ pub(super) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, fou
         &format!("{path}.steer"),
         format!("{} regions", manifest.regions.len()),
         "route53-health is for two regions: Route 53 knows one PRIMARY and one SECONDARY. Use route53-records",
+    );
+    manifest.require_accepted(
+        Risk::Route53HealthFailOpen,
+        &format!("{path}.steer"),
+        "while the standby region is active and none of its agents answers, Route 53 sends clients to the fenced primary region",
+        "use `steer: route53-records`",
+        found,
     );
     found.unless(
         record.variants.is_empty(),

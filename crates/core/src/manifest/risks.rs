@@ -1,0 +1,97 @@
+//! Configurations with a known risk that the mesh cannot remove. Each is refused unless `accepted-risks` names it.
+
+use serde::{Deserialize, Serialize};
+
+use super::Manifest;
+use super::problems::Problems;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Risk {
+    /// Route 53 answers the PRIMARY record set while no agent of the active standby region answers its health check.
+    Route53HealthFailOpen,
+    /// Routing controls of ARC have no fencing token.
+    LateArcCall,
+}
+
+impl Risk {
+    pub const ALL: &[Self] = &[Self::Route53HealthFailOpen, Self::LateArcCall];
+    /// The names of [`Self::ALL`].
+    pub const NAMES: &[&str] = &[Self::Route53HealthFailOpen.name(), Self::LateArcCall.name()];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Route53HealthFailOpen => "route53-health-fail-open",
+            Self::LateArcCall => "late-arc-call",
+        }
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|risk| risk.name() == name)
+    }
+
+    /// The end of a message that refuses something because of this risk.
+    pub fn how_to_accept(self) -> String {
+        format!("accept the risk with `accepted-risks: [{}]` in the manifest", self.name())
+    }
+}
+
+impl Manifest {
+    pub fn accepts(&self, risk: Risk) -> bool {
+        self.accepted_risks.contains(&risk)
+    }
+
+    /// Reports a problem at `path` unless the manifest accepts the risk. `alternative` avoids the risk.
+    pub(crate) fn require_accepted(&self, risk: Risk, path: &str, harm: &str, alternative: &str, found: &mut Problems) {
+        found.unless(self.accepts(risk), path, harm, format!("{alternative}, or {}", risk.how_to_accept()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::check;
+    use crate::fixtures::{maip, steered};
+    use crate::manifest::steps::{CustomStep, OnFailure, Place, STEP_TIMEOUT_DEFAULT, Side, Task};
+
+    #[track_caller]
+    fn needs(risk: Risk, mut manifest: Manifest, path: &str) {
+        manifest.accepted_risks = Risk::ALL.iter().copied().filter(|other| *other != risk).collect();
+        let found = check(&manifest);
+        let [problem] = found.as_slice() else { panic!("{found:?}") };
+        assert_eq!(problem.path, path);
+        assert!(problem.hint.contains(&format!("`accepted-risks: [{}]`", risk.name())), "{}", problem.hint);
+        manifest.accepted_risks = [risk].into();
+        assert_eq!(check(&manifest), Vec::new());
+    }
+
+    #[test]
+    fn every_risk_has_its_name_in_the_list_of_the_manifests_words() {
+        let named: Vec<Risk> = Risk::NAMES.iter().filter_map(|name| Risk::from_name(name)).collect();
+        assert_eq!(named, Risk::ALL);
+    }
+
+    #[test]
+    fn a_name_that_follows_health_checks_is_refused_unless_its_risk_is_accepted() {
+        needs(Risk::Route53HealthFailOpen, steered(), "traffic[0].steer");
+    }
+
+    #[test]
+    fn a_step_that_switches_routing_controls_is_refused_unless_its_risk_is_accepted() {
+        for line in ["arc-switch {target}", "cloud route53-recovery-cluster update-routing-control-states"] {
+            let task = Task {
+                region: Side::Target,
+                run: Some(line.to_owned()),
+                check: Some("arc-switch --show".to_owned()),
+                expect: None,
+                undo: None,
+                repeatable: true,
+                save: None,
+                timeout: STEP_TIMEOUT_DEFAULT,
+                on_failure: OnFailure::Hold,
+            };
+            let step = CustomStep { name: "controls".to_owned(), place: Place::Before("traffic".to_owned()), task };
+            needs(Risk::LateArcCall, Manifest { steps: vec![step], ..maip() }, "steps[0].run");
+        }
+    }
+}
