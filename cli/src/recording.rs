@@ -111,6 +111,7 @@ impl State {
             asks: Vec::new(),
             merged_asks: None,
             lease_longest: Duration::ZERO,
+            unreplicated: Default::default(),
             automatic_at: self.automatic_at,
             acknowledged_at: self.acknowledged_at,
             freeze: self.freeze.clone(),

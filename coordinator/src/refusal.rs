@@ -80,6 +80,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::FailStep { .. }
         | Command::Grant { .. }
         | Command::FinishWait { .. }
+        | Command::Recheck { .. }
         | Command::Revoke { .. }
         | Command::ProveClosed { .. }
         | Command::SetAskList { .. }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use mesh_core::engine::{self, AgentPresence, first_change};
 use mesh_core::fleet::{Command, Fleet};
+use mesh_core::guard::Health;
 use mesh_core::ids::AgentId;
 use mesh_core::time::Timestamp;
 
@@ -20,7 +21,12 @@ pub fn build(node: &Node, led_since: Timestamp) -> View {
     let now = node.now();
     let presence = node.sessions.presence();
     let (mut all, mut connected, mut active) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut health = BTreeMap::new();
     node.replica.with_fleet(|fleet| {
+        health.extend(fleet.live_runs().filter_map(|(_, run)| {
+            let judgement = node.judgements.for_service(&run.plan.service)?;
+            Some((run.plan.service.clone(), Health::from_verdicts(&judgement.regions)))
+        }));
         let ahead = fleet.live_runs().filter(|(service, run)| first_change::is_ahead(service, run));
         active.extend(ahead.filter_map(|(service, run)| {
             let judgement = node.judgements.for_service(&run.plan.service)?;
@@ -42,8 +48,8 @@ pub fn build(node: &Node, led_since: Timestamp) -> View {
     });
     let agent_silence = node.timing.agent_silence;
     let view = |agents: BTreeMap<AgentId, AgentPresence>| {
-        let active = active.clone();
-        engine::View { now, agents, agent_silence, led_since, active }
+        let (active, health) = (active.clone(), health.clone());
+        engine::View { now, agents, agent_silence, led_since, active, health }
     };
     View { all: view(all), connected: view(connected) }
 }

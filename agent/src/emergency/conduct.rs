@@ -331,7 +331,14 @@ impl Conduct {
         let own = AgentPresence { region: self.emergency.region.clone(), last_heard: now, load: 0 };
         let mut agents = self.peers.presence(&self.emergency.region);
         agents.insert(self.emergency.agent.clone(), own);
-        View { now, agents, agent_silence: AGENT_SILENCE, led_since: self.led_since, active: BTreeMap::new() }
+        View {
+            now,
+            agents,
+            agent_silence: AGENT_SILENCE,
+            led_since: self.led_since,
+            active: BTreeMap::new(),
+            health: BTreeMap::new(),
+        }
     }
 
     fn stalls(&self, now: Timestamp) -> stall::Reported {

@@ -211,6 +211,18 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
         return Err(Failure::refused(format!("{} is {}: it does not wait for {id}", run.id, run.state.name()))
             .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
     };
+    if step.is_recheck(run.direction()) {
+        return Ok(format!(
+            "You are about to state that the database in {target} accepts no writes.\n  run            {}\n  service        \
+             {}\n  plan           {}\n  now            {reason}\n  The mesh then reopens {}. If {target} was promoted, two \
+             databases accept writes.",
+            run.id,
+            run.plan.service,
+            run.plan_hash,
+            run.plan.from,
+            target = step.region,
+        ));
+    }
     let afterwards = if let Action::Dns(DnsStep::Route53Replace { record, .. } | DnsStep::DnsReplace { record, .. }) =
         &step.action
     {

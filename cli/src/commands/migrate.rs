@@ -91,15 +91,15 @@ async fn find(mesh: &Mesh, id: &ServiceId) -> Result<(Service, Seen), Failure> {
     Ok((service, mesh.see(&run).await?))
 }
 
-async fn going(mesh: &Mesh, id: &ServiceId) -> Result<Seen, Failure> {
-    let (_, seen) = find(mesh, id).await?;
+async fn going(mesh: &Mesh, id: &ServiceId) -> Result<(Service, Seen), Failure> {
+    let (service, seen) = find(mesh, id).await?;
     match seen.run.state.is_terminal() {
         true => Err(Failure::refused(format!(
             "no migration of {id} is running. The last one ended: {}",
             seen.run.state.name()
         ))
         .hint(format!("`meshctl report {}` shows what it did", seen.run.id))),
-        false => Ok(seen),
+        false => Ok((service, seen)),
     }
 }
 
@@ -128,9 +128,9 @@ async fn answer(
 
 async fn cutover(context: &Context, id: &ServiceId, signing: &Signing, no_wait: bool) -> Outcome {
     let mesh = context.mesh()?;
-    let seen = going(&mesh, id).await?;
+    let (service, seen) = going(&mesh, id).await?;
     if migration::has_cut_over(&seen.run) {
-        return Err(Failure::refused(format!("{id} has already moved to {}", seen.run.plan.to))
+        return Err(Failure::refused(format!("the cutover of {id} is over, and {} serves it", service.active))
             .hint(format!("`meshctl migrate status {id}` shows what is left")));
     }
     // Running the command again attaches to the cutover in progress.
@@ -176,8 +176,19 @@ async fn begun(mesh: &Mesh, migration: &RunId) -> Result<RunId, Failure> {
 
 async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no_wait: bool) -> Outcome {
     let mesh = context.mesh()?;
-    let seen = going(&mesh, id).await?;
+    let (service, seen) = going(&mesh, id).await?;
     let run = &seen.run;
+    if migration::is_displaced(run, &service.active) {
+        return Err(Failure::refused(format!(
+            "another run has moved {id} to {}, and a rollback could remove the region that serves it",
+            service.active
+        ))
+        .hint(format!(
+            "first move it back: `meshctl switchover {id} --to {}`. Or end the migration, and remove nothing: `meshctl abort \
+             {} --reason TEXT`",
+            run.plan.from, run.id
+        )));
+    }
     if migration::is_final(run) {
         return Err(Failure::refused(format!(
             "two people have approved the removal of {}: {id} cannot return there",
@@ -189,7 +200,7 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
         )));
     }
     if run.unwind.is_none() {
-        context.output.note(&render::way_back(run));
+        context.output.note(&render::way_back(run, &service));
         let question = format!("Type {id} or yes to undo this migration:");
         confirm(&question, &["yes", id.as_str()], yes, "roll back")?;
         mesh.control(&run.id, Order::Abort(reason.to_owned())).await?;
@@ -204,11 +215,13 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
     match follow(&mesh, &context.output, std::slice::from_ref(&run.id)).await? {
         Followed::Interrupted => Ok(Exit::Interrupted),
         Followed::Settled(runs) => {
-            let is_back = runs.iter().all(|run| run.state == RunState::Compensated);
+            let active = mesh.find_service(id).await?.map(|service| service.active);
+            let is_back =
+                runs.iter().all(|run| run.state == RunState::Compensated && active.as_ref() == Some(&run.plan.from));
             let value = json!({ "ok": is_back, "runs": runs.iter().map(shapes::run).collect::<Vec<_>>() });
             context.output.either(&value, || match is_back {
                 true => format!("{id} is back in {}, as before the migration.", run.plan.from),
-                false => format!("{id} is not back yet: meshctl migrate status {id}"),
+                false => format!("the rollback of {id} has not ended: meshctl migrate status {id}"),
             })?;
             Ok(if is_back { Exit::Ok } else { exit_of(&runs) })
         }
@@ -217,7 +230,14 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
 
 async fn finish(context: &Context, id: &ServiceId, signing: &Signing) -> Outcome {
     let mesh = context.mesh()?;
-    let seen = going(&mesh, id).await?;
+    let (service, seen) = going(&mesh, id).await?;
+    if let Some(expected) = migration::expected_region(&seen.run, &service.active) {
+        return Err(Failure::refused(format!(
+            "{} serves {id} now, but its migration expects it in {expected}: no region is removed",
+            service.active
+        ))
+        .hint(format!("`meshctl migrate status {id}` shows how to continue")));
+    }
     let (run, missing) = answer(context, &mesh, &seen, FINISH, signing).await?;
     let value = json!({ "run": shapes::run(&run), "missing": missing });
     context.output.either(&value, || match missing {

@@ -74,7 +74,7 @@ pub fn settled(before: Option<&Run>, now: &Run, paint: Paint) -> Vec<String> {
 }
 
 fn ended_line(step: &Step, direction: Direction, work: &Work, paint: Paint) -> String {
-    let undo = if direction == Direction::Undo { "undo " } else { "" };
+    let undo = if direction == Direction::Undo && step.undo.is_some() { "undo " } else { "" };
     let took = work.started_at.zip(work.ended_at).map(|(start, end)| text::duration(end.since(start)));
     let evidence = work.intents.last().and_then(|intent| intent.outcome.as_ref());
     let clients = evidence.and_then(|outcome| text::ended_clients(&outcome.read_back));

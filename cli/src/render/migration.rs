@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use mesh_core::attention::Wait;
+use mesh_core::attention::{self, Item, Wait};
 use mesh_core::drill::days;
 use mesh_core::fleet::Service;
-use mesh_core::ids::StepId;
+use mesh_core::ids::{RegionId, StepId};
 use mesh_core::migration::{self, CUTOVER, FINISH, Phase};
-use mesh_core::run::{Run, RunState};
+use mesh_core::progress::can_be_skipped;
+use mesh_core::run::{Need, Run, RunState};
 use mesh_core::time::{Timestamp, duration_millis};
 use serde_json::{Value, json};
 
@@ -38,13 +39,13 @@ impl Standing<'_> {
         let run = self.run;
         let mut out = format!("{}\n", paint.bold(&self.headline(service)));
         if !run.state.is_terminal() {
-            for line in self.needs(paint) {
+            for line in self.needs(service, paint) {
                 out.push_str(&line);
             }
             for line in self.going() {
                 out.push_str(&format!("  now      {line}\n"));
             }
-            if let Some(Next { what, at, .. }) = self.next() {
+            if let Some(Next { what, at, .. }) = self.next(service) {
                 let when = match at > self.now {
                     true => format!("not before {} (in {})", text::minute(at), days(at.since(self.now))),
                     false => "as soon as the steps before it are done".to_owned(),
@@ -57,8 +58,12 @@ impl Standing<'_> {
         }
         out.push('\n');
         out.push_str(&self.phases().render("", paint.width));
-        if let Some(command) = self.back() {
-            out.push_str(&format!("\nReturn to the old region, with all new writes:\n  {command}\n"));
+        if let Some(command) = self.back(service) {
+            let does = match service.active == run.plan.from {
+                true => "Undo the migration",
+                false => "Return to the old region, with all new writes",
+            };
+            out.push_str(&format!("\n{does}:\n  {command}\n"));
         }
         out
     }
@@ -87,7 +92,7 @@ impl Standing<'_> {
             })).collect::<Vec<_>>(),
             "failed": failed.map(|(step, reason)| json!({ "step": step, "reason": reason })).collect::<Vec<_>>(),
             "now": self.going(),
-            "next": self.next().map(|next| json!({ "step": next.step, "earliest": next.at })),
+            "next": self.next(service).map(|next| json!({ "step": next.step, "earliest": next.at })),
             "phases": phases.iter().map(|phase| json!({
                 "phase": phase.name, "steps": phase.steps, "done": phase.done, "open": phase.open, "ends": phase.ends,
             })).collect::<Vec<_>>(),
@@ -95,7 +100,8 @@ impl Standing<'_> {
             "pause_parts": self.moving.map(migration::pause_parts).unwrap_or_default().iter().map(|(step, took)| json!({
                 "step": step, "ms": duration_millis(*took),
             })).collect::<Vec<_>>(),
-            "rollback": self.back(),
+            "held": if let RunState::Held { reason, .. } = &run.state { Some(reason) } else { None },
+            "rollback": self.back(service),
         })
     }
 
@@ -104,9 +110,18 @@ impl Standing<'_> {
         let (name, from, to) = (&plan.service, &plan.from, &plan.to);
         let ended = self.run.ended_at.map(text::minute).unwrap_or_default();
         let day = self.now.since(self.run.started_at).as_secs() / 86_400 + 1;
+        let active = &service.active;
+        let elsewhere =
+            |region: &RegionId| if active == region { String::new() } else { format!(" {active} serves it now.") };
         match &self.run.state {
             RunState::Done => {
-                return format!("{name} has moved from {from} to {to}. The migration ended at {ended} ({id}).");
+                return format!(
+                    "{name} has moved from {from} to {to}. The migration ended at {ended} ({id}).{}",
+                    elsewhere(to)
+                );
+            }
+            RunState::Compensated if service.active != *from => {
+                return format!("The migration of {name} was rolled back at {ended} ({id}).{}", elsewhere(from));
             }
             RunState::Compensated => {
                 return format!("{name} is in {from} as before: the migration was rolled back at {ended} ({id}).");
@@ -117,7 +132,12 @@ impl Standing<'_> {
             RunState::Running | RunState::Unwinding | RunState::Held { .. } => {}
         }
         let standing = if let Some(unwind) = &self.run.unwind {
-            format!("{name} returns to {from}: {}", text::clip(&unwind.reason, REASON_MAX))
+            format!(
+                "{name} serves from {active}, and its migration is being rolled back: {}",
+                text::clip(&unwind.reason, REASON_MAX)
+            )
+        } else if let Some(expected) = migration::expected_region(self.run, active) {
+            format!("{name} serves from {active}, but its migration from {from} to {to} expects it in {expected}")
         } else if migration::is_final(self.run) {
             format!("{name} serves from {to}, and {from} is being removed")
         } else if migration::has_cut_over(self.run) {
@@ -131,9 +151,16 @@ impl Standing<'_> {
     }
 
     /// The actions that need a person, each with its command.
-    fn needs(&self, paint: Paint) -> Vec<String> {
+    fn needs(&self, service: &Service, paint: Paint) -> Vec<String> {
         let run = self.run;
         let mut lines = Vec::new();
+        if let Some(item) = self.hold(service) {
+            let commands = item
+                .remedies
+                .iter()
+                .map(|remedy| format!("           {}:\n             {}\n", remedy.does, remedy.command));
+            return vec![format!("  {}     {}\n{}", paint.red("held"), item.text, commands.collect::<String>())];
+        }
         if let Some(pause) = &run.paused {
             lines.push(format!(
                 "  {}   by {}\n           meshctl resume {}\n",
@@ -145,13 +172,14 @@ impl Standing<'_> {
         for phase in migration::phases(run, self.now) {
             for (step, reason) in phase.failed {
                 let reason = text::clip(reason, REASON_MAX);
+                let id = &run.id;
                 lines.push(format!(
-                    "  {}   {step}: {reason}\n           meshctl retry {}   tries again\n           meshctl approve {} \
-                     --skip {step}   skips it (two people)\n",
-                    paint.red("failed"),
-                    run.id,
-                    run.id
+                    "  {}   {step}: {reason}\n           meshctl retry {id}   tries again\n",
+                    paint.red("failed")
                 ));
+                if can_be_skipped(run, step) {
+                    lines.push(format!("           meshctl approve {id} --skip {step}   skips it (two people)\n"));
+                }
             }
         }
         for asked in migration::asked(run) {
@@ -164,6 +192,23 @@ impl Standing<'_> {
             ));
         }
         lines
+    }
+
+    /// Why the migration is held, unless its failed steps or its questions show that.
+    fn hold(&self, service: &Service) -> Option<Item> {
+        let run = self.run;
+        let has_failed = migration::phases(run, self.now).iter().any(|phase| !phase.failed.is_empty());
+        let is_shown = match &run.state {
+            RunState::Held { need: Need::Approval { .. }, .. } => true,
+            RunState::Held { need: Need::Decision { .. }, .. } => has_failed && run.unwind.is_none(),
+            RunState::Held { .. }
+            | RunState::Running
+            | RunState::Unwinding
+            | RunState::Done
+            | RunState::Compensated
+            | RunState::Refused { .. } => false,
+        };
+        attention::displaced(service, run, self.now).or_else(|| attention::held(run, self.now).filter(|_| !is_shown))
     }
 
     /// The work that is in progress and needs no person.
@@ -183,9 +228,12 @@ impl Standing<'_> {
         lines
     }
 
-    fn next(&self) -> Option<Next<'_>> {
+    fn next(&self, service: &Service) -> Option<Next<'_>> {
         let run = self.run;
-        if run.unwind.is_some() || migration::is_final(run) {
+        if run.unwind.is_some()
+            || migration::is_final(run)
+            || migration::expected_region(run, &service.active).is_some()
+        {
             return None;
         }
         let (what, step) = match migration::has_cut_over(run) {
@@ -214,9 +262,10 @@ impl Standing<'_> {
     }
 
     /// The rollback command, while a rollback is still possible.
-    fn back(&self) -> Option<String> {
+    fn back(&self, service: &Service) -> Option<String> {
         let run = self.run;
-        let can = !run.state.is_terminal() && run.unwind.is_none() && !migration::is_final(run);
+        let is_reversible = !migration::is_final(run) && !migration::is_displaced(run, &service.active);
+        let can = !run.state.is_terminal() && run.unwind.is_none() && is_reversible;
         can.then(|| format!("meshctl migrate rollback {} --reason TEXT", run.plan.service))
     }
 }
@@ -269,13 +318,19 @@ fn longest(moved: &Run) -> String {
 }
 
 /// Describes what a rollback would do now, for the person who decides on it.
-pub fn way_back(run: &Run) -> String {
-    let (service, from, to) = (&run.plan.service, &run.plan.from, &run.plan.to);
-    match migration::has_cut_over(run) {
+pub fn way_back(run: &Run, service: &Service) -> String {
+    let (id, from, to, active) = (&run.plan.service, &run.plan.from, &run.plan.to, &service.active);
+    if active != from {
+        return format!(
+            "{id} moves from {active} back to {from} in a switchover: what {active} has written is copied first. Then the \
+             steps that have an `undo` are undone."
+        );
+    }
+    match service.unreplicated.contains_key(to) {
         true => format!(
-            "{service} moves from {to} back to {from} in a switchover: what {to} has written since the cutover is copied first. \
-             Then the steps that have an `undo` are undone."
+            "{id} stays in {from}. A failover left {to} without a last copy, so it may have writes that {from} lacks: the \
+             rollback removes nothing there until two people give them up."
         ),
-        false => format!("{service} stays in {from}. The steps that have an `undo` are undone."),
+        false => format!("{id} stays in {from}. The steps that have an `undo` are undone."),
     }
 }

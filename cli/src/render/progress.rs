@@ -1,8 +1,8 @@
 //! What changed between two views of a run: one line each, so that it reads the same on a terminal and in a log.
 
 use mesh_core::attention::held;
-use mesh_core::plan::Step;
-use mesh_core::run::{Need, Run, RunState, StepRun, Work, WorkState};
+use mesh_core::plan::{Role, Step};
+use mesh_core::run::{Direction, Need, Run, RunState, StepRun, Work, WorkState};
 use mesh_core::time::Timestamp;
 
 use crate::output::Paint;
@@ -46,11 +46,14 @@ fn step_changes(
     current: &StepRun,
     paint: Paint,
 ) -> Vec<(Timestamp, String)> {
-    let forward = work_changes(run, step, "", former.map(|former| &former.forward), &current.forward, paint);
+    let forward =
+        work_changes(run, step, Direction::Forward, former.map(|former| &former.forward), &current.forward, paint);
     let undo = current
         .undo
         .as_ref()
-        .map(|undo| work_changes(run, step, "undo ", former.and_then(|former| former.undo.as_ref()), undo, paint))
+        .map(|undo| {
+            work_changes(run, step, Direction::Undo, former.and_then(|former| former.undo.as_ref()), undo, paint)
+        })
         .unwrap_or_default();
     forward.into_iter().chain(undo).collect()
 }
@@ -58,11 +61,16 @@ fn step_changes(
 fn work_changes(
     run: &Run,
     step: &Step,
-    direction: &str,
+    direction: Direction,
     former: Option<&Work>,
     current: &Work,
     paint: Paint,
 ) -> Vec<(Timestamp, String)> {
+    let (direction, title) = match (direction, &step.undo) {
+        (Direction::Forward, _) => ("", step.title.clone()),
+        (Direction::Undo, Some(undo)) => ("undo ", super::plan::action(undo)),
+        (Direction::Undo, None) => ("", format!("check that the database in {} is still a replica", step.region)),
+    };
     let mut lines = Vec::new();
     let seen = former.map_or(0, |former| former.intents.len());
     let line = |at: Timestamp, mark: String, said: String| {
@@ -70,11 +78,7 @@ fn work_changes(
         (at, format!("  {since:>9}  {mark} {direction}{}  {said}", paint.bold(step.id.as_str())))
     };
     for intent in current.intents.iter().skip(seen) {
-        lines.push(line(
-            intent.opened_at,
-            paint.dim("▸"),
-            format!("{}  {}", step.title, paint.dim(intent.agent.as_str())),
-        ));
+        lines.push(line(intent.opened_at, paint.dim("▸"), format!("{title}  {}", paint.dim(intent.agent.as_str()))));
     }
     if former.map(|former| &former.state) == Some(&current.state) {
         return lines;
@@ -147,13 +151,28 @@ fn state_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String>
         RunState::Unwinding => Some(format!("  {}: undoing what is reversible", paint.yellow("unwinding"))),
         RunState::Done => Some(format!("  {} {} in {took}", paint.green("done:"), now.id)),
         RunState::Compensated => {
-            Some(format!("  {} {} in {took}; the service is where it was", paint.yellow("compensated:"), now.id))
+            Some(format!("  {} {} in {took}; {}", paint.yellow("compensated:"), now.id, remains(now)))
         }
         RunState::Refused { reason } => Some(format!("  {} {reason}", paint.red("refused:"))),
         RunState::Held { .. } => {
             let item = held(now, now.started_at)?;
             Some(format!("  {}\n{}", paint.yellow(&item.text), remedies(&item.remedies, "    ").trim_end()))
         }
+    }
+}
+
+/// What an aborted run leaves: the changes that have no undo.
+fn remains(run: &Run) -> String {
+    let stays = |step: &&Step| {
+        let mut intents = run.steps.get(&step.id).into_iter().flat_map(|work| &work.forward.intents);
+        let has_called = intents.any(|intent| intent.outcome.as_ref().is_none_or(|outcome| outcome.calls > 0));
+        step.undo.is_none() && step.action.role() == Role::Rebuild && has_called
+    };
+    let left: Vec<&str> = run.plan.steps.iter().filter(stays).map(|step| step.title.as_str()).collect();
+    match (left.is_empty(), run.plan.kind.moves()) {
+        (true, true) => "the service is where it was".to_owned(),
+        (true, false) => "every step that has an undo was undone".to_owned(),
+        (false, _) => format!("these changes stay, and what they created costs money: {}", left.join("; ")),
     }
 }
 

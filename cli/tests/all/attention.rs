@@ -91,6 +91,7 @@ fn play(fleet: &mut Fleet, seconds: Range<u64>, answer: &dyn Fn(&str) -> Option<
             agent_silence: Duration::from_secs(6),
             led_since: at(0),
             active: BTreeMap::new(),
+            health: BTreeMap::new(),
         };
         for command in engine::next(fleet, &view) {
             fleet.apply(at(second), &command);

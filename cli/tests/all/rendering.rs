@@ -76,6 +76,7 @@ fn sample_service() -> Service {
         asks: Vec::new(),
         merged_asks: None,
         lease_longest: Duration::ZERO,
+        unreplicated: Default::default(),
         automatic_at: None,
         acknowledged_at: None,
         freeze: None,

@@ -35,7 +35,7 @@ pub async fn approve(
         let known = fleet.runs.get(&run);
         let known = known.ok_or_else(|| Status::not_found(format!("no run {run}: see `meshctl history`")))?;
         // The core refuses a step that is not in the plan, a step that may not be skipped, and too small a loss.
-        let subject = if names_a_step(&approval.subject) || accepts_less(known, &approval.subject) {
+        let subject = if is_checked_by_core(&approval.subject) || accepts_less(known, &approval.subject) {
             approval.subject.clone()
         } else if Signed::from_subject(&approval.subject) == Some(Signed::Proceed) {
             proceed_subject(&run, &known.plan_hash, &known.loss)
@@ -95,8 +95,8 @@ fn people_asked(run: &Run, subject: &str) -> usize {
     people.unwrap_or(1)
 }
 
-fn names_a_step(subject: &str) -> bool {
-    matches!(Signed::from_subject(subject), Some(Signed::Skip | Signed::Step))
+fn is_checked_by_core(subject: &str) -> bool {
+    matches!(Signed::from_subject(subject), Some(Signed::Skip | Signed::Step | Signed::Discard))
 }
 
 /// The number of distinct owners whose approval of this subject is still valid.

@@ -201,13 +201,16 @@ pub enum Signed {
     Proceed,
     Skip,
     Step,
+    Discard,
 }
 
 impl Signed {
     /// `None` if the subject is not about a run.
     pub fn from_subject(subject: &str) -> Option<Self> {
         let (word, _) = subject.split_once(' ')?;
-        [Self::Loss, Self::Proceed, Self::Skip, Self::Step].into_iter().find(|signed| signed.word() == word)
+        [Self::Loss, Self::Proceed, Self::Skip, Self::Step, Self::Discard]
+            .into_iter()
+            .find(|signed| signed.word() == word)
     }
 
     /// The first word of the subject.
@@ -217,6 +220,7 @@ impl Signed {
             Self::Proceed => "proceed",
             Self::Skip => "skip-step",
             Self::Step => "approve-step",
+            Self::Discard => "discard-writes",
         }
     }
 }
@@ -240,6 +244,11 @@ pub fn override_subject(rule: &str, service: &ServiceId, plan_hash: &Hash32) -> 
 /// What two people sign to let a held run continue without one of its steps.
 pub fn skip_subject(run: &RunId, step: &StepId, plan_hash: &Hash32) -> String {
     format!("{} {run} {step} {plan_hash}", Signed::Skip.word())
+}
+
+/// What two people sign to give up the writes that only `region` has had since the failover at `since`.
+pub fn discard_subject(run: &RunId, plan_hash: &Hash32, region: &RegionId, since: Timestamp) -> String {
+    format!("{} {run} {plan_hash} {region} {}", Signed::Discard.word(), since.as_millis())
 }
 
 /// What a person signs to let a procedure continue past a step that asks for an approval.

@@ -12,6 +12,7 @@ mod aws_events;
 mod certificate;
 mod drills;
 mod erasure;
+mod guarded;
 mod identities;
 mod journals;
 mod keys;
@@ -156,6 +157,7 @@ impl Fleet {
             Command::FailStep { run, step, direction, reason } => self.fail_step(run, step, *direction, reason),
             Command::Grant { run, step } => self.grant(run, step),
             Command::FinishWait { run, step } => self.finish_wait(run, step),
+            Command::Recheck { run, step, direction } => self.recheck(run, step, *direction),
             Command::Revoke { run } => self.revoke(run),
             Command::ProveClosed { run, region, proof } => self.prove_closed(run, region, proof),
             Command::SetAskList { service, members } => self.set_ask_list(service, members),
@@ -237,6 +239,7 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::FailStep { run, .. } => (mesh(), "fail-step", None, Some(run.clone())),
         Command::Grant { run, .. } => (mesh(), "grant", None, Some(run.clone())),
         Command::FinishWait { run, .. } => (mesh(), "finish-wait", None, Some(run.clone())),
+        Command::Recheck { run, .. } => (mesh(), "recheck", None, Some(run.clone())),
         Command::Revoke { run } => (mesh(), "revoke", None, Some(run.clone())),
         Command::ProveClosed { run, .. } => (mesh(), "prove-closed", None, Some(run.clone())),
         Command::SetAskList { service, .. } => (mesh(), "set-ask-list", Some(service.clone()), None),

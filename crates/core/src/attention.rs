@@ -26,7 +26,7 @@ mod unprotected;
 pub mod wait;
 
 pub use crate::episode::Kind;
-pub use held::held;
+pub use held::{displaced, held};
 pub use wait::{Wait, waits};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

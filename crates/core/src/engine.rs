@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::execute::{Job, NOTICE_LOSS};
 use crate::fleet::{Authority, AuthorityState, Command, Fleet, OpenCall, Service};
+use crate::guard::{self, Decision, Health};
 use crate::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::plan::{Action, PlanKind, Role, Step, System};
 use crate::progress::consent::consents_missing;
@@ -29,7 +30,7 @@ pub mod procedures;
 /// few seconds to see that the target is lost, and after the grant the run can only go forward.
 const GRANT_HELD_BACK: Duration = Duration::from_secs(30);
 
-/// How soon to recheck a region that an automatic run is about to leave.
+/// How soon to recheck the health of a region that a step depends on.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The leader's soft state.
@@ -44,6 +45,8 @@ pub struct View {
     pub led_since: Timestamp,
     /// This leader's verdict on the active region of each service whose automatic run has changed nothing yet.
     pub active: BTreeMap<ServiceId, Verdict>,
+    /// The health of the regions of each service that has a run, for the guard.
+    pub health: BTreeMap<ServiceId, Health>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +110,10 @@ pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
         times.extend(thawed);
         for (step, direction, work) in candidates(fleet, run) {
             let ready = ready_at(run, step, direction, work).max(thawed.unwrap_or_default());
-            times.push(ready.plus(step.timeout));
+            times.push(ready.plus(step.timeout_in(direction)));
+            if matches!(decide(fleet, run, step, direction, view), Decision::Unhealthy { .. }) {
+                times.push(view.now.plus(LOOK_AGAIN));
+            }
             if step.action == Action::Grant && has_next_standby(service, run) {
                 times.push(ready.plus(GRANT_HELD_BACK));
             }
@@ -128,10 +134,7 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
     let work = run.work(step, direction)?;
     let intent = work.open_intent()?;
     let step = run.plan.step(step)?;
-    let action = match direction {
-        Direction::Forward => step.action.clone(),
-        Direction::Undo => step.undo.clone()?,
-    };
+    let action = step.action_in(direction)?.clone();
     let thawed = fleet.thawed_at(run).unwrap_or_default();
     let service = fleet.services.get(&run.plan.service)?;
     let waited = waited_out(service, &action, &step.region, intent.generation).unwrap_or_default();
@@ -147,7 +150,7 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
         key: intent.key.clone(),
         region: step.region.clone(),
         action,
-        time_left: step.timeout.saturating_sub(spent),
+        time_left: step.timeout_in(direction).saturating_sub(spent),
         retry: step.retry,
         maybe_sent_since: if step.action.system() == System::Program {
             work.in_doubt_since()
@@ -163,7 +166,7 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
 /// Open intents that their agents are asked to give up. These are intents that only delay the end of their run: people
 /// consented to continue without them and all else is done, but a run ends only when none of its calls can start any
 /// more. Also included are intents that run a command or watch clients in an aborted run: they can take long, and no
-/// earlier step is undone until they end.
+/// earlier step is undone until they end. So are commands that the guard no longer allows.
 pub fn needless(fleet: &Fleet) -> Vec<(ServiceId, AgentId, IntentSeq)> {
     let is_over = |work: &Work| matches!(work.state, WorkState::Done | WorkState::Skipped { .. });
     // Watching clients takes minutes. An abandoned step must not keep the service from counting as moved meanwhile.
@@ -188,7 +191,15 @@ pub fn needless(fleet: &Fleet) -> Vec<(ServiceId, AgentId, IntentSeq)> {
             run.open_intents().filter(move |(step, direction, _)| *direction == Direction::Forward && lasts(step));
         forward.map(|(_, _, intent)| (run.plan.service.clone(), intent))
     });
-    open.chain(commands).map(|(service, intent)| (service, intent.agent.clone(), intent.seq)).collect()
+    let denied = fleet.live_runs().flat_map(|(_, run)| {
+        let is_denied = move |step: &Step, direction| {
+            step.action.system() == System::Program
+                && guard::check(fleet, run, step, direction, fleet.now, None).is_final()
+        };
+        let open = run.open_intents().filter(move |(step, direction, _)| is_denied(step, *direction));
+        open.map(|(_, _, intent)| (run.plan.service.clone(), intent))
+    });
+    open.chain(commands).chain(denied).map(|(service, intent)| (service, intent.agent.clone(), intent.seq)).collect()
 }
 
 /// Intents whose agent has been silent long enough that it can no longer start a call.
@@ -253,12 +264,19 @@ fn without_agents(region: &RegionId) -> String {
     format!("no agent of {region} is connected")
 }
 
-/// Retries a run that is held because no agent of its old region was connected, once one connects. The run then closes
-/// the region, and no write is lost. If another step failed as well, a person has to review that first.
+/// Retries a run that is held because no agent of a region was connected, once one connects. The run then closes its old
+/// region, and no write is lost; or it reads its target, and reopens the old region. If another step failed as well, a person
+/// has to review that first.
 fn goes_on_closing(run: &Run, view: &View) -> Option<Command> {
-    let RunState::Held { need: Need::Consent { region }, .. } = &run.state else { return None };
+    let RunState::Held { need, .. } = &run.state else { return None };
+    let direction = run.direction();
+    let region = match need {
+        Need::Consent { region } if direction == Direction::Forward => region,
+        Need::Decision { step } => &run.plan.step(step).filter(|step| step.is_recheck(direction))?.region,
+        Need::Consent { .. } | Need::Approval { .. } | Need::Discard { .. } => return None,
+    };
     let silence = without_agents(region);
-    let mut failed = run.steps.values().filter_map(|step| match &step.forward.state {
+    let mut failed = run.steps.keys().filter_map(|step| match &run.work(step, direction)?.state {
         WorkState::Failed { reason } => Some(reason),
         WorkState::Waiting
         | WorkState::Open
@@ -266,7 +284,7 @@ fn goes_on_closing(run: &Run, view: &View) -> Option<Command> {
         | WorkState::Done
         | WorkState::Skipped { .. } => None,
     });
-    let was_silent = run.paused.is_none() && run.unwind.is_none() && failed.all(|reason| *reason == silence);
+    let was_silent = run.paused.is_none() && failed.all(|reason| *reason == silence);
     let is_back = silent_at(region, view) > view.now && view.agents.values().any(|agent| agent.region == *region);
     (was_silent && is_back).then(|| Command::Retry { run: run.id.clone(), by: "mesh".to_owned() })
 }
@@ -294,30 +312,31 @@ fn candidates<'f>(fleet: &Fleet, run: &'f Run) -> Vec<(&'f Step, Direction, &'f 
 }
 
 fn due_steps(fleet: &Fleet, service: &Service, run: &Run, view: &View) -> Vec<Command> {
-    let thawed = fleet.thawed_at(run).unwrap_or_default();
     candidates(fleet, run)
         .into_iter()
-        .filter_map(|(step, direction, work)| due_step(service, run, step, direction, work, thawed, view))
+        .filter_map(|(step, direction, work)| due_step(fleet, service, run, step, direction, work, view))
         .collect()
 }
 
+fn decide(fleet: &Fleet, run: &Run, step: &Step, direction: Direction, view: &View) -> Decision {
+    let unknown = Health::default();
+    guard::check(fleet, run, step, direction, view.now, Some(view.health.get(&run.plan.service).unwrap_or(&unknown)))
+}
+
 fn due_step(
+    fleet: &Fleet,
     service: &Service,
     run: &Run,
     step: &Step,
     direction: Direction,
     work: &Work,
-    thawed: Timestamp,
     view: &View,
 ) -> Option<Command> {
     if run.is_endless(direction) {
         return closes_again(run, step, work, view);
     }
     let generation = service.intent_generation(run, direction);
-    let action = match direction {
-        Direction::Forward => &step.action,
-        Direction::Undo => step.undo.as_ref()?,
-    };
+    let action = step.action_in(direction)?;
     if first_change::changes(action) && !first_change::is_due(service, run, view) {
         return None;
     }
@@ -345,14 +364,27 @@ fn due_step(
     };
     // The step's timeout excludes the wait for calls of an older generation to expire, and the time of a freeze.
     let waited_out = waited_out(service, action, &step.region, generation);
-    let ready = ready_at(run, step, direction, work).max(thawed);
+    let ready = ready_at(run, step, direction, work).max(fleet.thawed_at(run).unwrap_or_default());
     if waited_out.is_some_and(|until| until > view.now) {
         // If no agent could carry out the step after the wait, fail it now so that people can decide.
         let is_vain = is_deserted(ready) && choose_agent(step, work, view, may_act).is_none();
         return if is_vain { fail(without_agents(&step.region)) } else { None };
     }
     let ready = ready.max(waited_out.unwrap_or_default());
-    if view.now.since(ready) >= step.timeout {
+    let timeout = step.timeout_in(direction);
+    let is_resting = matches!(&work.state, WorkState::Backoff { until, .. } if *until > view.now);
+    let decision = decide(fleet, run, step, direction, view);
+    let patience = match &decision {
+        Decision::OnlyCopy { .. } | Decision::Deny { .. } => Some(Duration::ZERO),
+        Decision::Unhealthy { .. } => Some(guard::health::WAIT_MAX.min(timeout)),
+        Decision::Wait { .. } => Some(timeout),
+        Decision::Allow | Decision::Recheck(_) => None,
+    };
+    if let Some((patience, reason)) = patience.zip(decision.reason()) {
+        let is_over = !is_resting && view.now.since(ready.max(view.led_since)) >= patience;
+        return if is_over { fail(reason.to_owned()) } else { None };
+    }
+    if view.now.since(ready) >= timeout {
         let last = match &work.state {
             WorkState::Backoff { reason, .. } => format!(": {reason}"),
             WorkState::Waiting
@@ -361,9 +393,9 @@ fn due_step(
             | WorkState::Skipped { .. }
             | WorkState::Failed { .. } => String::new(),
         };
-        return fail(format!("not done within {} s{last}", step.timeout.as_secs()));
+        return fail(format!("not done within {} s{last}", timeout.as_secs()));
     }
-    if matches!(&work.state, WorkState::Backoff { until, .. } if *until > view.now) {
+    if is_resting {
         return None;
     }
     if work.intents.len() >= INTENTS_MAX {
@@ -391,6 +423,9 @@ fn due_step(
         return (!is_held_back).then(|| Command::Grant { run: run.id.clone(), step: step.id.clone() });
     }
     match choose_agent(step, work, view, may_act) {
+        Some(_) if decision != Decision::Allow => {
+            Some(Command::Recheck { run: run.id.clone(), step: step.id.clone(), direction })
+        }
         Some(agent) => Some(Command::OpenIntent { run: run.id.clone(), step: step.id.clone(), direction, agent }),
         None if is_deserted(ready) => fail(without_agents(&step.region)),
         None => None,
@@ -421,10 +456,10 @@ fn closes_automatically(service: &Service, run: &Run) -> bool {
 }
 
 /// The region that is being left may be dead: waiting out its fence's whole timeout would only prolong the outage,
-/// since without its agents nothing but consent can close it.
+/// since without its agents nothing but consent can close it. The same holds for the target that an aborted run reads again.
 fn is_moot_without_agents(run: &Run, step: &Step, direction: Direction) -> bool {
     let leaves = run.plan.from != run.plan.to && run.plan.kind != PlanKind::Procedure;
-    direction == Direction::Forward && step.region == run.plan.from && leaves
+    (direction == Direction::Forward && step.region == run.plan.from && leaves) || step.is_recheck(direction)
 }
 
 /// The least loaded agent of the region that was heard recently. After an unknown outcome, prefers a different agent.
@@ -444,10 +479,7 @@ fn choose_agent(step: &Step, work: &Work, view: &View, may_act: impl Fn(&AgentId
 
 /// Until when calls of an older generation bar the step in this direction.
 pub(crate) fn barred_until(service: &Service, run: &Run, step: &Step, direction: Direction) -> Option<Timestamp> {
-    let action = match direction {
-        Direction::Forward => &step.action,
-        Direction::Undo => step.undo.as_ref()?,
-    };
+    let action = step.action_in(direction)?;
     waited_out(service, action, &step.region, service.intent_generation(run, direction))
 }
 
@@ -455,7 +487,7 @@ pub(crate) fn barred_until(service: &Service, run: &Run, step: &Step, direction:
 pub(crate) fn deadline(fleet: &Fleet, service: &Service, run: &Run, step: &Step, direction: Direction) -> Timestamp {
     let ready = run.work(&step.id, direction).map(|work| ready_at(run, step, direction, work)).unwrap_or_default();
     let barred = barred_until(service, run, step, direction).unwrap_or_default();
-    ready.max(barred).max(fleet.thawed_at(run).unwrap_or_default()).plus(step.timeout)
+    ready.max(barred).max(fleet.thawed_at(run).unwrap_or_default()).plus(step.timeout_in(direction))
 }
 
 /// The time from which the step's timeout counts.
@@ -483,7 +515,12 @@ pub(crate) fn ready_at(run: &Run, step: &Step, direction: Direction, work: &Work
 
 fn evidence(run: &Run, of: &Step) -> BTreeMap<StepId, String> {
     let mut evidence = BTreeMap::new();
-    for (id, step) in &run.steps {
+    // If a fence was read again and then given up, its first result proves nothing any more.
+    let is_given_up = |id: &StepId, work: &Work| {
+        matches!(work.state, WorkState::Skipped { .. })
+            && run.plan.step(id).is_some_and(|step| step.action.role().closes())
+    };
+    for (id, step) in run.steps.iter().filter(|(id, step)| run.unwind.is_some() || !is_given_up(id, &step.forward)) {
         let done = step.forward.intents.iter().rev().find_map(|intent| {
             let outcome = intent.outcome.as_ref()?;
             (outcome.result == OutcomeResult::Done).then(|| outcome.read_back.clone())

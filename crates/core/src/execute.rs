@@ -192,6 +192,9 @@ pub const POLL_MAX: Duration = Duration::from_secs(5);
 pub const SETTLE: Duration = Duration::from_secs(10);
 /// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
 const SETTLE_POSTGRES: Duration = Duration::from_millis(250);
+/// An intent that opens a region for writes makes its call within this time or not at all, so that the guard decides again
+/// after a pause or a slow provider. It is longer than [`SETTLE`] plus one observation.
+pub const GUARD_VALID_FOR: Duration = Duration::from_secs(20);
 /// A job that only waits for permission polls at least this often.
 const UNPERMITTED_POLL_MAX: Duration = Duration::from_secs(1);
 
@@ -291,6 +294,9 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
     }
     if !permitted {
         return Next::Wait(poll(progress).min(UNPERMITTED_POLL_MAX));
+    }
+    if job.action.lets_write() && !progress.in_doubt && !progress.lost_a_call() && progress.elapsed > GUARD_VALID_FOR {
+        return not_done(job, progress, "the other region must be read again before this call", true);
     }
     Next::Call { before: before.to_owned() }
 }

@@ -179,7 +179,11 @@ pub fn view(fleet: &Fleet, now: Timestamp, without: &[&str]) -> View {
         .collect();
     // Every region that is left is down.
     let active = fleet.services.keys().map(|id| (id.clone(), Verdict::Down)).collect();
-    View { now, agents, agent_silence: Duration::from_secs(6), led_since: at(0), active }
+    // Every region that has agents passes its checks.
+    let serves = |id: &RegionId| (id.clone(), !without.contains(&id.as_str()));
+    let health =
+        fleet.services.iter().map(|(id, known)| (id.clone(), known.manifest.regions.keys().map(serves).collect()));
+    View { now, agents, agent_silence: Duration::from_secs(6), led_since: at(0), active, health: health.collect() }
 }
 
 pub fn start(fleet: &Fleet, to: &str) -> Command {

@@ -115,6 +115,9 @@ pub struct Service {
     /// Writes that closed regions accepted and their successors lack, oldest first. Kept until a person has reviewed
     /// them.
     pub left_behind: Vec<LeftBehind>,
+    /// Regions that a failover left without a last copy of their data, each with the time of that failover. Nothing is
+    /// overwritten or removed there until two people give those writes up (invariant NothingDestroyed).
+    pub unreplicated: BTreeMap<RegionId, Timestamp>,
     /// The service may have moved, and the writing region is not confirmed: the state was restored from a backup, or an
     /// agent knows a newer generation. No region gets a lease, and agents keep answering health checks as before.
     pub unconfirmed: bool,
@@ -407,6 +410,12 @@ pub enum Command {
     FinishWait {
         run: RunId,
         step: StepId,
+    },
+    /// Leader: `step` opens a region for writes, so the steps that read the other region's databases are repeated first.
+    Recheck {
+        run: RunId,
+        step: StepId,
+        direction: Direction,
     },
     /// Leader: the old region's write authority ends, and this run's generation is wanted.
     Revoke {

@@ -29,6 +29,7 @@ pub mod fitness;
 mod fixtures;
 pub mod fleet;
 pub mod gate;
+pub mod guard;
 pub mod ids;
 pub mod journal;
 pub mod judgement;

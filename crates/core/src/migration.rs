@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ids::{RunId, StepId};
+use crate::ids::{RegionId, RunId, StepId};
 use crate::manifest::steps::Question;
 use crate::plan::{Action, Role, Step};
 use crate::progress::questions;
@@ -18,6 +18,11 @@ pub const CUTOVER: &str = "cutover.go";
 pub const MOVE: &str = "cutover.move";
 /// The question after whose answer nothing can be taken back.
 pub const FINISH: &str = "finish.approval";
+
+/// The phase that creates the new region.
+pub const BUILD: &str = "build";
+/// The phase that removes the old region.
+pub const CLEAN_UP: &str = "clean-up";
 
 /// One phase, as a person counts it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +47,12 @@ pub struct Asked<'r> {
 /// `build.network` → `build`, `network`.
 pub fn names(step: &StepId) -> (&str, &str) {
     step.as_str().split_once('.').unwrap_or(("", step.as_str()))
+}
+
+/// Whether the step copies data into its own region: the new one before the cutover, the old one after it.
+pub fn is_copy(step: &StepId) -> bool {
+    let (phase, name) = names(step);
+    phase == "copy" || (phase == "watch" && name.starts_with("back-"))
 }
 
 /// In the order of the plan, which is that of time.
@@ -152,7 +163,22 @@ fn paused(moved: &Run) -> Option<(Timestamp, Timestamp)> {
 /// Whether the migration has moved the service and was not rolled back.
 pub fn has_cut_over(run: &Run) -> bool {
     let work = run.steps.iter().find(|(id, _)| id.as_str() == MOVE).map(|(_, work)| work);
-    work.is_some_and(|work| work.forward.state == WorkState::Done && run.unwind.is_none())
+    run.plan.is_migration() && work.is_some_and(|work| work.forward.state == WorkState::Done && run.unwind.is_none())
+}
+
+/// Whether another run has moved the service to `active` before the migration began its cutover. There is then no move
+/// that a rollback could reverse.
+pub fn is_displaced(run: &Run, active: &RegionId) -> bool {
+    let has_begun = has_cut_over(run) || run_of(run, MOVE).is_some();
+    run.plan.is_migration() && run.unwind.is_none() && !has_begun && *active != run.plan.from
+}
+
+/// The region in which the migration needs the service to continue, if that is not `active`.
+pub fn expected_region<'r>(run: &'r Run, active: &RegionId) -> Option<&'r RegionId> {
+    match has_cut_over(run) {
+        true => Some(&run.plan.to).filter(|to| *to != active),
+        false => is_displaced(run, active).then_some(&run.plan.from),
+    }
 }
 
 /// Whether people have approved the removal of the old region.

@@ -28,6 +28,8 @@ pub use role::{KINDS, System};
 pub const STEPS_MAX: usize = 64;
 /// The id of the step that waits for the TTL after a switchover. The commands that drain the old region wait for it.
 pub const BEFORE_DRAIN: &str = "before-drain";
+/// The ids of the steps that copy the last writes of a fenced region begin with this.
+pub const LAST_COPY: &str = "last";
 /// How long a sent AWS call may still arrive, the longest of all. Its signature is valid for five minutes from the date
 /// in it (AWS General Reference, "Signature Version 4"), and that date may be up to five minutes ahead of AWS's clock,
 /// if the agent's is.

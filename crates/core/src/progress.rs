@@ -2,10 +2,11 @@
 //! decide what is due ask the same ones.
 
 use self::fence::closes_old_region;
+use crate::findings::Findings;
 use crate::fleet::Fleet;
 use crate::ids::StepId;
 use crate::manifest::steps::Question;
-use crate::plan::{Action, Reversibility, Step};
+use crate::plan::{Action, LAST_COPY, PlanKind, Reversibility, Step};
 use crate::run::{Direction, OutcomeResult, Run, RunState, Stall, WorkState};
 use crate::safety;
 
@@ -29,6 +30,7 @@ pub(crate) fn predecessors_settled(run: &Run, step: &Step, direction: Direction)
         Direction::Forward => {
             step.after.iter().all(|id| run.steps.get(id).is_some_and(|work| finished(&work.forward.state)))
         }
+        Direction::Undo if step.is_recheck(direction) => true,
         Direction::Undo => {
             let later = successors(run, &step.id);
             run.steps.get(&step.id).is_some_and(|work| work.forward.open_intent().is_none())
@@ -43,7 +45,7 @@ pub(crate) fn predecessors_settled(run: &Run, step: &Step, direction: Direction)
 }
 
 /// All steps that wait for `id`, directly or not.
-fn successors(run: &Run, id: &StepId) -> Vec<StepId> {
+pub(crate) fn successors(run: &Run, id: &StepId) -> Vec<StepId> {
     let mut found = vec![id.clone()];
     for step in &run.plan.steps {
         if step.after.iter().any(|before| found.contains(before)) {
@@ -74,14 +76,31 @@ pub(crate) fn essential_left(run: &Run) -> bool {
 }
 
 /// Whether two people may skip the step. They cannot skip the steps that ensure one writer: the check of the replica,
-/// the fence (which has its own consent), the grant and the promotion. Check this before suggesting a skip.
+/// the fence (which has its own consent), the grant and the promotion. Nor can they skip a question, the move of a
+/// migration, or the copy of a fenced region's last writes. Check this before suggesting a skip.
 pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
     // In a closing run, people state that the resource to be closed is gone.
     if run.is_endless(Direction::Forward) {
         return run.plan.step(id).is_some();
     }
-    let needed = |step: &Step| closes_old_region(&run.plan, step) || step.action.role().keeps_one_writer();
-    run.unwind.is_none() && run.plan.step(id).is_some_and(|step| !needed(step))
+    let Some(step) = run.plan.step(id) else { return false };
+    // In an aborted run, people state that the target, which does not answer, accepts no writes.
+    if run.unwind.is_some() {
+        let is_due = run.work(id, Direction::Undo).is_some_and(|work| matches!(work.state, WorkState::Failed { .. }));
+        return step.action.checks_replica() && is_due && !was_seen_promoted(run, id, Direction::Undo);
+    }
+    let keeps_one_writer = closes_old_region(&run.plan, step) || step.action.role().keeps_one_writer();
+    let asks = matches!(step.action, Action::Approve { .. });
+    let moves = matches!(step.action, Action::OtherRun { kind, .. } if kind.moves());
+    let is_last = id.as_str().strip_prefix(LAST_COPY).is_some_and(|name| name.starts_with('-'));
+    !(keeps_one_writer || asks || moves || (is_last && run.plan.kind == PlanKind::Switchover))
+}
+
+/// Whether the step's last result showed that the target's database accepts writes.
+pub fn was_seen_promoted(run: &Run, id: &StepId, direction: Direction) -> bool {
+    let intents = run.work(id, direction).into_iter().flat_map(|work| work.intents.iter().rev());
+    let last = intents.filter_map(|intent| intent.outcome.as_ref()).find(|last| last.result != OutcomeResult::Unknown);
+    last.is_some_and(|last| Findings::read(&last.read_back).standalone)
 }
 
 /// Why a step of a running run is stalled, so that two people need not wait for its timeout.

@@ -88,6 +88,7 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::FailStep { run, step, direction, .. } => ("fail-step", work(run, step, *direction)),
         Command::Grant { run, step } => ("grant", work(run, step, Direction::Forward)),
         Command::FinishWait { run, step } => ("finish-wait", work(run, step, Direction::Forward)),
+        Command::Recheck { run, step, direction } => ("recheck", work(run, step, *direction)),
         Command::StartRun { plan, .. } => ("start-run", format!("{}/start", plan.service)),
         Command::NoteAutomatic { service, .. } => ("note-automatic", format!("{service}/note")),
         Command::NoteUnprotected { service, .. } => ("note-unprotected", format!("{service}/protection")),

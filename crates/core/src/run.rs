@@ -10,7 +10,7 @@ use crate::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId,
 use crate::judgement::Conclusion;
 use crate::judgement::record::JudgementRecord;
 use crate::manifest::AutomaticMode;
-use crate::plan::{Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
+use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
 use crate::time::Timestamp;
 use crate::wording::words;
 
@@ -18,6 +18,8 @@ use crate::wording::words;
 pub const INTENTS_MAX: usize = 64;
 /// Most lines a run's timeline keeps.
 pub const TIMELINE_MAX: usize = 1024;
+/// Nobody can write while an aborted run reads its target again, so people are asked after this time.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The requester of an automatic run, as recorded in the audit and in the run.
 pub const BY_MESH: &str = "mesh";
 
@@ -129,6 +131,8 @@ pub enum Need {
     Decision { step: StepId },
     /// `people` enrolled keys must approve before the run continues with `step`, which cannot be undone.
     Approval { step: StepId, people: u32 },
+    /// Two enrolled keys give up the writes that only `region` has had since `since`, because `step` could destroy them.
+    Discard { step: StepId, region: RegionId, since: Timestamp },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -443,6 +447,10 @@ impl Run {
             && !notice
     }
 
+    pub const fn direction(&self) -> Direction {
+        if self.unwind.is_some() { Direction::Undo } else { Direction::Forward }
+    }
+
     /// Generation that the run's newest mutations carry.
     pub fn generation(&self) -> Generation {
         self.unwind.as_ref().map_or(self.plan.generation, |unwind| unwind.generation)
@@ -457,6 +465,27 @@ impl Run {
                 run.and_then(|r| r.undo.as_ref()).and_then(Work::open_intent).map(|i| (step, Direction::Undo, i));
             forward.into_iter().chain(undo)
         })
+    }
+}
+
+impl Step {
+    /// The action in this direction, if there is one. The check of a replica has nothing to undo, but an aborted run repeats
+    /// it before it reopens the old region.
+    pub fn action_in(&self, direction: Direction) -> Option<&Action> {
+        match direction {
+            Direction::Forward => Some(&self.action),
+            Direction::Undo => self.undo.as_ref().or(Some(&self.action).filter(|action| action.checks_replica())),
+        }
+    }
+
+    /// Whether this is the repeated check of a replica.
+    pub fn is_recheck(&self, direction: Direction) -> bool {
+        direction == Direction::Undo && self.action.checks_replica()
+    }
+
+    /// The bound on all attempts in this direction.
+    pub fn timeout_in(&self, direction: Direction) -> Duration {
+        if self.is_recheck(direction) { self.timeout.min(RECHECK_TIMEOUT) } else { self.timeout }
     }
 }
 

@@ -100,8 +100,12 @@ impl Shares {
 
     /// What all destinations in one region get together.
     pub fn percent_in(&self, manifest: &Manifest, region: &RegionId) -> String {
+        self.in_hundredths(self.weight_in(manifest, region))
+    }
+
+    pub(crate) fn weight_in(&self, manifest: &Manifest, region: &RegionId) -> u32 {
         let there = self.0.iter().filter(|(name, _)| manifest.region_of(name) == Some(region));
-        self.in_hundredths(there.map(|(_, weight)| weight).sum())
+        there.map(|(_, weight)| weight).sum()
     }
 
     fn in_hundredths(&self, weight: u32) -> String {

@@ -11,6 +11,7 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::StepId;
 use mesh_core::manifest::PostgresInstance;
 use mesh_core::plan::PostgresStep;
+use mesh_core::run::Direction;
 use mesh_core::time::duration_millis;
 use serde::Deserialize;
 
@@ -84,6 +85,9 @@ impl Servers {
 
     async fn look(&self, job: &Job, step: &PostgresStep, accepted: Option<&str>) -> Result<Observation, ConnectError> {
         match step {
+            PostgresStep::CheckReplica { instance, .. } if job.direction == Direction::Undo => {
+                Ok(check_replica::still_replica(&self.state(instance).await?))
+            }
             PostgresStep::CheckReplica { instance, source, promoted_ok } => {
                 let (session, origin) = tokio::join!(self.sessions.open(instance), self.origin(instance, source));
                 let session = session?;

@@ -6,6 +6,7 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::facts::rds::DbStatus;
 use mesh_core::ids::StepId;
 use mesh_core::plan::{FormerInstance, RdsStep, SecurityGroupPurpose};
+use mesh_core::run::Direction;
 use mesh_core::time::Timestamp;
 use serde::Deserialize;
 
@@ -96,6 +97,9 @@ impl Databases {
                     Readiness::Passing | Readiness::Stuck => Vec::new(),
                 };
                 Ok(reboot::observe(&found, &events, &fence, accepted))
+            }
+            RdsStep::CheckReplica { instance, .. } if job.direction == Direction::Undo => {
+                Ok(check_replica::still_replica(&self.rds.describe(instance).await?))
             }
             RdsStep::CheckReplica {
                 instance,

@@ -493,7 +493,15 @@ impl World {
             (id.clone(), AgentPresence { region: self.names.regions[*region].clone(), last_heard, load: 0 })
         }));
         let active = self.active(node, now, led_since);
-        let view = |agents| View { now, agents, agent_silence: AGENT_SILENCE, led_since, active: active.clone() };
+        let health = self.health(node, now, led_since);
+        let view = |agents| View {
+            now,
+            agents,
+            agent_silence: AGENT_SILENCE,
+            led_since,
+            active: active.clone(),
+            health: health.clone(),
+        };
         (view(agents), view(live))
     }
 

@@ -63,6 +63,7 @@ oneofs! {
         FailStep { run, step, direction, reason: PLAIN.bytes(COMPOSED_BYTES_MAX / 2) },
         Grant { run, step },
         FinishWait { run, step },
+        Recheck { run, step, direction },
         Revoke { run },
         ProveClosed { run, region, proof },
         SetAskList { service, members },

@@ -38,6 +38,7 @@ messages! {
         procedure,
         closing,
         left_behind,
+        unreplicated,
         unconfirmed,
         named,
         newer,

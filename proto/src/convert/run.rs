@@ -41,6 +41,7 @@ oneofs! {
         Consent(region),
         Decision(step),
         Approval { step, people } in ApprovalNeed,
+        Discard { step, region, since } in DiscardNeed,
     };
 }
 

@@ -1069,6 +1069,7 @@ pub fn service() -> Service {
             anybody: false,
         }),
         lease_longest: ms(17_000),
+        unreplicated: Default::default(),
     }
 }
 
@@ -1223,6 +1224,7 @@ pub fn services() -> Vec<Service> {
             asks: Vec::new(),
             merged_asks: Some(MergedAsks::of_anybody(5)),
             lease_longest: LEASE_DEFAULT,
+            unreplicated: Default::default(),
             ..service()
         },
     ]
@@ -1387,6 +1389,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         ("grant", Command::Grant { run: run.clone(), step }),
+        ("recheck", Command::Recheck { run: run.clone(), step: id("promote"), direction: Direction::Undo }),
         ("finish-wait", Command::FinishWait { run: run.clone(), step: id("soak") }),
         ("revoke", Command::Revoke { run: run.clone() }),
         (

@@ -77,10 +77,7 @@ impl Judge {
             for (step, carried) in &run.steps {
                 let undo = carried.undo.iter().map(|work| (Direction::Undo, work));
                 for (direction, work) in [(Direction::Forward, &carried.forward)].into_iter().chain(undo) {
-                    let action = run.plan.step(step).and_then(|step| match direction {
-                        Direction::Forward => Some(&step.action),
-                        Direction::Undo => step.undo.as_ref(),
-                    });
+                    let action = run.plan.step(step).and_then(|step| step.action_in(direction));
                     work.intents.iter().for_each(|intent| self.look_at_intent(at, run, intent, action));
                 }
             }

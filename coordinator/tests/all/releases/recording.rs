@@ -190,6 +190,7 @@ fn view(fleet: &Fleet) -> View {
         agent_silence: Duration::from_secs(6),
         led_since: Timestamp::default(),
         active: BTreeMap::new(),
+        health: BTreeMap::new(),
     }
 }
 

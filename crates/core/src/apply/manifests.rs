@@ -57,7 +57,10 @@ impl Fleet {
             Some(_) | None => self.now,
         };
         let service = match current {
-            Some(service) => updated(service, manifest, self.changing(service))?,
+            Some(service) => {
+                self.check_migration_keeps(service, manifest)?;
+                updated(service, manifest, self.changing(service))?
+            }
             None if self.services.len() >= SERVICES_MAX => {
                 return Err(precondition(format!("a mesh keeps at most {SERVICES_MAX} services")));
             }
@@ -87,6 +90,30 @@ impl Fleet {
         let reason = format!("version {version} of the manifest was stored");
         touched.extend(watching.into_iter().flat_map(|run| self.leave_clients(&run, &reason)));
         Ok(Change { reply: Reply::ManifestApplied { version }, touched, text })
+    }
+
+    /// A migration plans its cutover and its rollback from the newest manifest, weeks after its own plan. So what they move
+    /// and copy must stay as it is.
+    fn check_migration_keeps(&self, service: &Service, manifest: &Manifest) -> Result<(), Refusal> {
+        let procedure = service.procedure.as_ref().and_then(|run| self.runs.get(run));
+        let Some(run) = procedure.filter(|run| run.plan.is_migration()) else { return Ok(()) };
+        let (id, former) = (&manifest.service, &service.manifest);
+        let has_resource = |old: &Resource| manifest.resources.iter().any(|new| new.name == old.name);
+        let has_name = |old: &TrafficRecord| manifest.traffic.iter().any(|new| new.record == old.record);
+        let changes = [
+            (manifest.migration != former.migration, "changes `migration`"),
+            (manifest.regions != former.regions, "changes `regions`"),
+            (manifest.fence != former.fence, "changes `fence`"),
+            (!former.resources.iter().all(has_resource), "removes an entry of `resources`"),
+            (!former.traffic.iter().all(has_name), "removes a name of `traffic`"),
+        ];
+        changes.into_iter().find(|(differs, _)| *differs).map_or(Ok(()), |(_, change)| {
+            Err(conflict(format!(
+                "the new manifest {change}, but migration {} of {id} still needs it for its cutover or rollback: apply \
+                 the manifest when the migration has ended (`meshctl migrate status {id}`)",
+                run.id
+            )))
+        })
     }
 
     /// A DNS name of the manifest that agents already answer for another service, and that service.
@@ -214,6 +241,7 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
         procedure: None,
         closing: BTreeMap::new(),
         left_behind: Vec::new(),
+        unreplicated: BTreeMap::new(),
         unconfirmed: false,
         named: false,
         newer: None,

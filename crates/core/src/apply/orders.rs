@@ -8,7 +8,9 @@ use super::{Change, Outcome, not_found, precondition, refuse};
 use crate::access;
 use crate::engine::first_change;
 use crate::fleet::{Authority, AuthorityState, Entity, Fleet, Refusal, RefusalCode, Reply};
+use crate::guard;
 use crate::ids::{RegionId, RunId, StepId};
+use crate::migration;
 use crate::plan::{Action, PlanKind, Step, System};
 use crate::progress::consent::{Approved, approved};
 use crate::progress::{can_be_skipped, essential_left, one_way_step_taken, predecessors_settled, stalled};
@@ -55,6 +57,7 @@ impl Fleet {
         if by == BY_MESH && !self.live_runs().any(is_ahead) && !self.runs.get(id).is_some_and(gives_back) {
             return Err(precondition(format!("run {id} has begun to change something")));
         }
+        let displaced = self.displaced_to(id);
         let run = self.live_run(id)?;
         if run.has_moved() {
             let text = format!("{by} ended the watch on clients: {reason}");
@@ -67,6 +70,9 @@ impl Fleet {
         refuse_to_stop(run)?;
         if let Some(step) = one_way_step_taken(run) {
             return self.abandon(id, by, reason, &step);
+        }
+        if let Some(active) = displaced {
+            return self.end_displaced(id, by, reason, &active);
         }
         let open_calls = calls_left_open(run, Direction::Forward, now);
         let (service_id, from, to, kind) =
@@ -91,8 +97,9 @@ impl Fleet {
             match granted {
                 // Its agents may hold leases: the old region gets its authority back once they are proven to have ended.
                 Some(authority) if leased => authority.state = AuthorityState::Ending { wanted: generation },
-                // The target was never promoted, so it is still a replica and counts as closed. The old region gets its
-                // authority back at the new generation. A state of `to` that an earlier run left is not changed.
+                // This run has not promoted the target; the guard reads that nobody else has before it reopens anything.
+                // The old region gets its authority back at the new generation. A state of `to` that an earlier run left
+                // is not changed.
                 granted => {
                     if let Some(authority) = granted {
                         authority.state = AuthorityState::Closed { run: id.clone() };
@@ -135,9 +142,17 @@ impl Fleet {
     fn abandon(&mut self, id: &RunId, by: &str, reason: &str, one_way: &str) -> Outcome {
         let run = self.live_run(id)?;
         if essential_left(run) {
+            let next = match run.state {
+                RunState::Held { .. } => format!("fix the cause, then run `meshctl retry {id}`"),
+                _ if run.paused.is_some() => format!("`meshctl resume {id}` continues it"),
+                RunState::Running
+                | RunState::Unwinding
+                | RunState::Done
+                | RunState::Compensated
+                | RunState::Refused { .. } => format!("`meshctl watch {id}` follows it"),
+            };
             return Err(precondition(format!(
-                "step {one_way} of {id} cannot be undone, so the run can only go forward: fix the cause, then run \
-                 `meshctl retry {id}`"
+                "step {one_way} of {id} cannot be undone, so the run can only go forward: {next}"
             )));
         }
         if run.open_intents().next().is_some() {
@@ -153,6 +168,24 @@ impl Fleet {
         let reason = format!("aborted by {by} after {one_way}: {reason}; not done: {}", left.join(", "));
         let to = run.plan.kind.moves().then(|| run.plan.to.clone());
         self.end_refused(id, to, reason)
+    }
+
+    /// The region to which another run has moved the service of this migration, before its cutover.
+    fn displaced_to(&self, id: &RunId) -> Option<RegionId> {
+        let run = self.runs.get(id)?;
+        let service = self.services.get(&run.plan.service)?;
+        migration::is_displaced(run, &service.active).then(|| service.active.clone())
+    }
+
+    /// Ends a migration without its undo, which would remove a region that may serve now.
+    fn end_displaced(&mut self, id: &RunId, by: &str, reason: &str, active: &RegionId) -> Outcome {
+        let run = self.live_run(id)?;
+        if let Some((step, ..)) = run.open_intents().next() {
+            return Err(precondition(format!("step {} of {id} is running: abort again when it has ended", step.id)));
+        }
+        let reason =
+            format!("ended by {by} without an undo, because {active} serves {} now: {reason}", run.plan.service);
+        self.end_refused(id, None, reason)
     }
 
     /// Lets a person give up an undo that cannot succeed (its resource is gone, say), so that it does not hold the
@@ -193,6 +226,9 @@ impl Fleet {
     pub(super) fn retry(&mut self, id: &RunId, by: &str) -> Outcome {
         let now = self.now;
         self.check_not_moving(id)?;
+        if self.runs.get(id).is_some_and(migration::has_cut_over) {
+            self.check_in_target(id)?;
+        }
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Held { .. }) {
             return Err(precondition(format!("run {id} is {}, not held: there is nothing to retry", run.state.name())));
@@ -224,6 +260,13 @@ impl Fleet {
         Ok(Change { reply: Reply::Ok, touched, text: format!("run {id} retried") })
     }
 
+    /// After its cutover, a migration continues only while the service is in the new region.
+    fn check_in_target(&self, id: &RunId) -> Result<(), Refusal> {
+        let run = self.runs.get(id).filter(|run| !run.state.is_terminal());
+        let decision = run.and_then(|run| Some(guard::check_finish(self.services.get(&run.plan.service)?, run)));
+        decision.as_ref().and_then(guard::Decision::reason).map_or(Ok(()), |reason| Err(precondition(reason)))
+    }
+
     pub(super) fn approve(&mut self, id: &RunId, approval: &Approval, by: &str) -> Outcome {
         let now = self.now;
         let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
@@ -233,7 +276,7 @@ impl Fleet {
                 approval.subject
             )));
         };
-        if run.plan.kind == PlanKind::Switchover && !matches!(what, Approved::Skip { .. } | Approved::Step { .. }) {
+        if run.plan.kind == PlanKind::Switchover && matches!(what, Approved::Loss { .. } | Approved::Proceed { .. }) {
             return Err(precondition(format!(
                 "{id} is a switchover, which never accepts a loss: if it cannot finish, {} continues to serve. \
                  `meshctl failover` moves a service without its old region",
@@ -243,7 +286,7 @@ impl Fleet {
         let bound = match &what {
             Approved::Loss { bound } => Some(*bound),
             Approved::Proceed { bound } => Some(Some(*bound)),
-            Approved::Skip { .. } | Approved::Step { .. } => None,
+            Approved::Skip { .. } | Approved::Step { .. } | Approved::Discard => None,
         };
         if bound.is_some_and(|bound| !run.covers(bound)) {
             return Err(precondition(format!(
@@ -253,16 +296,20 @@ impl Fleet {
         }
         let skipped = match &what {
             Approved::Skip { step } => Some(step.clone()),
-            Approved::Loss { .. } | Approved::Proceed { .. } | Approved::Step { .. } => None,
+            Approved::Loss { .. } | Approved::Proceed { .. } | Approved::Step { .. } | Approved::Discard => None,
         };
         if let Some(step) = skipped.as_ref().filter(|step| !can_be_skipped(run, step)) {
             return Err(precondition(format!(
-                "{id} cannot skip {step}: the step keeps a second region from writing, or the run is being undone"
+                "{id} cannot skip {step}: the step keeps a second region from writing, moves the service or its data, or \
+                 asks people, or the run is being undone"
             )));
         }
         let owner = self.check_approval(approval)?;
         if let Approved::Step { step } = &what {
             super::procedures::check_asked(run, step, &owner)?;
+            if run.plan.is_migration() && step.as_str() == migration::FINISH {
+                self.check_in_target(id)?;
+            }
         }
         let keys = self.keys.clone();
         let run = self.live_run(id)?;
@@ -289,8 +336,10 @@ impl Fleet {
         if let Some(run) = self.runs.get_mut(id) {
             super::release::proceed(run, self.services.get(&service), now);
         }
-        let touched = self.settle(id);
+        let mut touched = self.discard_if_approved(id);
+        touched.extend(self.settle(id));
         let what = match what {
+            Approved::Discard => "loss of uncopied writes accepted".to_owned(),
             Approved::Loss { .. } => "loss accepted".to_owned(),
             Approved::Proceed { .. } => "continuation accepted".to_owned(),
             Approved::Skip { step } => format!("continuation without {step} accepted"),
@@ -330,18 +379,19 @@ fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
         .filter(|approval| approval.subject == subject && approval.expires_at > now)
         .map(|approval| approval.key.as_str())
         .collect();
-    if !held || run.unwind.is_some() || keys.len() < access::APPROVALS_NEEDED {
+    if !held || keys.len() < access::APPROVALS_NEEDED {
         return;
     }
     let reason = format!("skipped by consent of {}", keys.join(" and "));
-    let Some(work) = run.steps.get_mut(id).map(|step| &mut step.forward) else { return };
+    let direction = run.direction();
+    let Ok(work) = super::steps::work_mut(run, id, direction) else { return };
     // The agent of a step that is still being carried out is asked to give it up when all other steps are done.
     if work.open_intent().is_some() && !waits {
         return;
     }
     work.state = WorkState::Skipped { reason: reason.clone() };
     work.ended_at = Some(now);
-    run.state = RunState::Running;
+    run.state = if direction == Direction::Undo { RunState::Unwinding } else { RunState::Running };
     note(run, now, Some(id.clone()), reason);
     begin_windows(run, now);
 }

@@ -135,9 +135,8 @@ impl Fleet {
         let heard = service.newer.as_ref().map_or(service.generation, |newer| newer.generation);
         service.generation = service.generation.max(heard).next();
         if service.active != *writer {
-            service.shares = Default::default();
+            service.activate(writer, service.manifest.copies_data(), self.now);
         }
-        service.active = writer.clone();
         let text = match service.manifest.writer {
             WriterMode::Single => {
                 service.named = true;

@@ -60,7 +60,14 @@ impl Fleet {
     pub(super) fn reopen(&mut self, failover: &RunId, generation: Generation) -> Vec<Entity> {
         let now = self.now;
         let Some(id) = closing_id(failover) else { return Vec::new() };
+        let planned = self.runs.get(failover).into_iter().flat_map(|run| &run.plan.steps);
+        let checks: Vec<Step> = planned.filter(|step| step.action.checks_replica()).cloned().collect();
         let Some(run) = self.runs.get_mut(&id).filter(|run| run.unwind.is_none()) else { return Vec::new() };
+        // The guard reads the failover's target with these steps before it reopens anything.
+        for check in checks {
+            run.steps.entry(check.id.clone()).or_default();
+            run.plan.steps.push(Step { after: Default::default(), ..check });
+        }
         let (service, region) = (run.plan.service.clone(), run.plan.from.clone());
         let reason = format!("{region} has its write authority back");
         let open = calls_left_open(run, Direction::Forward, now);

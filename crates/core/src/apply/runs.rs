@@ -11,7 +11,6 @@ use crate::plan::{Plan, PlanKind, PredictedLoss, Role};
 use crate::progress::consent::{consenting_keys, consents_missing};
 use crate::progress::fence::{closes_old_region, leaves_old_region, unanswered_fence, was_given_up};
 use crate::run::{Approval, Cause, Direction, Need, Run, RunState, TIMELINE_MAX, TimelineEntry, WorkState, run_id};
-use crate::shift::Shares;
 use crate::time::Timestamp;
 
 /// What the leader measured for a start.
@@ -208,6 +207,7 @@ impl Fleet {
         } else if run.has_moved() && !service_is_in(service, &run.plan.to) {
             touched.push(self.arrive(id));
         }
+        self.ask_to_discard(id);
         if self.runs.get(id).is_some_and(|run| run.plan.kind == PlanKind::Fence) {
             self.note_copies(id);
             touched.extend(self.runs.get(id).map(|run| Entity::Service(run.plan.service.clone())));
@@ -221,10 +221,7 @@ impl Fleet {
         let Some(run) = self.runs.get_mut(id) else { return Entity::Run(id.clone()) };
         let (service_id, to) = (run.plan.service.clone(), run.plan.to.clone());
         note(run, now, None, format!("{service_id} serves from {to}; some clients still use the old region"));
-        if let Some(service) = self.services.get_mut(&service_id) {
-            service.active = to;
-            service.shares = Shares::default();
-        }
+        self.activate_target(id);
         self.note_ended(id);
         Entity::Service(service_id)
     }
@@ -254,14 +251,14 @@ impl Fleet {
         open.extend(calls_left_open(run, Direction::Undo, now));
         let service_id = run.plan.service.clone();
         self.keep_open_calls(&service_id, open);
+        if active.is_some() {
+            self.activate_target(id);
+        }
         if let Some(service) = self.services.get_mut(&service_id) {
             service.current_run.take_if(|current| current == id);
             service.procedure.take_if(|current| current == id);
             service.closing.retain(|_, closing| closing.run != *id);
-            if let Some(active) = active {
-                service.active = active;
-                service.shares = Shares::default();
-            } else if let Some(shares) = shares {
+            if let Some(shares) = shares {
                 service.take_shares(shares);
             }
             if let Some(run) = self.runs.get(id) {

@@ -28,6 +28,7 @@ impl Fleet {
         let now = self.now;
         self.refuse_held_back(id, step_id, direction)?;
         let region = self.agents.get(agent).map(|record| record.region.clone());
+        let decision = self.guard(id, step_id, direction);
         let run = self.live_run(id)?;
         let endless = run.is_endless(direction);
         if endless {
@@ -36,6 +37,9 @@ impl Fleet {
         let step = may_open(run, step_id, direction, now)?.clone();
         if region.as_ref() != Some(&step.region) {
             return Err(invalid(format!("agent {agent} is not of {}, where step {step_id} runs", step.region)));
+        }
+        if let Some(reason) = decision.reason() {
+            return Err(precondition(format!("step {step_id} of {id} may not start: {reason}")));
         }
         let service_id = run.plan.service.clone();
         let action = action_of(&step, direction)?;
@@ -135,7 +139,8 @@ impl Fleet {
         if last == Some(seq) {
             work.stall = None;
         }
-        if !work.state.is_settled() {
+        let advances = !work.state.is_settled();
+        if advances {
             work.state = match service.filter(|_| endless) {
                 Some(service) => super::returns::state_after(work, &step, &intent, service, now),
                 None => state_after(work, &step, outcome, now),
@@ -152,6 +157,9 @@ impl Fleet {
         let text = format!("{step_id}: intent {seq} by {agent} {word}: {}", outcome.detail);
         note(run, now, Some(step_id.clone()), format!("{word} by {agent}: {}", outcome.detail));
         let unwinds = run.unwind.is_some() && direction == Direction::Forward;
+        if advances && !unwinds && !terminal && !endless {
+            super::guarded::after_recheck(run, &step, direction, now);
+        }
         if unwinds && !terminal {
             super::orders::forget_needless_undo(run, &step);
         }
@@ -247,6 +255,7 @@ impl Fleet {
         let now = self.now;
         let everywhere = self.runs.get(id).and_then(|run| self.services.get(&run.plan.service));
         let everywhere = everywhere.is_some_and(|service| service.manifest.writer == WriterMode::Multi);
+        let is_denied = self.guard(id, step_id, direction).is_final();
         let run = self.live_run(id)?;
         require_moving(run, step_id, direction)?;
         if run.is_endless(direction) {
@@ -273,8 +282,9 @@ impl Fleet {
             false => (WorkState::Failed { reason: reason.to_owned() }, "failed"),
         };
         work.state = match &step {
-            Some(step) => super::procedures::failure_allowed(step, state),
-            None => state,
+            // `on-failure: continue` is for a command that fails, not for one that the guard has stopped.
+            Some(step) if !is_denied => super::procedures::failure_allowed(step, state),
+            Some(_) | None => state,
         };
         work.ended_at = Some(now);
         note(run, now, Some(step_id.clone()), format!("{word}: {reason}"));
@@ -465,10 +475,7 @@ pub(super) fn calls_left_open(run: &Run, direction: Direction, now: Timestamp) -
 }
 
 pub(crate) fn action_of(step: &Step, direction: Direction) -> Result<&Action, Refusal> {
-    match direction {
-        Direction::Forward => Ok(&step.action),
-        Direction::Undo => step.undo.as_ref().ok_or_else(|| invalid(format!("step {} has nothing to undo", step.id))),
-    }
+    step.action_in(direction).ok_or_else(|| invalid(format!("step {} has nothing to undo", step.id)))
 }
 
 pub(super) fn work_mut<'r>(run: &'r mut Run, step: &StepId, direction: Direction) -> Result<&'r mut Work, Refusal> {

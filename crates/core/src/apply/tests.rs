@@ -61,7 +61,7 @@ fn turn(fleet: &mut Fleet, second: u64, without: &[&str], answer: &dyn Fn(&Actio
         .values()
         .flat_map(|run| {
             run.open_intents().map(|(step, direction, intent)| {
-                let action = if direction == Direction::Undo { step.undo.as_ref() } else { Some(&step.action) };
+                let action = step.action_in(direction);
                 (run.id.clone(), step.id.clone(), direction, intent.seq, action.and_then(answer))
             })
         })
@@ -241,7 +241,9 @@ fn a_person_can_leave_what_cannot_be_undone_and_the_service_goes_on() {
     });
     accept(&mut fleet, fenced, &abort());
     assert_eq!(refuse(&mut fleet, fenced, &abort()), RefusalCode::Precondition, "it is at work");
-    let stuck = |_: &Action| Some(OutcomeResult::Refused { retry: false });
+    let stuck = |action: &Action| {
+        Some(if action.mutates() { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done })
+    };
     let now = turns(&mut fleet, fenced + 1, &[], &stuck, &held);
     accept(&mut fleet, now, &Command::Retry { run: id(), by: "ann".to_owned() });
     let now = turns(&mut fleet, now + 1, &[], &stuck, &held);

@@ -26,6 +26,9 @@ pub(super) fn item(fleet: &Fleet, service: &Service, run: &Run, now: Timestamp) 
     if gives_back::due(run, now).is_some() && fleet.halted(run, now).is_none() {
         return None;
     }
+    if let Some(item) = displaced(service, run, now).filter(|_| fleet.moving(service).is_none()) {
+        return Some(item);
+    }
     if run.state != RunState::Running {
         return held(run, now);
     }
@@ -34,6 +37,27 @@ pub(super) fn item(fleet: &Fleet, service: &Service, run: &Run, now: Timestamp) 
     };
     let text = foreseen(fleet, service, run, step, stall, now);
     Some(about(run, Kind::Consent, run.id.to_string(), text, vec![accept(run), back(run)], now))
+}
+
+/// A held migration whose service is not in the region that it expects. Neither a retry nor an approval would help.
+pub fn displaced(service: &Service, run: &Run, now: Timestamp) -> Option<Item> {
+    let RunState::Held { need: Need::Decision { step } | Need::Approval { step, .. }, .. } = &run.state else {
+        return None;
+    };
+    let (id, name, active) = (&run.id, &run.plan.service, &service.active);
+    let expected = migration::expected_region(run, active)?;
+    let text = format!("{id} is held: {active} serves {name} now, but the migration expects it in {expected}.");
+    let back = format!("meshctl switchover {name} --to {expected}");
+    let end = match migration::has_cut_over(run) && !migration::is_final(run) {
+        true => {
+            Remedy::new("Or roll the migration back", format!("meshctl migrate rollback {name} --reason \"moved\""))
+        }
+        false => {
+            Remedy::new("Or end the migration, and remove nothing", format!("meshctl abort {id} --reason \"moved\""))
+        }
+    };
+    let remedies = vec![Remedy::new(format!("Move {name} to {expected}, then retry the migration"), back), end];
+    Some(about(run, Kind::Decision, format!("{id}/{step}"), text, remedies, now))
 }
 
 /// The service writes in its new region, but its clients cannot reach it yet.
@@ -101,6 +125,17 @@ pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
             let approve = Remedy::new("Approve it", format!("meshctl approve {id}"));
             about(run, Kind::Approval, format!("{id}/{step}"), text, vec![approve, back(run)], now)
         }
+        Need::Discard { step, region, .. } => {
+            let text = format!("{id} is held before step {step}: {}. Their number is not known.", quoted(reason));
+            let does = format!("Copy what you need from {region}, then give up the rest (two people run the command)");
+            let end = format!("meshctl abort {id} --reason \"keep the data of {region}\"");
+            let remedies = vec![
+                Remedy::new(does, format!("meshctl approve {id}")),
+                Remedy::new(format!("Or keep {region} as it is"), end),
+            ];
+            about(run, Kind::Approval, format!("{id}/{step}"), text, remedies, now)
+        }
+        Need::Decision { step } if is_second_writer(run, step) => second_writer(run, step, reason, now),
         Need::Decision { step } => {
             let text = match run.plan.kind {
                 PlanKind::Procedure => format!("{id} is held at step {step}: {}.", quoted(reason)),
@@ -125,6 +160,55 @@ pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
             about(run, Kind::Decision, format!("{id}/{step}"), text, decide(run, step), now)
         }
     })
+}
+
+/// Whether the old region stays fenced because the target accepts writes, or may.
+fn is_second_writer(run: &Run, step: &StepId) -> bool {
+    match run.direction() {
+        Direction::Undo => run.plan.step(step).is_some_and(|step| step.is_recheck(Direction::Undo)),
+        Direction::Forward => {
+            run.plan.kind == PlanKind::Switchover
+                && one_way_step_taken(run).is_none()
+                && gives_back::has_other_writer(run)
+        }
+    }
+}
+
+fn second_writer(run: &Run, step: &StepId, reason: &str, now: Timestamp) -> Item {
+    let (id, service, from) = (&run.id, &run.plan.service, &run.plan.from);
+    let target = run.plan.step(step).map_or(&run.plan.to, |step| &step.region);
+    let mut remedies = Vec::new();
+    let text = if run.unwind.is_some() && can_be_skipped(run, step) {
+        remedies.push(Remedy::new(format!("Read {target} again"), format!("meshctl retry {id}")));
+        let does =
+            format!("Or, if you know that {target} accepts no writes, reopen {from} (two people run the command)");
+        remedies.push(Remedy::new(does, format!("meshctl approve {id} --skip {step}")));
+        format!(
+            "{id} is held: it is not known whether the database in {target} is still a replica ({}). {from} stays fenced, \
+             so nobody can write {service}.",
+            quoted(reason)
+        )
+    } else {
+        remedies.push(Remedy::new(
+            format!("Move {service} to {target}"),
+            format!("meshctl failover {service} --to {target}"),
+        ));
+        let next = if run.unwind.is_some() {
+            format!("meshctl retry {id}")
+        } else {
+            format!("meshctl abort {id} --reason \"stay in {from}\"")
+        };
+        remedies.push(Remedy::new(
+            format!("Or save the writes of {target}, stop its database, and return to {from}"),
+            next,
+        ));
+        format!(
+            "{id} is held: somebody has promoted the database in {target} ({}). {from} stays fenced, or both would accept \
+             writes.",
+            quoted(reason)
+        )
+    };
+    about(run, Kind::Decision, format!("{id}/{step}"), text, remedies, now)
 }
 
 /// The command with which a person approves.

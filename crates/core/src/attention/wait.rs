@@ -197,6 +197,9 @@ fn not_given(
             return Some((format!("safety rule {}: {} must finish first", rule.name, first.id), None, Then::GoesOn));
         }
     }
+    if let crate::guard::Decision::Wait { reason } = crate::guard::check(fleet, run, step, direction, now, None) {
+        return Some((reason, None, Then::GoesOn));
+    }
     let from = service.authority.get(&run.plan.from).map(|authority| &authority.state);
     let leased = service.manifest.fence.is_leased();
     if step.action == Action::Grant && leased && matches!(from, Some(AuthorityState::Ending { .. })) {

@@ -234,7 +234,7 @@ pub(super) fn may_lose_unasked(run: &Run, now: Timestamp) -> bool {
 fn awaits_approval(run: &Run) -> bool {
     let asked = |need: &Need| match need {
         Need::Consent { .. } | Need::Approval { .. } => true,
-        Need::Decision { .. } => false,
+        Need::Decision { .. } | Need::Discard { .. } => false,
     };
     let waits = match &run.state {
         RunState::Held { need, .. } => asked(need),

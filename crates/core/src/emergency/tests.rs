@@ -56,6 +56,7 @@ fn play(order: &Order, known: &Known, regions: &[&str], consent_at: u64) -> (Fle
             agent_silence: Duration::from_secs(6),
             led_since: at(NOW),
             active: BTreeMap::new(),
+            health: BTreeMap::new(),
         };
         let mut due = engine::next(&fleet, &view);
         if second >= consent_at {

@@ -7,6 +7,7 @@ use crate::plan::{Action, PlanKind};
 use crate::planner::reopens_within;
 use crate::progress::fence::closes_old_region;
 use crate::progress::one_way_step_taken;
+use crate::progress::standby::was_promoted_by_hand;
 use crate::run::{BY_MESH, Need, Run, RunState};
 use crate::time::Timestamp;
 
@@ -14,7 +15,15 @@ use crate::time::Timestamp;
 pub fn may(run: &Run) -> bool {
     let is_going = matches!(run.state, RunState::Running | RunState::Held { .. });
     let is_ahead = run.unwind.is_none() && !run.has_moved();
-    run.plan.kind == PlanKind::Switchover && is_going && is_ahead && one_way_step_taken(run).is_none()
+    let is_reversible = one_way_step_taken(run).is_none() && !has_other_writer(run);
+    run.plan.kind == PlanKind::Switchover && is_going && is_ahead && is_reversible
+}
+
+/// Whether somebody has promoted the target after the run began to fence the old region. That region must stay fenced.
+pub(crate) fn has_other_writer(run: &Run) -> bool {
+    let mut closing = run.plan.steps.iter().filter(|step| closes_old_region(&run.plan, step));
+    let has_begun = closing.any(|step| run.steps.get(&step.id).is_some_and(|work| !work.forward.intents.is_empty()));
+    has_begun && was_promoted_by_hand(run)
 }
 
 /// When the old region is opened again, if nothing is promoted by then.
@@ -33,6 +42,8 @@ pub fn due(run: &Run, now: Timestamp) -> Option<Command> {
     let reason = match &run.state {
         // The service has moved; only the notification failed.
         RunState::Held { need: Need::Decision { step }, .. } if is_notice(run, step) => return None,
+        // Nothing is fenced yet.
+        RunState::Held { need: Need::Discard { .. }, .. } => return None,
         RunState::Held { reason, .. } => reason.clone(),
         RunState::Running | RunState::Unwinding | RunState::Done | RunState::Compensated | RunState::Refused { .. } => {
             at(run).filter(|at| *at <= now)?;

@@ -265,3 +265,14 @@ fn a_program_of_which_nobody_knows_the_outcome_waits_for_a_person() {
     };
     assert_eq!(failed.detail, "aws ended with exit code 254");
 }
+
+#[test]
+fn a_promotion_that_has_waited_too_long_is_given_back_to_the_guard() {
+    let job =
+        Job { action: Action::Rds(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 }), ..job() };
+    let ready = Observation::Ready { before: "{}".to_owned() };
+    assert!(matches!(next(&job, &after(&[], GUARD_VALID_FOR), &ready, true), Next::Call { .. }));
+    let paused = after(&[], GUARD_VALID_FOR + Duration::from_secs(1));
+    let Next::Finish(outcome) = next(&job, &paused, &ready, true) else { panic!("it calls") };
+    assert_eq!(outcome.result, OutcomeResult::Refused { retry: true });
+}

@@ -51,6 +51,7 @@ impl Command {
             | Self::FailStep { .. }
             | Self::Grant { .. }
             | Self::FinishWait { .. }
+            | Self::Recheck { .. }
             | Self::Revoke { .. }
             | Self::ProveClosed { .. }
             | Self::SetAskList { .. }

@@ -35,6 +35,7 @@ mod replicas;
 mod returns;
 mod rollouts;
 mod schedule;
+mod second_writer;
 mod shifts;
 mod switchover;
 mod targets;
@@ -51,6 +52,12 @@ pub fn outcome(result: OutcomeResult) -> Outcome {
         calls: 1,
         provider_wait: Duration::ZERO,
     }
+}
+
+/// The outcome of a job that works. A fence that is read again needs no call.
+fn done(job: &crate::execute::Job) -> Outcome {
+    let is_closed = job.action.role() == crate::plan::Role::Fence && job.evidence.contains_key(&job.step);
+    Outcome { calls: u32::from(!is_closed), ..outcome(OutcomeResult::Done) }
 }
 
 fn run_id() -> RunId {
@@ -260,7 +267,7 @@ fn an_abort_before_the_promotion_gives_the_old_region_back_at_a_higher_generatio
         undone.push((job.action.name(), job.token.generation));
         Some(outcome(OutcomeResult::Done))
     });
-    assert_eq!(undone, vec![("rds-unfence", Generation(2))]);
+    assert_eq!(undone, vec![("rds-check-replica", Generation(2)), ("rds-unfence", Generation(2))]);
     assert_eq!(run(&fleet).state, RunState::Compensated);
     let service = &fleet.services[&service("maip")];
     assert_eq!((service.active.as_str(), service.generation), (EAST, Generation(2)));
@@ -551,7 +558,7 @@ fn an_abort_does_not_wait_for_a_look_that_is_still_out() {
     accepted(&mut fleet, at(now), &Command::Abort { run: run_id(), by: "ann".to_owned(), reason: "lag".to_owned() });
     let commands = engine::next(&fleet, &view(&fleet, at(now), &[]));
     assert!(
-        matches!(commands.as_slice(), [Command::OpenIntent { direction: Direction::Undo, .. }]),
+        matches!(commands.as_slice(), [Command::Recheck { direction: Direction::Undo, .. }]),
         "the undo begins at once: {commands:?}"
     );
 }

@@ -21,6 +21,12 @@ impl Action {
         shows && matches!(self.role(), Role::Fence)
     }
 
+    /// Whether this check shows if the target's database is still a replica. A cluster that its provider hands over, such as
+    /// Aurora, cannot get a second writer by a promotion.
+    pub const fn checks_replica(&self) -> bool {
+        matches!((self.database(), self.role()), (Some(Database::Rds(_) | Database::Postgres), Role::LookAtTarget))
+    }
+
     /// Whether a new run may begin while a call of this action can still arrive.
     pub const fn is_harmless_when_late(&self) -> bool {
         match self.database() {

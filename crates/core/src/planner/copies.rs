@@ -10,7 +10,7 @@ use crate::ids::{RegionId, StepId};
 use crate::manifest::Manifest;
 use crate::manifest::migration::Copied;
 use crate::manifest::steps::{OnFailure, Side, Task};
-use crate::plan::{Action, Again, Reversibility, Step};
+use crate::plan::{Action, Again, LAST_COPY, Reversibility, Step};
 
 /// DynamoDB keeps the changes of a table for 24 hours. Several copies fit into that time, in case one fails.
 const AGAIN_EVERY: Duration = Duration::from_secs(6 * 3600);
@@ -94,7 +94,7 @@ impl Builder<'_> {
         let mut rest: Vec<Step> = Vec::new();
         for of in self.manifest.copied() {
             let name = |what: &str| format!("{what}-{}", of.name);
-            let last = copy(&name("last"), of, self.manifest, (from, to), timeout, closed.clone())?;
+            let last = copy(&name(LAST_COPY), of, self.manifest, (from, to), timeout, closed.clone())?;
             let mut after = BTreeSet::from([last.id.clone()]);
             rest.push(last);
             if let Some(verify) = &of.verify {

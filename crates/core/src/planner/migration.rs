@@ -13,7 +13,7 @@ use crate::ids::{RegionId, StepId};
 use crate::manifest::migration::Migration;
 use crate::manifest::steps::{ProcedureStep, Question};
 use crate::manifest::{Manifest, RecordData, promotes};
-use crate::migration::{CUTOVER, FINISH, MOVE};
+use crate::migration::{BUILD, CLEAN_UP, CUTOVER, FINISH, MOVE};
 use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibility, STEPS_MAX, Step};
 
 /// Removing a region needs two people.
@@ -66,13 +66,13 @@ pub(super) fn migration_steps(manifest: &Manifest, from: &RegionId, to: &RegionI
     } else {
         phases.lower_ttl(&prepared, from, migration.ttl_ahead)?
     };
-    let built = phases.in_order("build", &migration.build, prepared)?;
+    let built = phases.in_order(BUILD, &migration.build, prepared)?;
     let copied = phases.copy(manifest, (from, to), built)?;
     let mut ready = phases.in_order("test", &migration.test, copied)?;
     ready.extend(settled);
     let moved = phases.cut_over(manifest, migration, ready, from, to)?;
     let ended = phases.watch(manifest, migration, &moved, from, to)?;
-    phases.in_order("clean-up", &migration.clean_up, ended)?;
+    phases.in_order(CLEAN_UP, &migration.clean_up, ended)?;
     Ok(phases.steps)
 }
 

@@ -3,7 +3,7 @@
 use crate::access;
 use crate::ids::{KeyId, StepId};
 use crate::plan::Action;
-use crate::run::Run;
+use crate::run::{Need, Run, RunState};
 use crate::time::Timestamp;
 
 /// What a subject approves of this run and plan. The bound is the loss that it accepts; older subjects name none.
@@ -22,6 +22,8 @@ pub(crate) enum Approved<'s> {
     Step {
         step: StepId,
     },
+    /// The loss of the writes that the run is held for.
+    Discard,
 }
 
 impl Approved<'_> {
@@ -29,10 +31,14 @@ impl Approved<'_> {
     /// older.
     pub fn is_as(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Loss { .. }, Self::Loss { .. }) | (Self::Proceed { .. }, Self::Proceed { .. }) => true,
+            (Self::Loss { .. }, Self::Loss { .. })
+            | (Self::Proceed { .. }, Self::Proceed { .. })
+            | (Self::Discard, Self::Discard) => true,
             (Self::Skip { step }, Self::Skip { step: other }) => step == other,
             (Self::Step { step }, Self::Step { step: other }) => step == other,
-            (Self::Loss { .. } | Self::Proceed { .. } | Self::Skip { .. } | Self::Step { .. }, _) => false,
+            (Self::Loss { .. } | Self::Proceed { .. } | Self::Skip { .. } | Self::Step { .. } | Self::Discard, _) => {
+                false
+            }
         }
     }
 }
@@ -49,6 +55,11 @@ pub(crate) fn approved<'s>(run: &Run, subject: &'s str) -> Option<Approved<'s>> 
     };
     if let Some(step) = run.plan.steps.iter().find(asked) {
         return Some(Approved::Step { step: step.id.clone() });
+    }
+    if let RunState::Held { need: Need::Discard { region, since, .. }, .. } = &run.state
+        && access::discard_subject(&run.id, &run.plan_hash, region, *since) == subject
+    {
+        return Some(Approved::Discard);
     }
     let of = |word: &str| subject.strip_prefix(&format!("{word} {} {}", run.id, run.plan_hash));
     match (of(access::Signed::Loss.word()), of(access::Signed::Proceed.word())) {

@@ -43,15 +43,23 @@ pub fn unanswered_fence(run: &Run) -> Option<(&Step, &Stall)> {
     unanswered.next()
 }
 
-/// Whether all steps before the fence and the grant are done. No right is revoked for a target that cannot serve.
-pub(crate) fn looks_done(run: &Run) -> bool {
-    let Some(grant) = run.plan.steps.iter().find(|step| step.action == Action::Grant) else { return false };
-    let mut before: BTreeSet<&StepId> = grant.after.iter().collect();
-    for step in run.plan.steps.iter().rev() {
-        if before.contains(&step.id) {
+/// The steps that the grant waits for, directly or not.
+pub(crate) fn before_grant(plan: &Plan) -> BTreeSet<&StepId> {
+    let mut before = BTreeSet::new();
+    for step in plan.steps.iter().rev() {
+        if step.action == Action::Grant || before.contains(&step.id) {
             before.extend(&step.after);
         }
     }
+    before
+}
+
+/// Whether all steps before the fence and the grant are done. No right is revoked for a target that cannot serve.
+pub(crate) fn looks_done(run: &Run) -> bool {
+    if run.plan.steps.iter().all(|step| step.action != Action::Grant) {
+        return false;
+    }
+    let before = before_grant(&run.plan);
     // Steps after a fence do not count as checks: the right is revoked while the fence is in progress.
     let mut closing = BTreeSet::new();
     for step in &run.plan.steps {

@@ -37,7 +37,10 @@ fn is_done(run: &Run, step: &Step) -> bool {
 fn had_caught_up(run: &Run) -> bool {
     let waits = |step: &&Step| step.action.role() == Role::CatchUp;
     let mut waits = run.plan.steps.iter().filter(waits).peekable();
-    waits.peek().is_some() && waits.all(|step| is_done(run, step) && !was_promoted_before(run, step))
+    // A fence can be given up after the wait, if it gets no answer when it is read again.
+    waits.peek().is_some()
+        && !super::fence::was_given_up(run)
+        && waits.all(|step| is_done(run, step) && !was_promoted_before(run, step))
 }
 
 /// Whether somebody had promoted the RDS instance before. For PostgreSQL, the wait compares positions even then; RDS

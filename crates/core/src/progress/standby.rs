@@ -1,11 +1,10 @@
 //! Whether a run can switch to another target.
 
-use crate::findings::Findings;
 use crate::fleet::Service;
 use crate::ids::RegionId;
 use crate::manifest::{AutomaticMode, LossPolicy};
 use crate::plan::{PlanKind, PredictedLoss, Role, Step};
-use crate::run::{Direction, OutcomeResult, Run, RunState, WorkState};
+use crate::run::{Direction, Run, RunState, WorkState};
 
 /// Has nothing been done yet that gives the target the writer, or clients, by the run or by hand?
 pub(crate) fn may_change_target(run: &Run) -> bool {
@@ -24,14 +23,9 @@ pub(crate) fn may_change_target(run: &Run) -> bool {
 }
 
 /// Clients may write in the target already, though it has no write authority: with another region there would be two writers.
-fn was_promoted_by_hand(run: &Run) -> bool {
+pub(crate) fn was_promoted_by_hand(run: &Run) -> bool {
     let looks = |step: &&Step| matches!(step.action.role(), Role::LookAtTarget | Role::CatchUp);
-    run.plan.steps.iter().filter(looks).any(|step| {
-        let Some(work) = run.work(&step.id, Direction::Forward) else { return false };
-        let mut outcomes = work.intents.iter().rev().filter_map(|intent| intent.outcome.as_ref());
-        let last = outcomes.find(|outcome| outcome.result != OutcomeResult::Unknown);
-        last.is_some_and(|last| Findings::read(&last.read_back).standalone)
-    })
+    run.plan.steps.iter().filter(looks).any(|step| super::was_seen_promoted(run, &step.id, Direction::Forward))
 }
 
 /// May the run lose this much without asking anybody again? In mode `fence` people are asked before the promotion.

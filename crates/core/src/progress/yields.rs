@@ -4,7 +4,7 @@ use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, RunId};
 use crate::plan::{PlanKind, Role, Step, System};
 use crate::progress::one_way_step_taken;
-use crate::run::{Direction, Run, RunState, WorkState};
+use crate::run::{Direction, Need, Run, RunState, WorkState};
 use crate::time::Timestamp;
 
 impl Run {
@@ -105,7 +105,7 @@ impl Service {
     /// As [`Self::gives_up`], for a failover that the mesh begins. A planned move makes its old region look down when it closes the
     /// writer there. So it is left alone, unless that region could not be opened again.
     pub fn gives_up_unasked(&self, run: &Run) -> bool {
-        let is_stuck = run.unwind.is_some() && matches!(run.state, RunState::Held { .. });
+        let is_stuck = matches!(&run.state, RunState::Held { need, .. } if run.unwind.is_some() || matches!(need, Need::Discard { .. }));
         let may = match run.plan.kind {
             PlanKind::Failover => run.has_moved(),
             PlanKind::Switchover => run.has_moved() || is_stuck,

@@ -102,6 +102,14 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
     Observation::Satisfied { read_back: crate::read_back::with(&findings, read_back) }
 }
 
+/// The check before an aborted run reopens the old primary. The server need not be able to take over.
+pub(super) fn still_replica(found: &State) -> Observation {
+    match found.in_recovery {
+        true => Observation::Satisfied { read_back: json!({ "in_recovery": true }).to_string() },
+        false => Observation::WritesAlone { reason: format!("it is a primary on timeline {}", found.timeline) },
+    }
+}
+
 /// Returns a reason if the target replicates from a server other than the current writer.
 fn stranger(found: &State, origin: &Origin) -> Option<String> {
     another_cluster(found, &origin.system_identifier).or_else(|| {

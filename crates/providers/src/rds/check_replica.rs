@@ -11,6 +11,18 @@ use serde_json::json;
 use super::{Readiness, passing, readiness, stuck};
 use crate::aws::rds::Instance;
 
+/// The check before an aborted run reopens the old primary. The instance need not be able to take over. RDS still names the
+/// source while it promotes an instance, so one that is changing proves nothing yet.
+pub(super) fn still_replica(found: &Instance) -> Observation {
+    match (&found.source, readiness(found)) {
+        (None, _) => Observation::WritesAlone { reason: "it is no longer a read replica".to_owned() },
+        (Some(_), Readiness::Passing) => passing(found),
+        (Some(source), Readiness::Ready | Readiness::Stuck) => {
+            Observation::Satisfied { read_back: json!({ "replica_of": source }).to_string() }
+        }
+    }
+}
+
 /// `standalone_ok`: the target never had write authority, so it may have been promoted by hand. `former`: what it replicated
 /// from, as far as this agent saw it.
 pub(super) fn observe(

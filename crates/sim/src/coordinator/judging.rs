@@ -9,7 +9,9 @@ use mesh_core::decide::{self, Judgement};
 use mesh_core::detect::{self, Evidence, Observer, Observers, Pattern, RegionVerdict, SelfReport, Sight, Verdict};
 use mesh_core::engine::first_change;
 use mesh_core::fleet::{Command, Service};
+use mesh_core::guard::Health;
 use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::plan::PlanKind;
 use mesh_core::run::Run;
 use mesh_core::signal::{Reading, Signal};
 use mesh_core::time::Timestamp;
@@ -206,6 +208,20 @@ impl World {
             Some((run.plan.service.clone(), verdicts.get(&service.active)?.verdict))
         };
         ahead.filter_map(of).collect()
+    }
+
+    /// Of the runs that are simulated here, only a repair of names and an undo depend on it.
+    pub(super) fn health(&self, node: usize, now: Timestamp, led_since: Timestamp) -> BTreeMap<ServiceId, Health> {
+        let runs = self.nodes[node].fleet.live_runs().map(|(_, run)| run);
+        let mut guarded =
+            runs.filter(|run| run.unwind.is_some() || run.plan.kind == PlanKind::TrafficRepair).peekable();
+        if guarded.peek().is_none() {
+            return BTreeMap::new();
+        }
+        let evidence = self.evidence_of(node, now, led_since, false);
+        let of =
+            |service: &ServiceId| (service.clone(), Health::from_verdicts(&self.verdicts(node, service, &evidence)));
+        guarded.map(|run| of(&run.plan.service)).collect()
     }
 
     pub fn evidence(&self, node: usize, now: Timestamp, led_since: Timestamp) -> Evidence {

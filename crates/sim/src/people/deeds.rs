@@ -92,7 +92,7 @@ impl World {
                 0..75 => Some(self.approval(node, run, "proceed")),
                 _ => Some((BOB, CONTROL, commit(abort()))),
             },
-            RunState::Held { need: Need::Decision { step }, .. } => match draw {
+            RunState::Held { need: Need::Decision { step } | Need::Discard { step, .. }, .. } => match draw {
                 0..45 if !self.heals() => Some((ANN, CONTROL, commit(retry()))),
                 0..70 => {
                     let subject = access::skip_subject(&run.id, step, &run.plan_hash);

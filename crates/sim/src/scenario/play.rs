@@ -247,6 +247,7 @@ fn note_end(world: &World, run: &Run, since: Micros, played: &mut Played) {
 fn waits_for(need: &Need) -> String {
     match need {
         Need::Consent { region } => format!("consent of two persons: {region} is not proven closed"),
+        Need::Discard { region, .. } => format!("two people to give up the writes that only {region} has"),
         Need::Decision { step } => format!("a decision on {step}"),
         Need::Approval { step, people } => format!("an approval by {people} before {step}"),
     }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use mesh_core::access::{Signed, loss_subject, proceed_subject, step_subject};
-use mesh_core::ids::StepId;
+use mesh_core::access::{Signed, discard_subject, loss_subject, proceed_subject, step_subject};
+use mesh_core::ids::{RegionId, StepId};
 use mesh_core::manifest::steps::Question;
 use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
 use mesh_core::progress::fence::{closes_old_region, unanswered_fence};
 use mesh_core::progress::questions;
 use mesh_core::run::{Need, Run, RunState, WorkState};
+use mesh_core::time::Timestamp;
 
 use super::{NotNow, Offer, way};
 use crate::text;
@@ -20,7 +21,9 @@ const SECOND_PERSON_WITHIN: Duration = Duration::from_secs(120);
 impl Offer {
     /// The approval that `owner` can give now. `step` chooses among the questions of a procedure.
     pub fn approve(run: &Run, step: Option<&StepId>, owner: &str) -> Result<Self, NotNow> {
-        if step.is_some() || questions(run).next().is_some() {
+        if let (None, RunState::Held { reason, need: Need::Discard { step, region, since } }) = (step, &run.state) {
+            Ok(discard(run, step, region, *since, reason))
+        } else if step.is_some() || questions(run).next().is_some() {
             answer(run, step, owner)
         } else if is_release(run) {
             release(run)
@@ -42,7 +45,10 @@ pub fn wants_approval(run: &Run) -> bool {
         && (unanswered_fence(run).is_some() || awaiting(run).is_some());
     is_early
         || questions(run).next().is_some()
-        || matches!(run.state, RunState::Held { need: Need::Consent { .. } | Need::Approval { .. }, .. })
+        || matches!(
+            run.state,
+            RunState::Held { need: Need::Consent { .. } | Need::Approval { .. } | Need::Discard { .. }, .. }
+        )
 }
 
 /// Whether the run is still trying to prove that the old region is closed.
@@ -72,6 +78,25 @@ fn answer(run: &Run, named: Option<&StepId>, owner: &str) -> Result<Offer, NotNo
         notes: Vec::new(),
         subject: step_subject(&run.id, step, &run.plan_hash),
     })
+}
+
+fn discard(run: &Run, step: &StepId, region: &RegionId, since: Timestamp, reason: &str) -> Offer {
+    Offer {
+        headline: format!("You are about to give up the writes that only {region} has."),
+        facts: vec![
+            ("run", run.id.to_string()),
+            ("service", way(run)),
+            ("plan", run.plan_hash.to_string()),
+            ("next step", step.to_string()),
+            ("held because", reason.to_owned()),
+            (
+                "loss",
+                format!("all that {region} accepted between its last copy and {}; not counted", text::time(since)),
+            ),
+        ],
+        notes: vec![format!("Copy what you need from {region} first. The mesh keeps no copy of it.")],
+        subject: discard_subject(&run.id, &run.plan_hash, region, since),
+    }
 }
 
 fn consent(run: &Run) -> Result<Offer, NotNow> {

@@ -115,5 +115,12 @@ pub fn view(fleet: &Fleet) -> View {
     let presence = |region: &RegionId| AgentPresence { region: region.clone(), last_heard: fleet.now, load: 0 };
     let agents = fleet.agents.iter().map(|(id, record)| (id.clone(), presence(&record.region))).collect();
     let active = fleet.services.keys().map(|id| (id.clone(), Verdict::Down)).collect();
-    View { now: fleet.now, agents, agent_silence: Duration::from_secs(6), led_since: Timestamp::default(), active }
+    View {
+        now: fleet.now,
+        agents,
+        agent_silence: Duration::from_secs(6),
+        led_since: Timestamp::default(),
+        active,
+        health: Default::default(),
+    }
 }

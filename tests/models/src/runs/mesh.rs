@@ -372,12 +372,16 @@ impl Mesh {
         let is_planned =
             matches!(self.the_run().plan.kind, PlanKind::Switchover | PlanKind::Protect | PlanKind::Procedure);
         let verdict = if is_planned { Verdict::Healthy } else { Verdict::Down };
+        let healthy = |service: &mesh_core::fleet::Service| {
+            service.manifest.regions.keys().map(|region| (region.clone(), true)).collect()
+        };
         View {
             now: Timestamp::from_millis(self.now),
             agents: agents.collect(),
             agent_silence: SILENCE,
             led_since: Timestamp::from_millis(self.led_since),
             active: self.fleet.services.keys().map(|id| (id.clone(), verdict)).collect(),
+            health: self.fleet.services.iter().map(|(id, service)| (id.clone(), healthy(service))).collect(),
         }
     }
 

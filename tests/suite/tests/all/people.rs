@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use mesh_core::run::{Need, RunState, WorkState};
 use mesh_suite::Rig;
+use mesh_suite::foreign::Foreign;
 use mesh_suite::rig::LONG;
 
 #[tokio::test]
@@ -71,6 +72,22 @@ async fn an_abort_before_the_promotion_gives_the_old_region_back() {
     assert!(rig.writes("us-east-1").await, "the old database takes writes again");
     let service = rig.ctl(&["--json", "status"]).await.expect(0).stdout;
     assert!(service.contains("us-east-1"), "{service}");
+}
+
+#[tokio::test]
+async fn an_abort_does_not_reopen_the_old_primary_beside_a_replica_that_was_promoted_by_hand() {
+    let rig = Rig::raise().await;
+    rig.post("settings", &serde_json::json!({ "replication_lag_ms": 600_000 })).await;
+    let run = rig.begin_failover().await;
+    rig.until(&run, "the wait for the replica", |run| {
+        run.open_intents().any(|(step, _, _)| step.action.name() == "rds-await-caught-up")
+    })
+    .await;
+    rig.ctl(&["pause", run.as_str()]).await.expect(0);
+    Foreign::new(&rig).await.promote("us-west-2", "maip-prod-postgres-replica").await;
+    rig.ctl(&["abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await.expect(6);
+    assert!(!rig.writes("us-east-1").await, "the old primary stays fenced");
+    rig.ctl(&["status"]).await.says("somebody has promoted the database in us-west-2");
 }
 
 #[tokio::test]

@@ -633,6 +633,7 @@ impl Storm {
             agent_silence: Duration::from_secs(6),
             led_since: at(self.quorum_back_at),
             active: BTreeMap::new(),
+            health: BTreeMap::new(),
         }
     }
 

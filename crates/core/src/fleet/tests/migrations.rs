@@ -16,6 +16,8 @@ use crate::planner;
 use crate::run::Cause;
 use crate::signal::{Reading, Signal};
 
+mod moved;
+
 const TTL_AHEAD: u64 = 600;
 const WATCH: u64 = 1_200;
 const KEEP: u64 = 2_400;
@@ -33,6 +35,11 @@ fn task(run: &str) -> Does {
         timeout: Duration::from_secs(60),
         on_failure: OnFailure::Hold,
     })
+}
+
+fn builds() -> Does {
+    let Does::Task(task) = task("terraform apply") else { panic!("a task") };
+    Does::Task(Task { undo: Some("terraform destroy {target}".to_owned()), ..task })
 }
 
 fn asks(text: &str, by: &str) -> Does {
@@ -55,7 +62,7 @@ fn migration() -> Migration {
             step("window", asks("customers know the time", "bob")),
             step("quota", task("aws service-quotas")),
         ],
-        build: vec![step("network", task("terraform apply"))],
+        build: vec![step("network", builds())],
         data: vec![copied],
         test: vec![step("load", task("ab"))],
         ttl_ahead: Duration::from_secs(TTL_AHEAD),
@@ -176,7 +183,7 @@ impl World {
             if let Action::RunProgram { program: Program { run, .. } } = &job.action {
                 self.ran.push(run.join(" "));
             }
-            let outcome = outcome(OutcomeResult::Done);
+            let outcome = done(&job);
             accepted(&mut self.fleet, at(self.second), &Command::CloseIntent { run, step, direction, seq, outcome });
         }
     }
@@ -292,7 +299,7 @@ fn until_two_people_let_the_old_region_go_one_command_brings_the_service_back_wi
     world.ran.clear();
     world.rolls_back("after a week");
     let back = "copy --only-changes us-west-2 us-east-1";
-    assert_eq!(world.ran, [back, back, "verify us-west-2 us-east-1"]);
+    assert_eq!(world.ran, [back, back, "verify us-west-2 us-east-1", "terraform destroy us-west-2"]);
 }
 
 #[test]

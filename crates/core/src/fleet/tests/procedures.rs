@@ -270,3 +270,23 @@ fn a_failure_that_its_step_allows_holds_nothing() {
     assert!(matches!(copied, WorkState::Skipped { .. }), "{copied:?}");
     assert_eq!(run(&fleet).state, RunState::Done);
 }
+
+#[test]
+fn a_command_for_the_standby_does_not_run_once_that_region_serves() {
+    let commands = [
+        (Task { region: Side::Target, ..task("terraform destroy") }, false),
+        (task("aws s3 rb s3://data-{target}"), false),
+        (Task { on_failure: OnFailure::Continue, ..task("terraform destroy {target}") }, false),
+        (task("aws s3 sync s3://a s3://b"), true),
+    ];
+    for (command, runs) in commands {
+        let mut fleet = with(vec![Does::Task(command.clone())]);
+        begin(&mut fleet);
+        let failover = start(&fleet, WEST);
+        accepted(&mut fleet, at(2), &failover);
+        let now = play(&mut fleet, 3, &[], &mut all_done);
+        accepted(&mut fleet, at(now), &Command::Retry { run: run_id(), by: "ann".to_owned() });
+        play(&mut fleet, now, &[], &mut all_done);
+        assert_eq!(run(&fleet).state == RunState::Done, runs, "{command:?}");
+    }
+}

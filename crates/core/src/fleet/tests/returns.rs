@@ -185,7 +185,7 @@ fn an_abort_opens_again_what_was_closed_on_return() {
     assert_eq!(closing_run(&fleet).state, RunState::Done, "the region was there: it is closed");
     accepted(&mut fleet, at(now + 1), &Command::Abort { run: run_id(), by: "ann".to_owned(), reason: "x".to_owned() });
     let (_, seen) = carried_out(&mut fleet, now + 2);
-    assert_eq!(seen, [("rds-unfence", 2)], "the region that may write can be written");
+    assert_eq!(seen, [("rds-check-replica", 2), ("rds-unfence", 2)], "the region that may write can be written");
     assert_eq!(crate::apply::writers(&maip(&fleet).authority), [&region(EAST)]);
 }
 

@@ -4,8 +4,9 @@ use super::{accepted, all_done, at, outcome, play};
 use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service, start, view};
 use crate::fleet::{Command, Fleet, Reply, Service};
+use crate::guard::Health;
 use crate::ids::RunId;
-use crate::manifest::{RecordSet, Resource, Routing, StandbyServes, WriterMode};
+use crate::manifest::{Check, Probe, RecordSet, Resource, Routing, StandbyServes, Vantage, WriterMode};
 use crate::plan::{Action, DnsStep, Plan};
 use crate::planner::{self, plan_shift};
 use crate::run::{Cause, OutcomeResult, RunState};
@@ -196,4 +197,74 @@ fn agents_look_for_the_records_of_the_shift() {
     let service = &fleet.services[&service("maip")];
     let watched = service.watched_manifest();
     assert_eq!(watched.traffic[0].active[&region(EAST)], records(&plan(&reads(), &ten_percent())).0);
+}
+
+/// A `multi` service with a health check and these shares.
+fn checked(shares: &Shares) -> Fleet {
+    let mut fleet = everywhere();
+    let addresses = [EAST, WEST].map(|place| (region(place), "192.0.2.1:80".to_owned())).into();
+    let second = std::time::Duration::from_secs(1);
+    maip(&mut fleet).manifest.checks = vec![Check {
+        name: "api".to_owned(),
+        probe: Probe::Tcp { addresses },
+        interval: second,
+        timeout: second,
+        fail_after: 1,
+        pass_after: 1,
+        critical: true,
+        observe_only: false,
+        from: Vantage::Both,
+    }];
+    shifted(fleet, 1, shares)
+}
+
+/// Plays a minute in which both regions have agents, and the first has this health. Returns whether a name was changed.
+fn changes_a_name(fleet: &mut Fleet, east: Option<bool>) -> bool {
+    let health: Health = east.map(|serves| (region(EAST), serves)).into_iter().chain([(region(WEST), true)]).collect();
+    let (from, mut changed) = (fleet.now.as_millis() / 1000, false);
+    for second in from..from + 60 {
+        let seen = engine::View { health: [(service("maip"), health.clone())].into(), ..view(fleet, at(second), &[]) };
+        for command in engine::next(fleet, &seen) {
+            let Reply::IntentOpened { seq } = accepted(fleet, at(second), &command) else { continue };
+            let Command::OpenIntent { run, step, direction, .. } = command else { continue };
+            changed |= step.as_str().starts_with("route53-replace");
+            let outcome = outcome(OutcomeResult::Done);
+            accepted(fleet, at(second), &Command::CloseIntent { run, step, direction, seq, outcome });
+        }
+    }
+    changed
+}
+
+#[test]
+fn no_shift_sends_more_clients_to_a_region_that_fails_its_checks_or_has_no_results() {
+    for (east, sends) in [(Some(true), true), (Some(false), false), (None, false)] {
+        let mut fleet = checked(&Shares::split(WEST, 90, EAST));
+        let back = begin(plan(&fleet, &Shares::whole(EAST)));
+        accepted(&mut fleet, at(1_000), &back);
+        assert_eq!(changes_a_name(&mut fleet, east), sends, "{east:?}");
+        let asks = crate::attention::items(&fleet, fleet.now).iter().any(|item| item.text.contains("health checks"));
+        assert_eq!(asks, !sends, "a person is paged");
+    }
+}
+
+#[test]
+fn clients_can_be_shifted_away_from_a_region_that_fails_its_checks() {
+    let mut fleet = checked(&ten_percent());
+    let away = begin(plan(&fleet, &Shares::split(WEST, 50, EAST)));
+    accepted(&mut fleet, at(1_000), &away);
+    assert!(changes_a_name(&mut fleet, Some(false)));
+}
+
+#[test]
+fn an_aborted_failover_does_not_send_clients_back_to_the_lost_region() {
+    let mut fleet = checked(&ten_percent());
+    let failover = start(&fleet, WEST);
+    let Reply::RunStarted { run, .. } = accepted(&mut fleet, at(1_000), &failover) else { panic!("a run") };
+    let now = play(&mut fleet, 1_001, &[], &mut |_, _, job| {
+        let fails = matches!(job.action, Action::HttpVerify { .. });
+        Some(outcome(if fails { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
+    });
+    accepted(&mut fleet, at(now), &Command::Abort { run: run.clone(), by: "ann".to_owned(), reason: "x".to_owned() });
+    assert!(!changes_a_name(&mut fleet, Some(false)));
+    assert!(matches!(fleet.runs[&run].state, RunState::Held { .. }));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{accepted, all_done, approval, enroll, outcome, play, refused};
+use super::{accepted, all_done, approval, done, enroll, outcome, play, refused};
 use crate::apply::writers;
 use crate::decide;
 use crate::decide::tests::stand::{EU, NOW, Stand, down, verdict};
@@ -89,9 +89,9 @@ fn the_run_goes_on_to_the_next_standby_and_does_not_close_the_old_region_again()
     assert_eq!(writers(&stand.maip().authority), [&region(EAST)], "no grant before the look at Europe");
     let mut fenced = 0;
     play(&mut stand.fleet, second, &[WEST], &mut |fleet, _, job| {
-        fenced += usize::from(job.action.name() == "rds-fence");
+        fenced += usize::from(job.action.name() == "rds-reboot");
         assert!(writers(&fleet.services[&service("maip")].authority).len() <= 1);
-        Some(outcome(OutcomeResult::Done))
+        Some(done(job))
     });
     assert_eq!((&run(&stand.fleet).state, fenced), (&RunState::Done, 0));
     assert_eq!(stand.maip().active, region(EU));
@@ -306,7 +306,7 @@ fn a_fence_that_may_have_been_applied_is_undone_by_an_abort_after_the_run_went_o
         undone.push(job.action.name());
         Some(outcome(OutcomeResult::Done))
     });
-    assert_eq!(undone, ["rds-unfence"], "else nobody could write anywhere");
+    assert_eq!(undone, ["rds-check-replica", "rds-unfence"], "else nobody could write anywhere");
     assert_eq!(run(&stand.fleet).state, RunState::Compensated);
 }
 

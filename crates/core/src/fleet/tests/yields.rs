@@ -143,7 +143,7 @@ fn a_failover_begins_while_another_is_undone_and_waits_out_what_opens_the_old_re
     advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
     let abort = Command::Abort { run: first.clone(), by: "ann".to_owned(), reason: "a mistake".to_owned() };
     accepted(&mut fleet, at(20), &abort);
-    advance(&mut fleet, 21..25, |job| job.direction == Direction::Forward);
+    advance(&mut fleet, 21..25, |job| job.direction == Direction::Forward || !job.action.mutates());
     assert!(current(&fleet).open_intents().any(|(_, direction, _)| direction == Direction::Undo));
 
     let second = fail_over(&mut fleet, 25, WEST);

@@ -1,0 +1,78 @@
+//! Invariant NothingDestroyed: no step deletes or overwrites anything in a region that serves, or the only copy of a write.
+
+use super::Decision;
+use crate::fleet::{Fleet, Service};
+use crate::ids::RegionId;
+use crate::progress::other_runs::wanted;
+use crate::run::Run;
+use crate::time::Timestamp;
+
+/// Denies an effect on the active region, and on the region to which another run is moving the service.
+pub(super) fn not_active(fleet: &Fleet, service: &Service, run: &Run, region: &RegionId) -> Decision {
+    let id = &service.manifest.service;
+    if service.active == *region {
+        return Decision::Deny { reason: format!("{region} serves {id} now, and this step could destroy data there") };
+    }
+    let is_own = |other: &Run| other.id == run.id || wanted(run).any(|wanted| wanted.run == Some(&other.id));
+    match fleet.moving(service).filter(|other| other.plan.to == *region && !is_own(other)) {
+        Some(other) => Decision::Deny {
+            reason: format!("run {} moves {id} to {region}, and this step could destroy data there", other.id),
+        },
+        None => Decision::Allow,
+    }
+}
+
+/// Requires that no failover has left writes in the region that were never copied.
+pub(super) fn copied(service: &Service, region: &RegionId) -> Decision {
+    service.unreplicated.get(region).map_or(Decision::Allow, |since| only_copy(service, region, *since))
+}
+
+pub(super) fn removable(fleet: &Fleet, service: &Service, run: &Run, region: &RegionId) -> Decision {
+    let (id, shares) = (&service.manifest.service, service.shares_now());
+    let idle = match shares.weight_in(&service.manifest, region) {
+        0 => Decision::Allow,
+        _ => Decision::Deny {
+            reason: format!("{region} serves clients of {id} ({shares}), and this step would remove it"),
+        },
+    };
+    let shifting =
+        match fleet.changing(service).filter(|other| other.plan.shares.weight_in(&service.manifest, region) > 0) {
+            Some(other) => Decision::Deny {
+                reason: format!("run {} sends clients of {id} to {region}, and this step would remove it", other.id),
+            },
+            None => Decision::Allow,
+        };
+    let lost = service.unreconciled().find(|lost| lost.region == *region);
+    let kept = match (copied(service, region), lost) {
+        (Decision::Allow, Some(lost)) => only_copy(service, region, lost.closed_at),
+        (decision, _) => decision,
+    };
+    let arrived = if *region == run.plan.from { in_target(service, run) } else { Decision::Allow };
+    [not_active(fleet, service, run, region), idle, shifting, kept, arrived]
+        .into_iter()
+        .max()
+        .unwrap_or(Decision::Allow)
+}
+
+/// A migration gives up its old region only while the service is in the new one.
+pub(super) fn in_target(service: &Service, run: &Run) -> Decision {
+    let (id, active, to) = (&service.manifest.service, &service.active, &run.plan.to);
+    if active == to {
+        return Decision::Allow;
+    }
+    Decision::Deny {
+        reason: format!(
+            "{active} serves {id} now, not {to}, so the migration cannot continue: `meshctl switchover {id} --to {to}` \
+             moves it there again"
+        ),
+    }
+}
+
+fn only_copy(service: &Service, region: &RegionId, since: Timestamp) -> Decision {
+    let reason = format!(
+        "{region} may have writes of {} that {} lacks, since a failover left it at {since}, and this step could destroy \
+         them",
+        service.manifest.service, service.active
+    );
+    Decision::OnlyCopy { reason, region: region.clone(), since }
+}
