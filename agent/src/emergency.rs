@@ -151,23 +151,33 @@ impl Emergency {
     ///
     /// `granted`: the conducting agent reports that the target may write. This agent still times the end of the old
     /// region's leases itself.
-    async fn join(&self, order: &Order, granted: bool) -> Result<(), Status> {
+    async fn join(&self, order: &Order, approvals: &[Approval], granted: bool) -> Result<(), Status> {
         let (run, service) = (order.run().map_err(|refused| refusal(&refused))?, &order.plan.service);
         let leases_end_after = emergency::leases_end_after(&self.known_of(service)?.manifest);
         let now = self.clock.stamp();
         let joined = *self.lock().joined.entry(run.clone()).or_insert(now);
         let is_over = now.certainly_since(joined) >= leases_end_after;
         let writes = granted && is_over && order.plan.to == self.region;
-        let ordered = Ordered { generation: order.plan.generation, writes };
-        let (_, known) = self.leases.newest(service);
-        if known.is_none_or(|known| (known.generation, known.writes) < (ordered.generation, ordered.writes)) {
-            let written = self.leases.order(service, ordered).await;
-            written.map_err(|error| Status::unavailable(format!("the order cannot be stored: {error}")))?;
+        self.record(order, approvals, writes).await?;
+        if !self.gate.order(&run) {
+            return Err(Status::failed_precondition(format!("a leader answers agent {} again", self.agent)));
         }
-        match self.gate.order(&run) {
-            true => Ok(()),
-            false => Err(Status::failed_precondition(format!("a leader answers agent {} again", self.agent))),
+        if granted {
+            self.known.note_granted(&order.plan);
         }
+        Ok(())
+    }
+
+    /// Writes the order to the journal, unless it is there. `writes`: it lets this agent's region write.
+    async fn record(&self, order: &Order, approvals: &[Approval], writes: bool) -> Result<(), Status> {
+        let (run, service) = (order.run().map_err(|refused| refusal(&refused))?, &order.plan.service);
+        let approvals = emergency::evidence(&run, approvals, &self.keys()).unwrap_or_default();
+        let ordered = Ordered { generation: order.plan.generation, writes, approvals };
+        if !ordered.supersedes(self.leases.newest(service).1.as_ref()) {
+            return Ok(());
+        }
+        let written = self.leases.order(service, ordered).await;
+        written.map_err(|error| Status::unavailable(format!("the order cannot be stored: {error}")))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

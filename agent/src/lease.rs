@@ -41,6 +41,8 @@ pub struct Leases {
     changed: watch::Sender<()>,
     /// A renewal is wanted now.
     wanted: watch::Sender<u64>,
+    /// When a leader last ruled out emergency orders that it does not know.
+    orders_ruled_out: Mutex<Option<Stamp>>,
 }
 
 #[derive(Default)]
@@ -95,7 +97,8 @@ impl Leases {
             }
         });
         let (changed, wanted) = (watch::Sender::new(()), watch::Sender::new(0));
-        Arc::new(Self { clock, log, region, call_deadline, state: Mutex::new(state), changed, wanted })
+        let (state, orders_ruled_out) = (Mutex::new(state), Mutex::default());
+        Arc::new(Self { clock, log, region, call_deadline, state, changed, wanted, orders_ruled_out })
     }
 
     /// All services with leases, as the watchlist has them.
@@ -138,6 +141,16 @@ impl Leases {
         Ok(())
     }
 
+    /// Records that the answer to a ping, sent at `sent`, ruled out emergency orders.
+    pub fn note_orders_ruled_out(&self, sent: Stamp) {
+        *self.orders_ruled_out.lock().unwrap_or_else(PoisonError::into_inner) = Some(sent);
+    }
+
+    pub fn orders_ruled_out_ago(&self) -> Option<Duration> {
+        let at = *self.orders_ruled_out.lock().unwrap_or_else(PoisonError::into_inner);
+        at.map(|at| self.clock.stamp().since(at))
+    }
+
     /// Revokes all rights older than `wanted`. Returns when that is on disk, so that it may be acknowledged.
     pub async fn end(&self, service: &ServiceId, wanted: Generation) -> Result<(), JournalError> {
         {
@@ -151,10 +164,10 @@ impl Leases {
 
     /// Records an order of two people, which ends all older rights. The order is on disk when this returns.
     pub async fn order(&self, service: &ServiceId, order: Ordered) -> Result<(), JournalError> {
-        self.append(Event::Ordered { service: service.clone(), order }).await?;
+        self.append(Event::Ordered { service: service.clone(), order: order.clone() }).await?;
         if let Some(kept) = kept(&mut self.lock(), service) {
             kept.holder.end(order.generation);
-            if kept.ordered.is_none_or(|known| (known.generation, known.writes) < (order.generation, order.writes)) {
+            if order.supersedes(kept.ordered.as_ref()) {
                 kept.ordered = Some(order);
             }
         }
@@ -164,9 +177,12 @@ impl Leases {
 
     /// The highest generation of the service that this agent has heard of, and what was ordered.
     pub fn newest(&self, service: &ServiceId) -> (Generation, Option<Ordered>) {
+        // For a service without leases, only the journal has the generations of the steps that this agent carried out.
+        let mut journalled = Generation::default();
+        self.log.read(&mut |book| journalled = book.floor(service));
         let state = self.lock();
-        let Some(kept) = state.get(service) else { return Default::default() };
-        (kept.holder.record().floor, kept.ordered)
+        let Some(kept) = state.get(service) else { return (journalled, None) };
+        (kept.holder.record().floor.max(journalled), kept.ordered.clone())
     }
 
     /// Ends all rights older than `generation`, before the agent acts at that generation.
@@ -318,7 +334,9 @@ impl Leases {
                 // Reporting the order's right keeps writes going if a person names this region as the writer.
                 ack.writes = ack.writes.max(kept.by_order().map(|own| own.generation));
                 ack.floor = ack.floor.min(on_disk.get(service).copied().unwrap_or_default());
-                mesh_proto::lease_standing(service.to_string(), &ack)
+                let ordered = kept.ordered.iter().filter(|order| order.generation == ack.floor);
+                let order = ordered.flat_map(|order| &order.approvals).map(Into::into).collect();
+                v1::LeaseStanding { order, ..mesh_proto::lease_standing(service.to_string(), &ack) }
             })
             .collect()
     }
@@ -387,7 +405,8 @@ impl Kept {
     }
 
     fn by_order(&self) -> Option<Standing> {
-        let order = self.ordered.filter(|order| order.writes && order.generation >= self.holder.record().floor)?;
+        let order =
+            self.ordered.as_ref().filter(|order| order.writes && order.generation >= self.holder.record().floor)?;
         Some(Standing { generation: order.generation, left: ORDER_LASTS, kind: StandingKind::Order })
     }
 

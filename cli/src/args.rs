@@ -174,7 +174,8 @@ pub enum Command {
     /// Apply a Terraform configuration as a step of a runbook: refuses deletions, keeps the old state, and removes its
     /// own stale lock.
     ///
-    /// Needs no mesh. Can be killed at any moment: the same command continues.
+    /// Needs no mesh. Can be killed at any moment: the same command continues. Runs `terraform`, or the program that the
+    /// variable TERRAFORM_PROGRAM names.
     Terraform {
         #[command(subcommand)]
         terraform: terraform::TerraformCommand,

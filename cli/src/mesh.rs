@@ -369,15 +369,21 @@ impl Mesh {
         self.arm(v1::SetArmedRequest { service: service.to_string(), armed, ..Default::default() }).await
     }
 
-    /// Names the region that writes. Without `despite_problems`, agents check the databases first.
+    /// Names the region that writes. Agents check the databases first, unless `accepted_by` has the approvals of the
+    /// people who accept the risk.
     pub async fn name_writer(
         &self,
         service: &ServiceId,
         writer: &RegionId,
-        despite_problems: bool,
+        accepted_by: Option<&[Approval]>,
     ) -> Result<(), Failure> {
-        let (service, writer) = (service.to_string(), Some(writer.to_string()));
-        let request = v1::SetArmedRequest { service, armed: true, writer, despite_problems };
+        let request = v1::SetArmedRequest {
+            service: service.to_string(),
+            armed: true,
+            writer: Some(writer.to_string()),
+            despite_problems: accepted_by.is_some(),
+            approvals: accepted_by.into_iter().flatten().map(Into::into).collect(),
+        };
         self.with_limits(SLOW).arm(request).await
     }
 

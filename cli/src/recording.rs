@@ -104,6 +104,7 @@ impl State {
             closing: BTreeMap::new(),
             left_behind: Vec::new(),
             unconfirmed: false,
+            unheard: None,
             named: false,
             newer: None,
             open_calls: Vec::new(),

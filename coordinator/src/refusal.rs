@@ -1,6 +1,6 @@
 //! Refusals as gRPC statuses.
 
-use mesh_core::access::{enroll_subject, erase_subject, membership_subject, revoke_subject};
+use mesh_core::access::{enroll_subject, erase_subject, membership_subject, revoke_subject, writer_subject};
 use mesh_core::fleet::{Command, Refusal, RefusalCode, Reply};
 use tonic::{Code, Status};
 use tracing::{Instrument, info_span};
@@ -57,6 +57,7 @@ fn subject(command: &Command) -> Option<String> {
         Command::RevokeKey { key, .. } => Some(revoke_subject(key)),
         Command::NoteMembership { text, .. } => Some(membership_subject(text)),
         Command::Erase { records, .. } => Some(erase_subject(records)),
+        Command::AcceptWriter { service, writer, .. } => Some(writer_subject(service, writer)),
         Command::Approve { approval, .. } => Some(approval.subject.clone()),
         Command::NameMesh { .. }
         | Command::ApplyManifest { .. }
@@ -64,6 +65,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::RemoveService { .. }
         | Command::RetireAgent { .. }
         | Command::NoteNewer { .. }
+        | Command::NoteUnheard { .. }
         | Command::EndOthers { .. }
         | Command::ConfirmWriter { .. }
         | Command::BindJournal { .. }

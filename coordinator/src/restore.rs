@@ -111,16 +111,18 @@ fn describe_restore(config: &Config, contents: &Contents, order: &Restore<'_>) -
          - Runs that were in progress have been ended as refused. They may have gone further than they show.\n\
          - Generations and intents were raised far above what can have been given out, so that they are newer than all earlier ones.\n\
          - For {wait} minutes from now no change is made outside: until then an old call may still arrive.\n\
-         - Keys, approvals and manifests are those of the backup: enrol, revoke and apply again what came after.\n\
+         - Denied certificates, keys and manifests are those of the backup. A certificate that was denied after it, and a key that \
+         was revoked after it, ARE ACCEPTED AGAIN.\n\
          \n\
          Next, in this order:\n\
          1. Make sure that no coordinator of the old group runs any more, or ever will with its old disk.\n\
          2. Start this node. Start the others with EMPTY data directories and the same [[bootstrap]] list: {others}.\n\
          \u{20}  They join automatically; `meshctl coordinator status` shows three voters.\n\
-         3. Retire agents that are gone for good: `meshctl agents retire NAME`. The others reconnect automatically.\n\
-         4. For each service find out which region's database accepts writes. If several do, close all but the one with the \
+         3. At once, repeat every later `meshctl pki deny` and `meshctl keys revoke`; then every later `keys enroll` and `apply`.\n\
+         4. Retire agents that are gone for good: `meshctl agents retire NAME`. The others reconnect automatically.\n\
+         5. For each service find out which region's database accepts writes. If several do, close all but the one with the \
          newest writes.\n\
-         5. `meshctl arm NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \
+         6. `meshctl arm NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \
          lease.\n",
         dir = config.data_dir.display(),
         services = contents.services,

@@ -48,7 +48,22 @@ pub struct WebConfig {
     /// A certificate that browsers trust; set it together with its key. Without it the coordinator presents its own.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
+    #[serde(default)]
+    pub accepted_risks: Vec<WebRisk>,
 }
+
+/// A feature of the page that is off unless the configuration accepts its risk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WebRisk {
+    /// The script that uses a browser's approval key comes from the coordinator, so an attacker who controls the
+    /// coordinator or its address can have the key sign any text.
+    CoordinatorCanUseBrowserKeys,
+}
+
+/// Whether the page makes approval keys and signs with them.
+#[derive(Clone, Copy)]
+struct BrowserKeys(bool);
 
 impl WebConfig {
     fn pair(&self) -> Option<Pair> {
@@ -67,6 +82,7 @@ pub struct Bound {
     tls: Arc<BrowserTls>,
     url: String,
     forms: Arc<Forms>,
+    browser_keys: BrowserKeys,
 }
 
 /// The files that the table names, or an error that names one that cannot be used.
@@ -81,7 +97,8 @@ pub async fn bind(config: &WebConfig, advertise: &str, identities: &Identities) 
     let listener = listener.with_context(|| format!("binding {} of [web]", config.listen))?;
     let url = config.url(advertise, listener.local_addr()?.port());
     tracing::info!(%url, "the web page listens");
-    Ok(Bound { listener, tls: Arc::new(tls), forms: Arc::new(Forms::new(url.clone())?), url })
+    let browser_keys = BrowserKeys(config.accepted_risks.contains(&WebRisk::CoordinatorCanUseBrowserKeys));
+    Ok(Bound { listener, tls: Arc::new(tls), forms: Arc::new(Forms::new(url.clone())?), url, browser_keys })
 }
 
 /// Serves until the node drains.
@@ -89,8 +106,9 @@ pub async fn serve(bound: Bound, node: Arc<Node>) {
     node.sign_ins.open(bound.url);
     let reader = Arc::new(Reader::new(Arc::clone(&node)));
     let stop = node.draining.clone();
+    let routes = routes(Arc::clone(&reader), bound.forms).layer(Extension(bound.browser_keys));
     tokio::select! {
-        () = https::serve(bound.listener, bound.tls, routes(Arc::clone(&reader), bound.forms), stop.clone()) => {}
+        () = https::serve(bound.listener, bound.tls, routes, stop.clone()) => {}
         () = reader.keep() => {}
     }
     stop.cancelled().await;
@@ -198,6 +216,7 @@ mod tests {
             url: url.map(str::to_owned),
             certificate: None,
             key: None,
+            accepted_risks: Vec::new(),
         };
         assert_eq!(config(None).url("c1.example.com:7001", 7443), "https://c1.example.com:7443");
         assert_eq!(config(None).url("[::1]:7001", 7443), "https://[::1]:7443");

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mesh_core::attention::{self, stall};
-use mesh_core::emergency::{self, Order};
+use mesh_core::emergency::{self, Known, Order};
 use mesh_core::engine::{self, AgentPresence, View};
 use mesh_core::fleet::{AuthorityState, Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, RunId, StepId};
@@ -24,7 +24,6 @@ use super::peers::Peers;
 use super::{Emergency, Signed, known, refusal};
 use crate::clock::Stamp;
 use crate::journal::IntentId;
-use crate::journal::Ordered;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How often the order is sent to other agents. They count as silent after [`AGENT_SILENCE`].
@@ -143,6 +142,8 @@ fn begin_with(emergency: &Emergency, order: &Order, wire: v1::EmergencyOrder) ->
 
 fn fleet(emergency: &Emergency, order: &Order, begun: &v1::EmergencyBegun) -> Result<Fleet, Status> {
     let known = known::read(begun.known.clone().unwrap_or_default()).map_err(Status::internal)?;
+    // An agent that takes the order over from another may know the target as the active region by now.
+    let known = Known { active: order.plan.from.clone(), ..known };
     let agents = begun.agents.iter().filter_map(|peer| {
         let agent = AgentId::new(peer.agent.as_str()).ok()?;
         Some((agent, mesh_core::ids::RegionId::new(peer.region.as_str()).ok()?))
@@ -173,7 +174,7 @@ impl Conduct {
         if let Some((agent, why)) = self.peers.refused() {
             return Ok(format!("agent {agent} takes no part: {why}"));
         }
-        if let Err(status) = self.emergency.join(&self.order, false).await {
+        if let Err(status) = self.emergency.join(&self.order, &self.approvals, false).await {
             return Ok(status.message().to_owned());
         }
         // Until now this agent may have promised the old region that it writes alone.
@@ -268,11 +269,9 @@ impl Conduct {
             self.commit(command).await?;
         }
         if self.is_granted() {
-            let service = &self.order.plan.service;
-            let ordered = Ordered { generation: self.order.plan.generation, writes: true };
-            if self.emergency.leases.newest(service).1 != Some(ordered) {
-                self.emergency.leases.order(service, ordered).await.map_err(|error| error.to_string())?;
-            }
+            let recorded = self.emergency.record(&self.order, &self.approvals, true).await;
+            recorded.map_err(|status| status.message().to_owned())?;
+            self.emergency.known.note_granted(&self.order.plan);
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mesh_core::emergency::Known;
 use mesh_core::ids::{Generation, RegionId};
 use mesh_core::manifest::Manifest;
+use mesh_core::plan::Plan;
 use mesh_proto::v1;
 use mesh_runtime::{blocking, files};
 use prost::Message;
@@ -44,6 +45,24 @@ impl Knowledge {
         });
     }
 
+    /// Records that an order has granted its target the right to write, so that a further order starts from there.
+    pub fn note_granted(&self, plan: &Plan) {
+        let is_older = |watched: &v1::WatchedService| {
+            let is_meant = watched.manifest.as_ref().is_some_and(|manifest| manifest.service == plan.service.as_str());
+            is_meant && watched.generation < plan.generation.0
+        };
+        self.reported.send_if_modified(|list| {
+            if !list.services.iter().any(is_older) {
+                return false;
+            }
+            for watched in Arc::make_mut(list).services.iter_mut().filter(|watched| is_older(watched)) {
+                (watched.active, watched.generation, watched.moving_to) =
+                    (plan.to.to_string(), plan.generation.0, None);
+            }
+            true
+        });
+    }
+
     pub fn list(&self) -> Arc<v1::Watchlist> {
         Arc::clone(&self.reported.borrow())
     }
@@ -69,6 +88,7 @@ pub fn read(watched: v1::WatchedService) -> Result<Known, String> {
         version: watched.version,
         active: RegionId::new(watched.active).map_err(|error| error.to_string())?,
         generation: Generation(watched.generation),
+        moving_to: watched.moving_to.map(RegionId::new).transpose().map_err(|error| error.to_string())?,
     })
 }
 

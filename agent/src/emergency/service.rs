@@ -40,7 +40,17 @@ impl Rpc for Served {
                 active: known.active.to_string(),
                 version: known.version,
                 generation: known.generation.0,
+                moving_to: known.moving_to.as_ref().map(RegionId::to_string),
             }),
+            peers: self
+                .0
+                .known
+                .list()
+                .peers
+                .iter()
+                .filter(|peer| peer.agent != self.0.agent.as_str())
+                .cloned()
+                .collect(),
             silent_ms: duration_millis(self.0.gate.silent_for()),
         }))
     }
@@ -83,21 +93,31 @@ impl Rpc for Served {
         request: Request<v1::EmergencyJoinRequest>,
     ) -> Result<Response<v1::EmergencyJoinResponse>, Status> {
         let asked = request.into_inner();
-        let signed = self.0.verify(asked.order.unwrap_or_default())?;
         let refused = |why: String| Ok(Response::new(v1::EmergencyJoinResponse { refused: Some(why) }));
-        let begun = self.0.has_begun(&signed.order);
+        let signed = match self.0.verify(asked.order.unwrap_or_default()) {
+            // The conducting agent may have missed the revocation of a key.
+            Err(status) if asked.only_asked && !self.0.keys().is_empty() => {
+                return refused(format!("by the keys that it knows, the order is not valid: {}", status.message()));
+            }
+            verified => verified?,
+        };
+        let (plan, begun) = (&signed.order.plan, self.0.has_begun(&signed.order));
+        let current = match self.0.known_of(&plan.service) {
+            Ok(known) if !asked.granted => emergency::check_current(&known, plan, begun),
+            // Once the target writes, ending the older rights is the safe answer.
+            Ok(_) | Err(_) => emergency::check_generation(self.0.leases.newest(&plan.service).0, plan, begun),
+        };
+        if let Err(why) = current {
+            return refused(format!("it refuses the order: {why}"));
+        }
         match self.0.hears_leader(begun) {
             // This agent has not looked for a leader yet. The caller retries.
             Some(why) if !self.0.gate.was_led() => return Err(Status::unavailable(why)),
             Some(why) => return refused(why),
             None => {}
         }
-        let (plan, heard) = (&signed.order.plan, self.0.leases.newest(&signed.order.plan.service).0);
-        if heard > plan.generation || (heard == plan.generation && !begun) {
-            return refused(format!("it has heard of generation {heard} of {}", plan.service));
-        }
         if !asked.only_asked {
-            self.0.join(&signed.order, asked.granted).await?;
+            self.0.join(&signed.order, &signed.approvals, asked.granted).await?;
         }
         Ok(Response::new(v1::EmergencyJoinResponse { refused: None }))
     }

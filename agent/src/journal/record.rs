@@ -6,7 +6,7 @@ use mesh_core::execute::{CallResult, Job};
 use mesh_core::ids::{Generation, IntentSeq, JournalId, RegionId, ServiceId};
 use mesh_core::journal::{Event, IntentId, Ordered, Record};
 use mesh_core::lease::holder::Promise;
-use mesh_core::run::Outcome;
+use mesh_core::run::{Approval, Outcome};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use prost::Message;
@@ -55,6 +55,7 @@ pub fn encode(record: &Record) -> Vec<u8> {
             service: service.to_string(),
             generation: order.generation.0,
             writes: order.writes,
+            approvals: order.approvals.iter().map(Into::into).collect(),
         }),
         Event::Writers { service, regions } => On::Writers(v1::Writers {
             service: service.to_string(),
@@ -127,7 +128,16 @@ fn from_wire(record: v1::JournalRecord) -> Result<Record, String> {
         },
         On::Ordered(ordered) => Event::Ordered {
             service: ServiceId::new(ordered.service).map_err(|error| error.to_string())?,
-            order: Ordered { generation: Generation(ordered.generation), writes: ordered.writes },
+            order: Ordered {
+                generation: Generation(ordered.generation),
+                writes: ordered.writes,
+                approvals: ordered
+                    .approvals
+                    .into_iter()
+                    .map(Approval::try_from)
+                    .collect::<Result<_, _>>()
+                    .map_err(|error| error.to_string())?,
+            },
         },
         On::Writers(writers) => Event::Writers {
             service: ServiceId::new(writers.service).map_err(|error| error.to_string())?,

@@ -237,7 +237,10 @@ async fn a_region_that_writes_by_order_reports_it() {
     let (directory, clock) = (tempfile::tempdir().expect("a directory"), FakeClock::new());
     let leases = start(directory.path(), &clock, None);
     for (writes, reported) in [(false, None), (true, Some(1_004))] {
-        leases.order(&maip(), Ordered { generation: Generation(1_004), writes }).await.expect("written");
+        leases
+            .order(&maip(), Ordered { generation: Generation(1_004), writes, approvals: Vec::new() })
+            .await
+            .expect("written");
         let told = leases.standings();
         assert_eq!(told.first().map(|told| (told.floor, told.writes)), Some((1_004, reported)));
     }

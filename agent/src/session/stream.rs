@@ -188,6 +188,7 @@ async fn open(
         process: link.process,
         answers_names: link.answers_names,
         answers_health_checks: link.answers_health_checks,
+        mesh_instance: link.known.list().mesh_instance,
     });
     let _ = outbound.try_send(v1::FromAgent { message: Some(hello) });
     let channel = grpc::connect(&target.address, &link.identities).map_err(|error| Loss {
@@ -295,6 +296,7 @@ impl Conversation<'_> {
             self_report,
             standings: self.link.leases.standings(),
             overdue_certificate_until: overdue.map(Timestamp::as_millis),
+            orders_ruled_out_ms_ago: self.link.leases.orders_ruled_out_ago().map(duration_millis),
         }));
     }
 
@@ -304,6 +306,9 @@ impl Conversation<'_> {
         if let Some(sent) = self.link.gate.sent(pong.nonce) {
             self.link.leases.hear(pong.leases, sent)?;
             self.link.steering.hear(pong.steered, sent)?;
+            if pong.orders_ruled_out {
+                self.link.leases.note_orders_ruled_out(sent);
+            }
         }
         let paused: Result<BTreeSet<RunId>, _> = pong.paused_runs.into_iter().map(RunId::new).collect();
         if self.link.gate.pong(pong.nonce, paused.map_err(|error| format!("invalid Pong: {error}"))?) {

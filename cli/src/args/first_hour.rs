@@ -46,9 +46,12 @@ pub struct Arm {
     /// The region whose database accepts writes now. Only needed after a restore, or if `status` asks for it.
     #[arg(long, value_name = "REGION")]
     pub writer: Option<RegionId>,
-    /// Arm the service although `doctor` finds problems that would stop a failover.
+    /// Arm the service although `doctor` finds problems that would stop a failover. With --writer: name it although
+    /// another region may accept writes, which needs two approvals.
     #[arg(long)]
     pub despite_problems: bool,
+    #[command(flatten)]
+    pub approvals: super::admin::Approvals,
     /// Do not ask.
     #[arg(long)]
     pub yes: bool,

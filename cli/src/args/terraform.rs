@@ -62,9 +62,6 @@ pub struct Place {
     /// ~/.local/state/mesh-terraform.
     #[arg(long, value_name = "DIR")]
     pub state: Option<PathBuf>,
-    /// The Terraform program.
-    #[arg(long, value_name = "FILE", default_value = "terraform")]
-    pub program: PathBuf,
 }
 
 /// Selects resources of the configuration, and sets variables.

@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_core::access::writer_subject;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::WriterMode;
 use mesh_core::survey::{Finding, Level};
 use serde_json::json;
 
+use super::keys::{load_approvals, needs_approval};
 use super::{Context, doctor};
 use crate::args::first_hour::{Arm, Disarm};
 use crate::doctor::{self as findings, agents};
@@ -27,7 +29,7 @@ pub async fn arm(context: &Context, args: &Arm) -> Outcome {
     let mesh = context.mesh()?;
     let id = &args.service;
     let service = mesh.find_service(id).await?.ok_or_else(|| no_service(id))?;
-    if service.armed && !service.unconfirmed {
+    if service.armed && !service.awaits_writer() {
         return done(context, &service, true, false);
     }
     let mut found = doctor::examine(&mesh, &service).await;
@@ -36,13 +38,13 @@ pub async fn arm(context: &Context, args: &Arm) -> Outcome {
     let stopping: Vec<&Finding> = found.iter().filter(|finding| finding.level.stands_in_the_way()).collect();
     // An unconfirmed service was armed before and may not write until its writer is named, so a missing standby does
     // not stop it.
-    if !stopping.is_empty() && !args.despite_problems && !service.unconfirmed {
+    if !stopping.is_empty() && !args.despite_problems && !service.awaits_writer() {
         return Err(not_ready(id, &stopping));
     }
     for finding in found.iter().filter(|finding| finding.level != Level::Ok) {
         context.output.note(findings::line(finding, context.output.paint).trim_end());
     }
-    let writer = if service.unconfirmed { Some(named(context, args, &service)?) } else { args.writer.as_ref() };
+    let writer = if service.awaits_writer() { Some(named(context, args, &service)?) } else { args.writer.as_ref() };
     let question = match stopping.len() {
         0 => format!("`doctor` found nothing that would stop a failover of {id}. Type yes to let the mesh act for it:"),
         count => format!("{count} of these would stop a failover of {id}. Type yes to arm it anyway:"),
@@ -62,6 +64,7 @@ pub async fn arm(context: &Context, args: &Arm) -> Outcome {
 fn named<'a>(context: &Context, args: &'a Arm, service: &'a Service) -> Result<&'a RegionId, Failure> {
     let id = &service.manifest.service;
     let cause = match &service.newer {
+        None if !service.unconfirmed => format!("Two people may have moved {id} while no coordinator answered"),
         None => "The mesh was restored from a backup".to_owned(),
         Some(newer) => format!(
             "Agent {} has seen a newer state of {id} than this mesh knows (generation {}, not {})",
@@ -83,17 +86,19 @@ fn named<'a>(context: &Context, args: &'a Arm, service: &'a Service) -> Result<&
     Ok(writer)
 }
 
-/// Names the writer. Agents check the databases first, and any problems are shown before the person overrides them.
+/// Names the writer. Agents check the databases first, and any problems are shown before two people override them.
 async fn name_writer(context: &Context, mesh: &Mesh, args: &Arm, writer: &RegionId) -> Result<(), Failure> {
     let id = &args.service;
-    let refused = match mesh.name_writer(id, writer, false).await {
+    let refused = match mesh.name_writer(id, writer, None).await {
         Err(failure) if failure.exit == Exit::Refused && args.despite_problems => failure,
         named => return named,
     };
     context.output.note(&refused.to_string());
     let question = format!("Type {writer} to name it as the writer of {id} anyway:");
     confirm(&question, &[writer.as_str()], args.yes, "name the writer")?;
-    mesh.name_writer(id, writer, true).await
+    let subject = writer_subject(id, writer);
+    let approvals = load_approvals(&args.approvals.approvals, &subject)?;
+    mesh.name_writer(id, writer, Some(&approvals)).await.map_err(|failure| needs_approval(failure, &subject))
 }
 
 /// Waits until the service is armed. The named region gets its write right once no other region can still hold an older

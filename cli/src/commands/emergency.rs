@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use mesh_core::access::APPROVALS_NEEDED;
 use mesh_core::emergency::{self, Known, Order, SILENCE_MIN};
-use mesh_core::ids::{Generation, RegionId, ServiceId};
+use mesh_core::ids::{AgentId, Generation, RegionId, ServiceId};
 use mesh_core::manifest::Manifest;
 use mesh_core::plan::Plan;
 use mesh_core::run::{Approval, Run, RunState};
@@ -39,6 +40,8 @@ const ORDER_BYTES_MAX: u64 = 8 * 1024 * 1024;
 const FILE_MODE: u32 = 0o600;
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// The agents of the lost region never answer.
+const PEER_WITHIN: Duration = Duration::from_secs(2);
 /// An agent that restarts is back within this time; the run then continues.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
@@ -68,8 +71,20 @@ async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentA
             answer.silent_ms / 1000
         ));
     }
+    let mut known = known(answer.known.unwrap_or_default())?;
+    for (peer, other) in known_to_peers(context, service, &answer.peers).await {
+        if other.active == known.active {
+            // Only the agents that carried out a run know its generation.
+            known.generation = known.generation.max(other.generation);
+        } else {
+            context.output.note(&format!(
+                "Agent {} knows {} as the active region of {service} (generation {}), and agent {peer} knows {} (generation \
+                 {}). The order is refused until the agents that missed the last move are stopped.",
+                answer.agent, known.active, known.generation, other.active, other.generation
+            ));
+        }
+    }
     let now = unix_now();
-    let known = known(answer.known.unwrap_or_default())?;
     let plan = emergency::plan(&known, to, now).map_err(|refused| Failure::refused(refused.to_string()))?;
     let wire = v1::EmergencyOrder { plan: Some((&plan).into()), made_at: now.as_millis(), approvals: Vec::new() };
     write(output, &wire)?;
@@ -89,6 +104,18 @@ async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentA
     Ok(Exit::Ok)
 }
 
+/// What the other agents know of the service, as far as they answer.
+async fn known_to_peers(context: &Context, service: &ServiceId, peers: &[v1::PeerAgent]) -> Vec<(AgentId, Known)> {
+    let ask = async |peer: &v1::PeerAgent| {
+        let at = AgentAt { agent: AgentId::new(peer.agent.as_str()).ok()?, address: peer.address.clone() };
+        let mut client = connect(context, &at).ok()?;
+        let answer = client.look(v1::EmergencyLookRequest { service: service.to_string() });
+        let answer = tokio::time::timeout(PEER_WITHIN, answer).await.ok()?.ok()?.into_inner();
+        Some((at.agent, known(answer.known?).ok()?))
+    };
+    join_all(peers.iter().map(|peer| ask(peer))).await.into_iter().flatten().collect()
+}
+
 fn known(watched: v1::WatchedService) -> Result<Known, Failure> {
     let manifest = watched.manifest.ok_or_else(|| Failure::answer("a service without a manifest"))?;
     Ok(Known {
@@ -96,6 +123,7 @@ fn known(watched: v1::WatchedService) -> Result<Known, Failure> {
         version: watched.version,
         active: RegionId::new(watched.active).map_err(Failure::answer)?,
         generation: Generation(watched.generation),
+        moving_to: watched.moving_to.map(RegionId::new).transpose().map_err(Failure::answer)?,
     })
 }
 
@@ -341,7 +369,7 @@ mod tests {
         let manifest = mesh_manifest::parse(yaml, "maip.yaml").expect("an example is a manifest");
         let active = manifest.primary().cloned().expect("a primary");
         let to = manifest.regions.keys().find(|region| **region != active).cloned().expect("a standby");
-        let known = Known { manifest, version: 1, active, generation: Generation(3) };
+        let known = Known { manifest, version: 1, active, generation: Generation(3), moving_to: None };
         let plan = emergency::plan(&known, &to, Timestamp::from_millis(9)).expect("a plan");
         v1::EmergencyOrder { plan: Some((&plan).into()), made_at: 9, approvals: Vec::new() }
     }

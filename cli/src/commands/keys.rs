@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::access::{enroll_subject, revoke_subject, skip_subject};
+use mesh_core::access::{enroll_subject, revoke_subject, signing_time, skip_subject};
 use mesh_core::ids::StepId;
 use mesh_core::plan::{Action, DnsStep, Step};
 use mesh_core::progress::stalled;
@@ -192,7 +192,8 @@ pub(super) async fn sign(
     let question = format!("Type {} to sign this with {}:", run.id, signer.key);
     confirm(&question, &["yes", run.id.as_str()], how.yes, "approve")?;
     let lasting = how.minutes.map_or_else(|| valid_for(subject), |minutes| Duration::from_secs(minutes * 60));
-    let approval = signer.sign(mesh.name(), subject, unix_now(), lasting)?;
+    let now = signing_time(unix_now(), mesh.see(&run.id).await?.now);
+    let approval = signer.sign(mesh.name(), subject, now, lasting)?;
     mesh.approve(&run.id, &approval).await
 }
 

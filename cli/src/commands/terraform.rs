@@ -11,6 +11,10 @@ use crate::failure::{Failure, Outcome};
 use crate::prompt::confirm;
 use crate::terraform::{Allowed, Terraform};
 
+/// The variable that names the Terraform program. It is not an option, since a manifest chooses a step's arguments, and
+/// only the agent's configuration chooses its environment.
+const PROGRAM: &str = "TERRAFORM_PROGRAM";
+
 pub async fn terraform(context: &Context, command: TerraformCommand) -> Outcome {
     match command {
         TerraformCommand::Apply { place, part, delete, destroy, yes } => {
@@ -64,7 +68,8 @@ fn unconfirmed() -> Failure {
 }
 
 fn at(context: &Context, place: Place) -> Result<Terraform, Failure> {
-    let Place { directory, workspace, state, program } = place;
+    let Place { directory, workspace, state } = place;
+    let program = std::env::var_os(PROGRAM).unwrap_or_else(|| "terraform".into()).into();
     let directory = directory.canonicalize().map_err(|error| Failure::file(&directory, "open", &error))?;
     let named = format!("{}-{}", directory.display(), workspace.as_deref().unwrap_or("default"));
     let named: String = named.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect();

@@ -69,6 +69,7 @@ fn sample_service() -> Service {
         closing: BTreeMap::new(),
         left_behind: Vec::new(),
         unconfirmed: false,
+        unheard: None,
         named: false,
         newer: None,
         open_calls: Vec::new(),

@@ -42,7 +42,8 @@ impl Stand {
 
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
-        command.args(["terraform", words[0], "--workspace", "west", "--program", PROGRAM, "--json"]).args(&words[1..]);
+        command.args(["terraform", words[0], "--workspace", "west", "--json"]).args(&words[1..]);
+        command.env("TERRAFORM_PROGRAM", PROGRAM);
         command.arg("-C").arg(self.path("infra")).arg("--state").arg(self.path("notes")).stdin(Stdio::null());
         command
     }

@@ -5,15 +5,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::access::APPROVALS_NEEDED;
 use mesh_core::decide::last_look;
-use mesh_core::engine;
 use mesh_core::fleet::{AuthorityState, Command, Fleet, Service};
 use mesh_core::ids::{AgentId, Generation, ServiceId};
 use mesh_core::lease::{Mono, News};
+use mesh_core::ledger::continuity::{Continuity, Limits};
 use mesh_core::ledger::due::{self, Due};
 use mesh_core::ledger::{Ledger, floor};
+use mesh_core::run::{Approval, run_id};
 use mesh_core::time::duration_millis;
+use mesh_core::{emergency, engine};
 use mesh_proto::v1;
+use mesh_runtime::pki::approval::verify;
 use tracing::{debug, info};
 use v1::to_agent::Message;
 
@@ -23,6 +27,8 @@ use crate::sessions::Session;
 
 /// Maximum number of standings in one message: one for each service of a mesh.
 const STANDINGS_MAX: usize = 1_000;
+/// Bounds the signatures that one message has verified. The next ping repeats the other orders.
+const ORDERS_VERIFIED_MAX: usize = 8;
 
 fn term(node: &Node) -> Option<u64> {
     let leadership = node.replica.leadership();
@@ -30,33 +36,52 @@ fn term(node: &Node) -> Option<u64> {
     leadership.is_self.then_some(leadership.term)
 }
 
+fn limits(node: &Node) -> Limits {
+    Limits { outage: emergency::SILENCE_MIN, agent_silence: node.timing.agent_silence }
+}
+
+/// The part of a pong that is about leases.
+#[derive(Clone, Default)]
+pub struct Update {
+    pub leases: Vec<v1::LeaseNews>,
+    pub orders_ruled_out: bool,
+}
+
 /// The lease updates to send with each agent's pong. Call this after the ReadIndex for those pongs.
-pub fn news<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Vec<v1::LeaseNews>> {
+pub fn news<'a>(node: &Node, agents: impl Iterator<Item = &'a AgentId>) -> Vec<Update> {
     let agents: Vec<&AgentId> = agents.collect();
     let silence = node.timing.agent_silence;
     let updates = term(node).and_then(|term| {
-        node.sessions.leases.with(term, |ledger, now| {
+        node.sessions.leases.with(term, |ledger, continuity, now| {
             node.replica.with_fleet(|fleet| {
+                continuity.update(fleet, ledger, limits(node), now);
                 // Filter once for all agents, because most services of a large mesh have no leases.
                 let leased = fleet.services.iter().filter(|(_, service)| service.manifest.fence.is_leased());
                 let leased: Vec<(&ServiceId, &Service)> = leased.collect();
-                agents.iter().map(|agent| of_agent(fleet, &leased, ledger, agent, silence, now)).collect()
+                let update = |agent: &&AgentId| Update {
+                    leases: of_agent(fleet, &leased, ledger, continuity, agent, silence, now),
+                    orders_ruled_out: continuity.has_ruled_out_all(),
+                };
+                agents.iter().map(update).collect()
             })
         })
     });
-    updates.unwrap_or_else(|| agents.iter().map(|_| Vec::new()).collect())
+    updates.unwrap_or_else(|| vec![Update::default(); agents.len()])
 }
 
 fn of_agent(
     fleet: &Fleet,
     leased: &[(&ServiceId, &Service)],
     ledger: &mut Ledger,
+    continuity: &Continuity,
     agent: &AgentId,
     silence: Duration,
     now: Mono,
 ) -> Vec<v1::LeaseNews> {
+    let record = fleet.agents.get(agent);
     let news = leased.iter().filter_map(|(id, service)| {
-        let news = match ledger.may_begin(id, agent, &fleet.agents, silence, now) {
+        let is_permitted = record.is_none_or(|record| continuity.permits_lease(id, &record.region));
+        let news = match is_permitted && ledger.may_begin(id, agent, &fleet.agents, silence, now) {
             true => ledger.news(id, service, agent, &fleet.agents, now)?,
             false => News { floor: floor(service), lease: None },
         };
@@ -85,8 +110,12 @@ fn wire(fleet: &Fleet, service: &ServiceId, news: News) -> v1::LeaseNews {
 /// Records the write rights and promises that an agent reports.
 pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>) {
     let Some(term) = term(node).filter(|_| !standings.is_empty()) else { return };
-    let changed = node.sessions.leases.with(term, |ledger, now| {
-        let mut changed = false;
+    let orders = node.replica.with_fleet(|fleet| signed_orders(fleet, &node.mesh, &standings));
+    let changed = node.sessions.leases.with(term, |ledger, _, now| {
+        let mut changed = !orders.is_empty();
+        for (service, generation) in &orders {
+            ledger.corroborate(service, *generation);
+        }
         for standing in standings.into_iter().take(STANDINGS_MAX) {
             let ack = mesh_proto::lease_ack(&standing);
             let Ok(service) = ServiceId::new(standing.service) else { continue };
@@ -101,15 +130,47 @@ pub fn record(node: &Node, session: &Session, standings: Vec<v1::LeaseStanding>)
     }
 }
 
+/// Records that the agent has reported all its standings.
+pub fn note_ping(node: &Node, session: &Session, orders_ruled_out_ago: Option<Duration>) {
+    let Some(term) = term(node) else { return };
+    node.sessions.leases.with(term, |_, continuity, now| {
+        continuity.note_report(&session.agent, orders_ruled_out_ago, limits(node), now);
+    });
+}
+
+/// The emergency orders in these standings that the mesh does not know yet, and that two people have signed.
+fn signed_orders(fleet: &Fleet, mesh: &str, standings: &[v1::LeaseStanding]) -> Vec<(ServiceId, Generation)> {
+    let unknown = standings.iter().filter(|standing| !standing.order.is_empty()).filter_map(|standing| {
+        let id = ServiceId::new(standing.service.as_str()).ok()?;
+        let service = fleet.services.get(&id)?;
+        (!service.unconfirmed && standing.floor > service.generation.0).then_some((id, standing))
+    });
+    let is_genuine = |approval: &Approval| {
+        let key = fleet.keys.get(&approval.key);
+        key.is_some_and(|key| {
+            verify(&key.public_key, mesh, &approval.subject, approval.expires_at, &approval.signature)
+        })
+    };
+    let signed = unknown.take(ORDERS_VERIFIED_MAX).filter_map(|(id, standing)| {
+        let approvals = standing.order.iter().take(APPROVALS_NEEDED).cloned();
+        let approvals: Vec<Approval> = approvals.filter_map(|wire| wire.try_into().ok()).filter(is_genuine).collect();
+        let generation = Generation(standing.floor);
+        emergency::evidence(&run_id(&id, generation).ok()?, &approvals, &fleet.keys).map(|_| (id, generation))
+    });
+    signed.collect()
+}
+
 /// Returns the lease commands that are due now, after notifying every connected agent of the rights that have ended.
 pub fn due(node: &Node, view: &engine::View) -> Due {
     announce_ended(node);
     let due = term(node).and_then(|term| {
-        node.sessions.leases.with(term, |ledger, now| {
+        node.sessions.leases.with(term, |ledger, continuity, now| {
             node.replica.with_fleet(|fleet| {
                 ledger.take_over(fleet.services.iter());
                 ledger.retain(|service| fleet.services.contains_key(service));
-                due::due(fleet, view, ledger, now)
+                let mut due = due::due(fleet, view, ledger, now);
+                due.commands.extend(continuity.due(fleet, limits(node), now));
+                due
             })
         })
     });

@@ -56,9 +56,9 @@ pub async fn run(node: Arc<Node>) {
                 node.replica.with_fleet(|fleet| fleet.stopped(now).map(ToString::to_string).collect());
             let updates = leases::news(&node, batch.iter().map(|(session, _)| &session.agent));
             let Answers { steered, served } = node.replica.with_fleet(Answers::committed);
-            batch.iter().zip(updates).for_each(|((session, nonce), leases)| {
+            batch.iter().zip(updates).for_each(|((session, nonce), update)| {
                 let steered = steered.get(&session.region).cloned().unwrap_or_default();
-                session.pong(*nonce, &paused, leases, steered, &served);
+                session.pong(*nonce, &paused, update.leases, steered, &served, update.orders_ruled_out);
             });
         }
         batch.clear();

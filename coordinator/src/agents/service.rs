@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use mesh_core::access::{Identity, Role};
 use mesh_core::detect::held::Age;
-use mesh_core::fleet::{Command, Reply};
+use mesh_core::fleet::{Command, Fleet, Refusal, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, JournalId, RegionId, RunId, ServiceId};
 use mesh_core::run::StallKind;
 use mesh_core::signal::Signal;
@@ -147,7 +147,9 @@ async fn begin(
     if node.draining.is_cancelled() {
         return Err(Status::unavailable("this coordinator is stopping"));
     }
-    match lead_for(node, &agent, &region).await {
+    let journal = journal(&hello)?;
+    let used_in = (hello.mesh_instance != 0).then(|| Timestamp::from_millis(hello.mesh_instance));
+    match lead_for(node, &agent, &region, |fleet| fleet.check_origin(&agent, journal, used_in)).await {
         Ok(Reply::Refused(refused)) => return Err(refusal::to_status(&refused)),
         Ok(Reply::Ok | Reply::ManifestApplied { .. } | Reply::RunStarted { .. } | Reply::IntentOpened { .. }) => {}
         Err(ConsensusError::NotLeader { .. }) => {
@@ -160,7 +162,7 @@ async fn begin(
         Err(error) => return Err(refusal::from_consensus(&error)),
     }
     belongs(node, &agent, &region)?;
-    bind_journal(node, &agent, &hello.journal).await?;
+    bind_journal(node, &agent, journal).await?;
     leases::note_address(node, &agent, hello.promise_address.clone()).await;
     let version = hello.version.chars().take(VERSION_MAX).collect();
     let session = Session::new(agent, region, version, outbound.clone()).of_process(hello.process);
@@ -209,9 +211,20 @@ fn claimed(caller: &Identity, hello: &v1::Hello) -> Result<(AgentId, RegionId), 
 }
 
 /// Proves that this node leads: by ReadIndex for a known agent, or by committing the registration of a new one.
-async fn lead_for(node: &Node, agent: &AgentId, region: &RegionId) -> Result<Reply, ConsensusError> {
-    if node.replica.with_fleet(|fleet| fleet.agents.contains_key(agent)) {
-        return node.replica.read_index().await.map(|()| Reply::Ok);
+/// An agent that `check` refuses is not registered.
+async fn lead_for(
+    node: &Node,
+    agent: &AgentId,
+    region: &RegionId,
+    check: impl Fn(&Fleet) -> Result<(), Refusal>,
+) -> Result<Reply, ConsensusError> {
+    if node.replica.with_fleet(|fleet| fleet.agents.contains_key(agent) || check(fleet).is_err()) {
+        node.replica.read_index().await?;
+        match node.replica.with_fleet(|fleet| check(fleet).map(|()| fleet.agents.contains_key(agent))) {
+            Err(refused) => return Ok(Reply::Refused(refused)),
+            Ok(true) => return Ok(Reply::Ok),
+            Ok(false) => {}
+        }
     }
     node.replica.propose(Command::RegisterAgent { agent: agent.clone(), region: region.clone() }).await
 }
@@ -225,15 +238,17 @@ fn belongs(node: &Node, agent: &AgentId, region: &RegionId) -> Result<(), Status
     }
 }
 
+fn journal(hello: &v1::Hello) -> Result<Option<JournalId>, Status> {
+    if hello.journal.is_empty() {
+        return Ok(None);
+    }
+    let bytes = hello.journal.as_slice().try_into();
+    Ok(Some(JournalId(bytes.map_err(|_| Status::invalid_argument("Hello: a journal's name must have 16 bytes"))?)))
+}
+
 /// Binds the agent's name to one journal. A refusal is not proposed as a command, because an agent that keeps retrying
 /// would fill the audit.
-async fn bind_journal(node: &Node, agent: &AgentId, journal: &[u8]) -> Result<(), Status> {
-    let journal = match journal {
-        [] => None,
-        bytes => Some(JournalId(
-            bytes.try_into().map_err(|_| Status::invalid_argument("Hello: a journal's name must have 16 bytes"))?,
-        )),
-    };
+async fn bind_journal(node: &Node, agent: &AgentId, journal: Option<JournalId>) -> Result<(), Status> {
     let is_bound = node.replica.with_fleet(|fleet| fleet.check_journal(agent, journal));
     match (is_bound.map_err(|refused| refusal::to_status(&refused))?, journal) {
         (true, _) | (false, None) => Ok(()),
@@ -322,6 +337,7 @@ fn hear(node: &Node, session: &Arc<Session>, message: Heard) -> Result<(), Statu
             }
             session.note_overdue_until(ping.overdue_certificate_until.map(Timestamp::from_millis));
             leases::record(node, session, ping.standings);
+            leases::note_ping(node, session, ping.orders_ruled_out_ms_ago.map(Duration::from_millis));
             node.pongs.ask(session, ping.nonce);
         }
         Heard::Standings(reported) => leases::record(node, session, reported.standings),

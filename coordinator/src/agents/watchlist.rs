@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use mesh_core::fleet::{Fleet, Service};
 use mesh_core::ids::{KeyId, RegionId, ServiceId};
+use mesh_core::manifest::WriterMode;
 use mesh_core::shift::Shares;
+use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use prost::Message;
@@ -28,6 +30,10 @@ const PEERS_PER_REGION: usize = 3;
 struct Edition {
     /// Version, active region and shares of each service, and whether its names have short TTLs.
     services: BTreeMap<ServiceId, (u64, RegionId, Shares, bool)>,
+    /// For each service: the target of its move, and whether its writer is unconfirmed. Naming the writer raises the
+    /// generation, and agents then refuse the emergency order that came before.
+    moves: Vec<(Option<RegionId>, bool)>,
+    instance: Option<Timestamp>,
     /// The number of denied identities. Entries are never removed from that list.
     denied: usize,
     keys: Vec<KeyId>,
@@ -66,13 +72,28 @@ fn marks(service: &Service) -> (u64, &RegionId, &Shares, bool) {
     (service.version, &service.active, &service.shares, service.ttls.short)
 }
 
+/// The target of a move in progress, which an emergency order to a third region would leave open.
+fn moving_to<'f>(fleet: &'f Fleet, service: &Service) -> Option<&'f RegionId> {
+    let has_third = service.manifest.writer == WriterMode::Single && service.manifest.regions.len() > 2;
+    let run = fleet.runs.get(service.current_run.as_ref().filter(|_| has_third)?)?;
+    Some(&run.plan.to).filter(|to| run.plan.kind.moves() && **to != service.active)
+}
+
 fn edition(fleet: &Fleet) -> Edition {
     let of = |service: &Service| {
         let (version, active, shares, short_ttls) = marks(service);
         (version, active.clone(), shares.clone(), short_ttls)
     };
     let services = fleet.services.iter().map(|(id, service)| (id.clone(), of(service))).collect();
-    Edition { services, denied: fleet.denied.len(), keys: fleet.keys.keys().cloned().collect(), peers: peers(fleet) }
+    let moves = fleet.services.values().map(|it| (moving_to(fleet, it).cloned(), it.unconfirmed)).collect();
+    Edition {
+        services,
+        moves,
+        instance: fleet.instance(),
+        denied: fleet.denied.len(),
+        keys: fleet.keys.keys().cloned().collect(),
+        peers: peers(fleet),
+    }
 }
 
 /// Compares without copying, because this runs on every commit.
@@ -81,7 +102,11 @@ fn is_of(edition: &Edition, fleet: &Fleet) -> bool {
     edition.denied == fleet.denied.len()
         && edition.keys.iter().eq(fleet.keys.keys())
         && edition.peers == peers(fleet)
+        && (edition.instance.is_some() || fleet.agents.is_empty())
         && edition.services.len() == fleet.services.len()
+        && edition.moves.iter().zip(fleet.services.values()).all(|((target, unconfirmed), service)| {
+            target.as_ref() == moving_to(fleet, service) && *unconfirmed == service.unconfirmed
+        })
         && pairs.all(|((shown, (version, active, shares, short_ttls)), (id, service))| {
             shown == id && marks(service) == (*version, active, shares, *short_ttls)
         })
@@ -94,7 +119,8 @@ pub fn watchlist(fleet: &Fleet) -> v1::Watchlist {
     for (id, service) in &fleet.services {
         let manifest = Some(v1::Manifest::from(&service.watched_manifest()));
         let (active, version) = (service.active.to_string(), service.version);
-        let watched = v1::WatchedService { manifest, active, version, generation: service.generation.0 };
+        let moving_to = moving_to(fleet, service).map(RegionId::to_string);
+        let watched = v1::WatchedService { manifest, active, version, generation: service.generation.0, moving_to };
         let Some(rest) = room.checked_sub(watched.encoded_len() + 8) else {
             error!(service = %id, "the watchlist is full: this service and those after it are not watched");
             break;
@@ -103,7 +129,8 @@ pub fn watchlist(fleet: &Fleet) -> v1::Watchlist {
         services.push(watched);
     }
     let keys = fleet.keys.iter().map(Into::into).collect();
-    v1::Watchlist { services, denied: denied(fleet), keys, peers: peers(fleet) }
+    let mesh_instance = fleet.instance().map_or(0, Timestamp::as_millis);
+    v1::Watchlist { services, denied: denied(fleet), keys, peers: peers(fleet), mesh_instance }
 }
 
 /// The first few agents of each region that have an address for promises.

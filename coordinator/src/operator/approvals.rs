@@ -1,7 +1,8 @@
 //! Approvals and the keys that give them. Signatures are verified here, by the leader; the core counts them.
 
 use mesh_core::access::{
-    APPROVALS_NEEDED, Identity, Signed, enroll_subject, loss_subject, proceed_subject, revoke_subject, step_subject,
+    APPROVAL_VALID_MAX, APPROVALS_NEEDED, Identity, SIGNER_SKEW_MAX, Signed, enroll_subject, loss_subject,
+    proceed_subject, revoke_subject, step_subject,
 };
 use mesh_core::fleet::{Command, EnrolledKey, Fleet};
 use mesh_core::ids::KeyId;
@@ -18,8 +19,6 @@ use crate::hex::hex;
 use crate::node::Node;
 use crate::refusal;
 
-/// Longest validity that an approval may have.
-const VALID_MAX: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
 /// Approvals in one request: two are needed, and a few more do no harm.
 const APPROVALS_MAX: usize = 8;
 
@@ -180,9 +179,9 @@ fn check<'a>(
         return Err(invalid(format!("it is for {:?}, this request needs {subject:?}", approval.subject)));
     }
     if approval.expires_at <= now {
-        return Err(invalid("it has expired: sign again".to_owned()));
+        return Err(invalid(format!("it has expired: sign again. The time of the mesh is {now}")));
     }
-    if approval.expires_at.since(now) > VALID_MAX {
+    if approval.expires_at.since(now) > APPROVAL_VALID_MAX.saturating_add(SIGNER_SKEW_MAX) {
         return Err(invalid("it is valid for more than 24 hours: sign with a nearer expiry".to_owned()));
     }
     if !verify(&key.public_key, mesh, subject, approval.expires_at, &approval.signature) {

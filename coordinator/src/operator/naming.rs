@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use mesh_core::access::writer_subject;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::WriterMode;
@@ -30,31 +31,52 @@ enum Seen {
     Unknown(String),
 }
 
-/// Refuses to name `writer` unless its databases accept writes, and those of no other region do.
-pub async fn check_named(node: &Node, id: &ServiceId, writer: &RegionId) -> Result<(), Status> {
-    let service = node.replica.with_fleet(|fleet| fleet.services.get(id).cloned());
+/// Whether naming `writer` decides which region writes. Repeating a name that was accepted decides nothing.
+pub fn is_asked(node: &Node, id: &ServiceId, writer: &RegionId) -> bool {
     let is_asked = |service: &Service| {
-        service.unconfirmed
+        let is_decided = match service.unconfirmed {
+            true => service.is_named() && service.active == *writer,
+            // The core refuses any other region.
+            false => service.active != *writer,
+        };
+        service.awaits_writer()
+            && !is_decided
             && service.manifest.writer == WriterMode::Single
             && service.manifest.regions.contains_key(writer)
     };
-    let Some(service) = service.filter(is_asked) else { return Ok(()) };
+    node.replica.with_fleet(|fleet| fleet.services.get(id).is_some_and(is_asked))
+}
+
+/// Refuses to name `writer` unless its databases accept writes, and those of no other region do. The end of the leases
+/// is no proof here: an emergency order, or agents that the backup does not contain, can extend a region's right.
+pub async fn check_named(node: &Node, id: &ServiceId, writer: &RegionId) -> Result<(), Status> {
+    let Some(service) = node.replica.with_fleet(|fleet| fleet.services.get(id).cloned()) else { return Ok(()) };
     settle(node, SETTLED_WITHIN).await;
     let plans: Vec<Plan> =
         service.manifest.regions.keys().filter_map(|region| plan_closing(&service, region)).collect();
     let fences = plans.iter().flat_map(|plan| plan.steps.iter().map(move |step| (plan, step)));
     let looks: Vec<(&Plan, &Step)> = fences.filter(|(_, step)| step.action.shows_writer()).collect();
+    let is_unchecked = |region: &&RegionId| {
+        *region != writer
+            && service.manifest.fence.is_leased()
+            && !looks.iter().any(|(_, step)| step.region == **region)
+    };
+    let unchecked = service.manifest.regions.keys().filter(is_unchecked);
+    let mut problems: Vec<String> = unchecked
+        .map(|region| format!("it is unknown whether {region} accepts writes (agents can check no database there)"))
+        .collect();
     let looked =
         looks.into_iter().map(|(plan, step)| async move { (step, seen(&check::ask(node, plan, step, 0).await)) });
-    let problems: Vec<String> =
-        join_all(looked).await.into_iter().filter_map(|(step, seen)| problem(step, &seen, writer)).collect();
+    problems.extend(join_all(looked).await.into_iter().filter_map(|(step, seen)| problem(step, &seen, writer)));
     if problems.is_empty() {
         return Ok(());
     }
+    let subject = writer_subject(id, writer);
     Err(Status::failed_precondition(format!(
         "{writer} was not named as the writer of {id}: {}. First close the databases that do not have the newest \
-         writes. Or name it anyway with `meshctl arm {id} --writer {writer} --despite-problems`: the mesh then closes \
-         the others as soon as it reaches them, and the writes that only they have will be missing in {writer}",
+         writes. Or two people accept that another region may still write: each runs `meshctl approval sign --subject \
+         {subject:?} --key FILE -o APPROVAL`, then `meshctl arm {id} --writer {writer} --despite-problems --approval FILE \
+         --approval FILE`. The writes that only the other regions have will be missing in {writer}",
         problems.join("; ")
     )))
 }

@@ -14,7 +14,7 @@ use mesh_core::survey::shares::Measure;
 use mesh_core::survey::{Answer, Depth, Examination, Question};
 use mesh_proto::v1;
 use prost::Message;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 use v1::agent_survey::Answer as Said;
 use v1::survey_report::Result as Reported;
@@ -29,6 +29,8 @@ use crate::sessions::Session;
 const ANSWER_WITHIN: Duration = Duration::from_secs(45);
 /// The longest time that a survey takes. A forwarding coordinator and its client must wait at least this long.
 pub const SURVEY_MAX: Duration = Duration::from_secs(50);
+/// How often a viewer checks whether the survey of another viewer has ended.
+const TURN_POLL: Duration = Duration::from_millis(250);
 /// Agents that are asked in one survey.
 const ASKED_MAX: usize = 64;
 /// If a request names no regions, the answer also reports on regions whose agents were connected within this time.
@@ -91,7 +93,7 @@ pub async fn survey(node: &Node, caller: &Identity, request: v1::SurveyRequest) 
         }
     };
     asks.truncate(ASKED_MAX);
-    let mut agents = join_all(asks.into_iter().map(|one| ask(node, one, deadline))).await;
+    let mut agents = join_all(asks.into_iter().map(|one| ask(node, one, caller.role, deadline))).await;
     agents.extend(silent.into_iter().map(|region| v1::AgentSurvey {
         answer: Some(Said::Failed(format!("no agent of {region} is connected to the leader"))),
         region: region.to_string(),
@@ -158,7 +160,7 @@ fn examinations(node: &Node, subject: &Subject) -> Asks {
             depth: if first { Depth::Region } else { Depth::Agent },
             names: first && judge.as_ref() == Some(region),
             armed: *armed,
-            probe: *probe && first,
+            probe: *probe,
         }))
     };
     let asks = present.iter().flat_map(|(region, sessions)| {
@@ -184,11 +186,19 @@ fn measurement(node: &Node, measure: Measure) -> Asks {
     Asks { asks: vec![Ask { session, question: Question::Measure(Box::new(measure)) }], silent: Vec::new() }
 }
 
-async fn ask(node: &Node, ask: Ask, deadline: Instant) -> v1::AgentSurvey {
+async fn ask(node: &Node, ask: Ask, role: Role, deadline: Instant) -> v1::AgentSurvey {
     let Ask { session, question } = ask;
     let (agent, region) = (session.agent.to_string(), session.region.to_string());
     let question = v1::SurveyQuestion::from(&question);
-    let said = match look(node, session, deadline, |session| session.survey(question.clone())).await {
+    let by_viewer = !is_allowed(role, "/mesh.v1.Operator/StartRun");
+    let looked = loop {
+        let looked = look(node, Arc::clone(&session), deadline, |session| session.survey(question.clone(), by_viewer));
+        match looked.await {
+            Err(Silence::Busy) if by_viewer && Instant::now() + TURN_POLL < deadline => sleep(TURN_POLL).await,
+            looked => break looked,
+        }
+    };
+    let said = match looked {
         Ok(report) => checked(report.result, &agent),
         Err(Silence::Busy) => Said::Failed(format!("{agent} is busy with other surveys")),
         Err(Silence::Gone) => Said::Failed(format!("the session of {agent} ended")),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::access::Identity;
+use mesh_core::access::{Identity, writer_subject};
 use mesh_core::check::{self, SOURCE_BYTES_MAX};
 use mesh_core::fleet::{Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, RegionId, ServiceId};
@@ -11,7 +11,7 @@ use mesh_core::manifest::Manifest;
 use mesh_proto::v1;
 use tonic::Status;
 
-use super::naming;
+use super::{approvals, naming};
 use crate::node::Node;
 use crate::refusal;
 
@@ -58,10 +58,19 @@ pub async fn set_armed(
     let service = ServiceId::new(request.service).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let writer = request.writer.map(RegionId::new).transpose();
     let writer = writer.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    if let Some(writer) = writer.as_ref().filter(|_| request.armed && !request.despite_problems) {
-        naming::check_named(node, &service, writer).await?;
-    }
-    let command = Command::SetArmed { service, armed: request.armed, writer, by: caller.to_string() };
+    let by = caller.to_string();
+    let command = match writer {
+        Some(writer) if request.armed && naming::is_asked(node, &service, &writer) => {
+            if request.despite_problems {
+                let approvals = approvals::check_all(node, request.approvals, &writer_subject(&service, &writer))?;
+                Command::AcceptWriter { service, writer, approvals, by }
+            } else {
+                naming::check_named(node, &service, &writer).await?;
+                Command::SetArmed { service, armed: true, writer: Some(writer), by }
+            }
+        }
+        writer => Command::SetArmed { service, armed: request.armed, writer, by },
+    };
     refusal::commit(node, command).await?;
     Ok(v1::SetArmedResponse {})
 }

@@ -4,12 +4,13 @@ use std::sync::{Mutex, PoisonError};
 
 use mesh_core::lease::Mono;
 use mesh_core::ledger::Ledger;
+use mesh_core::ledger::continuity::Continuity;
 use tokio::time::Instant;
 
 pub struct LeaseBook {
     /// The origin of the ledger's clock, earlier than any election in this process.
     started: Instant,
-    of_term: Mutex<(u64, Ledger)>,
+    of_term: Mutex<(u64, Ledger, Continuity)>,
 }
 
 impl Default for LeaseBook {
@@ -21,15 +22,16 @@ impl Default for LeaseBook {
 impl LeaseBook {
     /// Runs `look` on the ledger of `term`; returns `None` if that term is over. A caller that also reads the state
     /// must do so inside `look`, so that any reader that sees a lease's revocation also sees the granted lease.
-    pub fn with<T>(&self, term: u64, look: impl FnOnce(&mut Ledger, Mono) -> T) -> Option<T> {
+    pub fn with<T>(&self, term: u64, look: impl FnOnce(&mut Ledger, &mut Continuity, Mono) -> T) -> Option<T> {
         let mut of_term = self.of_term.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.started.elapsed();
         if term < of_term.0 {
             return None;
         }
         if term > of_term.0 {
-            *of_term = (term, Ledger::elected(now));
+            *of_term = (term, Ledger::elected(now), Continuity::default());
         }
-        Some(look(&mut of_term.1, now))
+        let (_, ledger, continuity) = &mut *of_term;
+        Some(look(ledger, continuity, now))
     }
 }

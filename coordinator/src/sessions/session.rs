@@ -22,6 +22,8 @@ const LIVES_WITHIN: Duration = Duration::from_millis(2_500);
 const AWAITED_MAX: usize = 256;
 /// Maximum number of outstanding surveys for one agent. Each makes hundreds of reads at the provider.
 const SURVEYS_MAX: usize = 4;
+/// An agent gives up a survey after 40 s. Until then the survey occupies it, even if the caller has left.
+const SURVEY_OCCUPIES_MAX: Duration = Duration::from_secs(60);
 
 pub type Outbound = mpsc::Sender<Result<v1::ToAgent, Status>>;
 
@@ -56,6 +58,13 @@ pub struct Stalled {
     pub since: Instant,
 }
 
+/// A survey that the agent has not answered yet.
+struct Survey {
+    report: oneshot::Sender<v1::SurveyReport>,
+    asked: Instant,
+    by_viewer: bool,
+}
+
 struct State {
     heard: Instant,
     /// When permission was last given: the agent may start mutating calls until `PERMIT_FOR` after it.
@@ -76,7 +85,7 @@ struct State {
     announced: BTreeSet<(ServiceId, Generation)>,
     halts: BTreeMap<RunId, Vec<oneshot::Sender<()>>>,
     checks: BTreeMap<u64, oneshot::Sender<v1::CheckReport>>,
-    surveys: BTreeMap<u64, oneshot::Sender<v1::SurveyReport>>,
+    surveys: BTreeMap<u64, Survey>,
     /// Number of the next check or survey.
     next_check: u64,
 }
@@ -237,9 +246,17 @@ impl Session {
         leases: Vec<v1::LeaseNews>,
         steered: Vec<v1::Steered>,
         served: &v1::ServedNames,
+        orders_ruled_out: bool,
     ) {
         let served = self.lock().served_if_changed(served);
-        self.send(Message::Pong(v1::Pong { nonce, paused_runs: paused_runs.to_vec(), leases, steered, served }));
+        self.send(Message::Pong(v1::Pong {
+            nonce,
+            paused_runs: paused_runs.to_vec(),
+            leases,
+            steered,
+            served,
+            orders_ruled_out,
+        }));
     }
 
     pub fn ponged(&self) -> Option<Instant> {
@@ -341,17 +358,19 @@ impl Session {
     }
 
     /// Asks the agent for a read-only survey. If [`SURVEYS_MAX`] surveys are outstanding, the request is not sent.
-    pub fn survey(&self, question: v1::SurveyQuestion) -> oneshot::Receiver<v1::SurveyReport> {
+    /// All viewers together get one at a time, which leaves the agent's second turn to the other roles.
+    pub fn survey(&self, question: v1::SurveyQuestion, by_viewer: bool) -> oneshot::Receiver<v1::SurveyReport> {
         let (report, reported) = oneshot::channel();
         let id = {
             let mut state = self.lock();
-            state.surveys.retain(|_, waiting| !waiting.is_closed());
-            if state.surveys.len() >= SURVEYS_MAX || state.ending.is_some() {
+            state.surveys.retain(|_, survey| survey.asked.elapsed() < SURVEY_OCCUPIES_MAX);
+            let is_taken = by_viewer && state.surveys.values().any(|survey| survey.by_viewer);
+            if is_taken || state.surveys.len() >= SURVEYS_MAX || state.ending.is_some() {
                 return reported;
             }
             let id = state.next_check;
             state.next_check = id.wrapping_add(1);
-            state.surveys.insert(id, report);
+            state.surveys.insert(id, Survey { report, asked: Instant::now(), by_viewer });
             id
         };
         self.send(Message::Survey(v1::SurveyDemand { id, question: Some(question) }));
@@ -359,7 +378,7 @@ impl Session {
     }
 
     pub fn note_surveyed(&self, report: v1::SurveyReport) {
-        let waiting = self.lock().surveys.remove(&report.id);
+        let waiting = self.lock().surveys.remove(&report.id).map(|survey| survey.report);
         if let Some(waiting) = waiting {
             // Sending fails only if the caller has stopped waiting.
             let _ = waiting.send(report);
@@ -401,12 +420,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn viewers_occupy_an_agent_with_one_survey_at_most_also_if_they_leave() {
+        let (session, mut inbound) = session(8);
+        for _ in 0..300 {
+            drop(session.survey(v1::SurveyQuestion::default(), true));
+        }
+        assert_eq!(inbound.len(), 1);
+        let _of_admin = session.survey(v1::SurveyQuestion::default(), false);
+        assert_eq!(inbound.len(), 2, "an admin does not wait for viewers");
+        let first = inbound.recv().await.and_then(|sent| sent.ok()?.message);
+        let Some(Message::Survey(demand)) = first else { panic!("a survey: {first:?}") };
+        session.note_surveyed(v1::SurveyReport { id: demand.id, result: None });
+        drop(session.survey(v1::SurveyQuestion::default(), true));
+        assert_eq!(inbound.len(), 2, "the answer frees the viewers' turn");
+    }
+
+    #[tokio::test]
     async fn who_awaits_a_look_learns_that_the_session_has_ended() {
         let (session, _inbound) = session(8);
-        let (check, survey) = (session.check(v1::Job::default()), session.survey(v1::SurveyQuestion::default()));
+        let (check, survey) = (session.check(v1::Job::default()), session.survey(v1::SurveyQuestion::default(), false));
         session.end("it moved");
         assert!(check.await.is_err() && survey.await.is_err());
-        assert!(session.survey(v1::SurveyQuestion::default()).await.is_err(), "nobody is asked after the end");
+        assert!(session.survey(v1::SurveyQuestion::default(), false).await.is_err(), "nobody is asked after the end");
         assert!(session.check(v1::Job::default()).await.is_err(), "nobody is asked after the end");
     }
 

@@ -83,7 +83,8 @@ fn mesh(fleet: &Fleet) -> v1::MeshEntity {
     let (mesh, now, level) = (fleet.mesh.clone(), fleet.now.as_millis(), fleet.level);
     let erased_records = fleet.erased.records.iter().copied().collect();
     let erased_runs = fleet.erased.runs.iter().map(ToString::to_string).collect();
-    v1::MeshEntity { mesh, now, freeze, removed, level, coordinators, erased_records, erased_runs }
+    let spent = (!fleet.spent.approvals.is_empty()).then(|| (&fleet.spent).into());
+    v1::MeshEntity { mesh, now, freeze, removed, level, coordinators, erased_records, erased_runs, spent }
 }
 
 /// All existing entities, in the order of a snapshot.
@@ -174,6 +175,7 @@ pub fn insert_record(fleet: &mut Fleet, record: Record) -> Result<Entity, Entity
             let runs = entity.erased_runs.into_iter().map(RunId::new).collect::<Result<_, _>>();
             let runs = runs.map_err(|error| refusal("mesh", "")(&error))?;
             fleet.erased = Erased { records: entity.erased_records.into_iter().collect(), runs };
+            fleet.spent = entity.spent.unwrap_or_default().try_into().map_err(|error| refusal("mesh", "")(&error))?;
             Ok(Entity::Mesh)
         }
         Record::Service(named) => {

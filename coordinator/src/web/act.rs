@@ -24,10 +24,10 @@ use tokio::time::timeout;
 use tonic::Status;
 use v1::control_run_request::Order;
 
-use super::Viewer;
 use super::forms::{self, Forms, Shown};
 use super::pages::Refused;
 use super::read::{Reader, is_lost, unreadable};
+use super::{BrowserKeys, Viewer};
 use crate::hex::{hex, unhex};
 use crate::node::Node;
 use crate::operator::route::{self, Route, pass_on};
@@ -84,13 +84,14 @@ pub async fn ask(
     State(reader): State<Arc<Reader>>,
     Extension(forms): Extension<Arc<Forms>>,
     Extension(Viewer(person)): Extension<Viewer>,
+    Extension(browser_keys): Extension<BrowserKeys>,
     Path(verb): Path<String>,
     Query(target): Query<Target>,
     headers: HeaderMap,
 ) -> Response {
     let node = reader.node();
     let page = async {
-        let deed = allowed(&person, &verb, target)?;
+        let deed = allowed(&person, &verb, target, browser_keys)?;
         let (offer, at) = offer(node, &person, &deed).await?;
         let signer = signer(node, &person).await?;
         let session = sign_in::cookies(&headers, node.id);
@@ -101,10 +102,12 @@ pub async fn ask(
     answer(node, page.await)
 }
 
+#[expect(clippy::too_many_arguments, reason = "each is a part of the request")]
 pub async fn confirm(
     State(reader): State<Arc<Reader>>,
     Extension(forms): Extension<Arc<Forms>>,
     Extension(Viewer(person)): Extension<Viewer>,
+    Extension(browser_keys): Extension<BrowserKeys>,
     Path(verb): Path<String>,
     Query(target): Query<Target>,
     headers: HeaderMap,
@@ -112,7 +115,7 @@ pub async fn confirm(
 ) -> Response {
     let node = reader.node();
     let page = async {
-        let deed = allowed(&person, &verb, target)?;
+        let deed = allowed(&person, &verb, target, browser_keys)?;
         let (session, at) = (sign_in::cookies(&headers, node.id), Timestamp::from_millis(filled.shown_at));
         let shown = Shown { person: &person, session: &session, path: &act::path(&deed), subject: &filled.subject, at };
         if !forms.is_own_origin(&headers) || !forms.is_genuine(shown, &filled.token) {
@@ -139,10 +142,17 @@ pub async fn confirm(
 }
 
 /// `/key`.
-pub async fn key(State(reader): State<Arc<Reader>>, Extension(Viewer(person)): Extension<Viewer>) -> Response {
+pub async fn key(
+    State(reader): State<Arc<Reader>>,
+    Extension(Viewer(person)): Extension<Viewer>,
+    Extension(BrowserKeys(is_on)): Extension<BrowserKeys>,
+) -> Response {
     let node = reader.node();
     if !Rights(Some(person.role)).may_approve() {
         return answer(node, Err(not_allowed(&person, "approve")));
+    }
+    if !is_on {
+        return answer(node, Err(no_browser_keys("meshctl approve RUN")));
     }
     answer(node, signer(node, &person).await.map(|signer| act::key(&node.mesh, &signer)))
 }
@@ -152,7 +162,7 @@ fn answer(node: &Node, page: Result<String, Status>) -> Response {
 }
 
 /// The action that the address names, if the person's role allows it.
-fn allowed(person: &Identity, verb: &str, target: Target) -> Result<Deed, Status> {
+fn allowed(person: &Identity, verb: &str, target: Target, BrowserKeys(signs): BrowserKeys) -> Result<Deed, Status> {
     let deed = match (verb, target.run, target.step, target.service) {
         ("approve", Some(run), step, None) => Deed::Approve(run, step),
         ("pause", Some(run), None, None) => Deed::Pause(run),
@@ -161,7 +171,21 @@ fn allowed(person: &Identity, verb: &str, target: Target) -> Result<Deed, Status
         ("unfreeze", None, None, service) => Deed::Unfreeze(service),
         _ => return Err(Status::not_found("There is no such action.")),
     };
-    if deed.is_allowed(person.role) { Ok(deed) } else { Err(not_allowed(person, verb)) }
+    if !deed.is_allowed(person.role) {
+        return Err(not_allowed(person, verb));
+    }
+    if let (Deed::Approve(run, step), false) = (&deed, signs) {
+        let step = step.as_ref().map(|step| format!(" --step {step}")).unwrap_or_default();
+        return Err(no_browser_keys(&format!("meshctl approve {run}{step}")));
+    }
+    Ok(deed)
+}
+
+fn no_browser_keys(instead: &str) -> Status {
+    Status::permission_denied(format!(
+        "Approval keys in the browser are off. Sign with your key file: `{instead}`. To turn them on, an admin adds \
+         coordinator-can-use-browser-keys to `accepted_risks` in the [web] table of this coordinator."
+    ))
 }
 
 fn not_allowed(person: &Identity, verb: &str) -> Status {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -191,6 +192,11 @@ pub const OWNERS_BEFORE_TWO_PERSON: usize = 2;
 /// Signatures that a two-person decision needs, of different owners.
 pub const APPROVALS_NEEDED: usize = 2;
 
+/// The longest validity that a signer can give an approval.
+pub const APPROVAL_VALID_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// The greatest accepted difference between a signer's clock and the mesh's time.
+pub const SIGNER_SKEW_MAX: Duration = Duration::from_secs(10 * 60);
+
 /// The signatures that let a run of mode `fence` continue if the expected loss is within the objective.
 pub const APPROVALS_TO_PROCEED: usize = 1;
 
@@ -274,6 +280,21 @@ pub fn erase_subject(records: &BTreeSet<u64>) -> String {
     records.iter().fold("erase".to_owned(), |subject, index| format!("{subject} {index}"))
 }
 
+/// What two people sign to let a region write although the others are not proven fenced.
+pub fn writer_subject(service: &ServiceId, writer: &RegionId) -> String {
+    format!("name-writer {service} {writer}")
+}
+
+/// Whether `subject` is an [`emergency_subject`] of this run.
+pub fn is_emergency_subject(subject: &str, run: &RunId) -> bool {
+    subject.starts_with(&format!("emergency {run} "))
+}
+
+/// The time from which a signer counts an approval's validity: the mesh's, as far as the signer's clock confirms it.
+pub fn signing_time(own: Timestamp, mesh: Timestamp) -> Timestamp {
+    mesh.clamp(own.minus(SIGNER_SKEW_MAX), own.plus(SIGNER_SKEW_MAX))
+}
+
 /// What two people sign to have an agent carry out exactly this failover while no coordinator answers.
 pub fn emergency_subject(run: &RunId, plan_hash: &Hash32, made_at: Timestamp) -> String {
     format!("emergency {run} {plan_hash} {}", made_at.as_millis())
@@ -291,6 +312,14 @@ mod tests {
     #[test]
     fn an_unlisted_rpc_is_refused_to_everyone() {
         assert!(Role::ALL.iter().all(|role| !is_allowed(*role, "/mesh.v1.Operator/Unheard")));
+    }
+
+    #[test]
+    fn a_signer_follows_the_time_of_the_mesh_only_for_a_few_minutes() {
+        let minute = |minute: u64| Timestamp::from_millis(minute * 60_000);
+        for (mesh, signed_at) in [(103, 103), (97, 97), (5_000, 110), (0, 90)] {
+            assert_eq!(signing_time(minute(100), minute(mesh)), minute(signed_at));
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::engine::{View, next};
+use crate::fleet::spent::SpentApprovals;
 use crate::fleet::{Command, Erased, Fleet, Reply};
 use crate::ids::{AgentId, IntentSeq, ServiceId};
 use crate::plan::STEPS_MAX;
@@ -109,6 +110,7 @@ fn only(fleet: &Fleet, id: &ServiceId, view: &View) -> Fleet {
         removed: fleet.removed,
         level: fleet.level,
         erased: Erased::default(),
+        spent: SpentApprovals::default(),
     }
 }
 

@@ -38,6 +38,7 @@ mod steps;
 mod target;
 #[cfg(test)]
 mod tests;
+mod unheard;
 mod yields;
 
 pub use aws_events::report_of_aws_event;
@@ -73,6 +74,9 @@ impl Fleet {
         self.now = self.now.max(at);
         let outcome = self.change(command);
         let (actor, kind, service, run) = describe(command);
+        if outcome.is_ok() {
+            self.spent.forget_expired(self.now);
+        }
         let (reply, mut touched, text, refused) = match outcome {
             Ok(change) => (change.reply, change.touched, change.text, false),
             Err(refusal) => {
@@ -133,6 +137,10 @@ impl Fleet {
             Command::RegisterAgent { agent, region } => self.register_agent(agent, region),
             Command::RetireAgent { agent, by } => self.retire_agent(agent, by),
             Command::NoteNewer { service, agent, generation } => self.note_newer(service, agent, *generation),
+            Command::NoteUnheard { service, agents } => self.note_unheard(service, agents),
+            Command::AcceptWriter { service, writer, approvals, by: _ } => {
+                self.accept_writer(service, writer, approvals)
+            }
             Command::EndOthers { service, wanted } => self.end_others(service, *wanted),
             Command::ConfirmWriter { service, closed, closing } => self.confirm_writer(service, closed, closing),
             Command::BindJournal { agent, journal } => self.bind_journal(agent, *journal),
@@ -224,6 +232,8 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::RegisterAgent { .. } => (mesh(), "register-agent", None, None),
         Command::RetireAgent { by, .. } => (by.clone(), "retire-agent", None, None),
         Command::NoteNewer { service, .. } => (mesh(), "note-newer", Some(service.clone()), None),
+        Command::NoteUnheard { service, .. } => (mesh(), "note-unheard", Some(service.clone()), None),
+        Command::AcceptWriter { service, by, .. } => (by.clone(), "accept-writer", Some(service.clone()), None),
         Command::EndOthers { service, .. } => (mesh(), "end-others", Some(service.clone()), None),
         Command::ConfirmWriter { service, .. } => (mesh(), "confirm-writer", Some(service.clone()), None),
         Command::BindJournal { .. } => (mesh(), "bind-journal", None, None),

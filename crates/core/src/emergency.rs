@@ -21,8 +21,6 @@ use crate::time::Timestamp;
 
 /// Long enough for a person to review a plan, wake a second person and sign. An older plan may be out of date.
 pub const PLAN_AGE_MAX: Duration = Duration::from_secs(3600);
-/// The greatest accepted difference between the clocks of a laptop and of an agent.
-const CLOCKS_APART_MAX: Duration = Duration::from_secs(300);
 /// No leader may have been heard within this time. An election takes 1.5 s, and a restart of all coordinators takes
 /// less than this.
 pub const SILENCE_MIN: Duration = Duration::from_secs(30);
@@ -39,6 +37,8 @@ pub struct Known {
     pub active: RegionId,
     /// The highest generation that the agent knows.
     pub generation: Generation,
+    /// The target of a move that was in progress.
+    pub moving_to: Option<RegionId>,
 }
 
 /// What two people sign.
@@ -62,6 +62,18 @@ pub enum Refused {
         "it has generation {0}, but this agent knows generation {1}: the service was changed since. Make a new plan"
     )]
     OldGeneration(Generation, Generation),
+    #[error(
+        "it moves the service from {planned}, but this agent knows {active} as the active region. Make a new plan \
+         through an agent that knows the last move, and stop the agents that missed it"
+    )]
+    OtherActive { planned: RegionId, active: RegionId },
+    #[error(
+        "it was planned at generation {planned}, but this agent knows generation {known}: the service was changed \
+         since. Make a new plan through this agent"
+    )]
+    ChangedSince { planned: Generation, known: Generation },
+    #[error("a move to {0} was in progress, so {0} may accept writes already. Make a plan with `--to {0}`")]
+    Moving(RegionId),
     #[error("it does not match the manifest and the active region that this agent knows. Make a new plan")]
     OtherPlan,
     #[error("it needs the signatures of {needed} people, and has {have}", needed = access::APPROVALS_NEEDED, have = .0)]
@@ -116,22 +128,62 @@ pub fn check(known: &Known, order: &Order, begun: bool, now: Timestamp) -> Resul
     if plan.kind != PlanKind::Failover {
         return Err(Refused::NoFailover);
     }
-    if order.made_at > now.plus(CLOCKS_APART_MAX) {
+    if order.made_at > now.plus(access::SIGNER_SKEW_MAX) {
         return Err(Refused::OfTheFuture);
     }
     // An order that has begun is finished, regardless of its age.
     if now.since(order.made_at) > PLAN_AGE_MAX && !begun {
         return Err(Refused::TooOld(now.since(order.made_at)));
     }
-    if plan.generation < known.generation || (plan.generation == known.generation && !begun) {
-        return Err(Refused::OldGeneration(plan.generation, known.generation));
-    }
+    check_current(known, plan, begun)?;
+    // An agent that has taken part may know the target as the active region by now.
+    let known = &Known { active: plan.from.clone(), ..known.clone() };
     let fleet = fleet("", known, before(plan), now)?;
     match planner::is_genuine(service(&fleet, known)?, plan) {
         Ok(true) if plan.manifest_version == known.version => Ok(()),
         Ok(_) => Err(Refused::OtherPlan),
         Err(error) => Err(Refused::Unfit(error.to_string())),
     }
+}
+
+/// Checks that the plan started from the newest state that an agent knows. Every agent that takes part checks this, since
+/// the one that the plan was made through may have missed a move.
+pub fn check_current(known: &Known, plan: &Plan, begun: bool) -> Result<(), Refused> {
+    check_generation(known.generation, plan, begun)?;
+    if begun {
+        return Ok(());
+    }
+    if known.active != plan.from {
+        return Err(Refused::OtherActive { planned: plan.from.clone(), active: known.active.clone() });
+    }
+    if let Some(target) = known.moving_to.as_ref().filter(|target| **target != plan.to && **target != plan.from) {
+        return Err(Refused::Moving(target.clone()));
+    }
+    let planned = Generation(plan.generation.0.saturating_sub(GENERATION_MARGIN));
+    if known.generation > planned {
+        return Err(Refused::ChangedSince { planned, known: known.generation });
+    }
+    Ok(())
+}
+
+/// An order works once: its generation must be new to an agent, unless that agent has it from this order.
+pub fn check_generation(known: Generation, plan: &Plan, begun: bool) -> Result<(), Refused> {
+    if plan.generation < known || (plan.generation == known && !begun) {
+        return Err(Refused::OldGeneration(plan.generation, known));
+    }
+    Ok(())
+}
+
+/// Approvals of two people for one order of this run: the evidence that its generation is not one agent's invention.
+/// Expired ones count, since the order was given earlier. The caller has verified the signatures.
+pub fn evidence(run: &RunId, approvals: &[Approval], keys: &BTreeMap<KeyId, EnrolledKey>) -> Option<Vec<Approval>> {
+    let of_run = approvals.iter().filter(|approval| access::is_emergency_subject(&approval.subject, run));
+    let mut by_subject: BTreeMap<&str, BTreeMap<&str, &Approval>> = BTreeMap::new();
+    for (approval, key) in of_run.filter_map(|approval| Some((approval, keys.get(&approval.key)?))) {
+        by_subject.entry(&approval.subject).or_default().insert(&key.owner, approval);
+    }
+    let by_owner = by_subject.into_values().find(|by_owner| by_owner.len() >= access::APPROVALS_NEEDED)?;
+    Some(by_owner.into_values().take(access::APPROVALS_NEEDED).cloned().collect())
 }
 
 /// The state in which the run is carried out. The same arguments give the same state.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use self::drill::Drill;
 use self::rollout::Rollout;
+use self::spent::SpentApprovals;
 use crate::access::denied::{Denied, Holder};
 use crate::audit::AuditNote;
 use crate::aws_event::{Ask, AwsFacts, Events};
@@ -34,6 +35,7 @@ pub mod level;
 pub mod rollout;
 pub mod schedule;
 pub mod shares;
+pub mod spent;
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +69,7 @@ pub struct Fleet {
     /// The feature level that every coordinator of the mesh can apply (see [`level`]).
     pub level: u32,
     pub erased: Erased,
+    pub spent: SpentApprovals,
 }
 
 /// What was erased from the history with the approval of two people. The hashes stay in the history.
@@ -126,6 +129,8 @@ pub struct Service {
     pub named: bool,
     /// Why the service is unconfirmed, if the cause was not a restore.
     pub newer: Option<NewerHeard>,
+    /// Set while the leader withholds leases, since an emergency order may have moved the service.
+    pub unheard: Option<Unheard>,
     /// Calls of ended runs that may still arrive at a provider which cannot refuse them.
     pub open_calls: Vec<OpenCall>,
     /// Whether the mesh may change external resources of the service. A new service is only observed until it is armed.
@@ -161,6 +166,15 @@ pub struct NewerHeard {
     pub generation: Generation,
     /// The highest generation that this mesh has given out.
     pub known: Generation,
+}
+
+/// Agents that may have carried out an emergency order, and have not reported since the coordinators returned
+/// ([`crate::ledger::continuity`]).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unheard {
+    pub agents: BTreeSet<AgentId>,
+    /// The other regions' databases were seen fenced, or two people accepted the risk.
+    pub ruled_out: bool,
 }
 
 /// A person's order to change nothing before `until`. An expired freeze is kept until the next one, to record the
@@ -304,6 +318,18 @@ pub enum Command {
         service: ServiceId,
         agent: AgentId,
         generation: Generation,
+    },
+    /// Leader: no region gets a lease until these agents have reported. An empty set ends that.
+    NoteUnheard {
+        service: ServiceId,
+        agents: BTreeSet<AgentId>,
+    },
+    /// Two people name the writer, and accept that the other regions are not proven fenced.
+    AcceptWriter {
+        service: ServiceId,
+        writer: RegionId,
+        approvals: Vec<Approval>,
+        by: String,
     },
     /// Leader: revokes all write authority older than `wanted`, except in the region that a person has named.
     EndOthers {
@@ -661,6 +687,18 @@ pub enum Command {
 }
 
 impl Fleet {
+    /// Whether two people can sign a decision.
+    pub fn has_two_owners(&self) -> bool {
+        let owners: BTreeSet<&str> = self.keys.values().map(|key| key.owner.as_str()).collect();
+        owners.len() >= crate::access::OWNERS_BEFORE_TWO_PERSON
+    }
+
+    /// Distinguishes this mesh from others of the same name: the time at which its first agent was registered. Records
+    /// of agents are never removed, and a restore keeps them.
+    pub fn instance(&self) -> Option<Timestamp> {
+        self.agents.values().chain(self.retired.values()).map(|record| record.registered_at).min()
+    }
+
     /// Every run that has not ended, with its service: the one that moves it, those that close a region, and a procedure.
     pub fn live_runs(&self) -> impl Iterator<Item = (&Service, &Run)> {
         self.services.values().flat_map(|service| {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::execute::{CallResult, Job};
 use crate::ids::{Generation, IntentSeq, JournalId, RegionId, ServiceId};
 use crate::lease::holder::Promise;
-use crate::run::Outcome;
+use crate::run::{Approval, Outcome};
 use crate::time::Timestamp;
 
 pub mod book;
@@ -80,9 +80,18 @@ pub enum Event {
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ordered {
     pub generation: Generation,
     /// The order lets this agent's region write, until the agent learns of a newer generation.
     pub writes: bool,
+    /// The evidence of the order for the next leader ([`crate::emergency::evidence`]).
+    pub approvals: Vec<Approval>,
+}
+
+impl Ordered {
+    /// Whether this has a newer generation than `known`, or grants the right that `known` did not.
+    pub fn supersedes(&self, known: Option<&Self>) -> bool {
+        known.is_none_or(|known| (known.generation, known.writes) < (self.generation, self.writes))
+    }
 }

@@ -11,6 +11,7 @@ use crate::ids::{AgentId, Generation, RegionId, ServiceId};
 use crate::lease::{Ack, AskList, Lease, Mono, News, Terms, shrunk, stretched};
 
 pub mod closing;
+pub mod continuity;
 pub mod due;
 pub mod naming;
 
@@ -25,6 +26,9 @@ pub struct Ledger {
     acks: BTreeMap<ServiceId, BTreeMap<AgentId, Acked>>,
     /// The newest generation of each service that an agent has reported, and that agent. Consulted for every answer.
     newest: BTreeMap<ServiceId, (Generation, AgentId)>,
+    /// The newest generation of each service for which there is more evidence than one agent's report: a second
+    /// agent's report, or the signatures of an emergency order.
+    corroborated: BTreeMap<ServiceId, Generation>,
     /// For each service that this leader has seen: the regions whose agents may have leases from before that.
     inherited: BTreeMap<ServiceId, BTreeSet<RegionId>>,
 }
@@ -47,6 +51,7 @@ impl Ledger {
             answered: BTreeMap::new(),
             acks: BTreeMap::new(),
             newest: BTreeMap::new(),
+            corroborated: BTreeMap::new(),
             inherited: BTreeMap::new(),
         }
     }
@@ -127,7 +132,7 @@ impl Ledger {
     }
 
     /// A generation of the service that this mesh never gave out, and the agent that knows it. Agents that are retired do not
-    /// count.
+    /// count. One agent's report alone ends no lease: it counts only while the service has no confirmed writer anyway.
     pub fn newer(
         &self,
         id: &ServiceId,
@@ -135,6 +140,9 @@ impl Ledger {
         agents: &BTreeMap<AgentId, AgentRecord>,
     ) -> Option<(Generation, AgentId)> {
         let newest = self.newest.get(id).filter(|(reported, _)| *reported > service.generation)?;
+        if !service.unconfirmed && self.corroborated.get(id).is_none_or(|known| *known <= service.generation) {
+            return None;
+        }
         if agents.contains_key(&newest.1) {
             return Some(newest.clone());
         }
@@ -179,6 +187,9 @@ impl Ledger {
 
     /// An agent's report, as it arrives.
     pub fn acknowledged(&mut self, service: &ServiceId, agent: &AgentId, ack: Ack, now: Mono) {
+        if let Some((newest, _)) = self.newest.get(service).filter(|(_, first)| first != agent) {
+            self.corroborate(service, ack.newest().min(*newest));
+        }
         let acks = service_entry(&mut self.acks, service);
         let writes_older = |ack: &Ack| ack.writes.is_some_and(|writes| writes < ack.floor);
         let known = acks.get(agent).filter(|known| known.ack.floor == ack.floor);
@@ -193,6 +204,14 @@ impl Ledger {
         }
         let ack = Ack { promise_left: Duration::ZERO, free_for: Duration::ZERO, ..ack };
         acks.insert(agent.clone(), Acked { ack, free_at, since });
+    }
+
+    /// Records that the service has reached `generation`. Callers have verified the signatures of an emergency order
+    /// ([`crate::emergency::evidence`]).
+    pub fn corroborate(&mut self, service: &ServiceId, generation: Generation) {
+        if self.corroborated.get(service).is_none_or(|known| *known < generation) {
+            self.corroborated.insert(service.clone(), generation);
+        }
     }
 
     pub fn acked(&self, service: &ServiceId, agent: &AgentId) -> Option<&Acked> {
@@ -211,6 +230,7 @@ impl Ledger {
         self.inherited.retain(|service, _| keep(service));
         self.acks.retain(|service, _| keep(service));
         self.newest.retain(|service, _| keep(service));
+        self.corroborated.retain(|service, _| keep(service));
     }
 }
 

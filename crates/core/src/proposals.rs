@@ -108,6 +108,7 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::Revoke { run } => ("revoke", format!("{run}/revoke")),
         Command::ProveClosed { run, .. } => ("prove-closed", format!("{run}/closed")),
         Command::NoteNewer { service, .. } => ("note-newer", format!("{service}/newer")),
+        Command::NoteUnheard { service, .. } => ("note-unheard", format!("{service}/unheard")),
         Command::EndOthers { service, .. } => ("end-others", format!("{service}/writer")),
         Command::ConfirmWriter { service, .. } => ("confirm-writer", format!("{service}/writer")),
         Command::SetAskList { service, .. } => ("set-ask-list", format!("{service}/asks")),
@@ -118,6 +119,7 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         | Command::RaiseLevel { .. }
         | Command::ApplyManifest { .. }
         | Command::SetArmed { .. }
+        | Command::AcceptWriter { .. }
         | Command::RemoveService { .. }
         | Command::RetireAgent { .. }
         | Command::BindJournal { .. }

@@ -58,8 +58,8 @@ pub struct Examination {
     pub names: bool,
     /// A new service that is only observed has no fencing tokens yet.
     pub armed: bool,
-    /// Connect to the hosts that the manifest names: check endpoints and PostgreSQL servers. Only what somebody was allowed to
-    /// apply is asked for.
+    /// Connect to the hosts, read the secrets and examine the commands that the manifest names. Set only for an applied
+    /// manifest, or for the draft of a person who may apply it.
     pub probe: bool,
 }
 

@@ -162,7 +162,11 @@ impl Layout {
                 "tls": tls,
                 "log": { "level": "info" },
                 // Any free port: `meshctl ui` names it.
-                "web": { "listen": SocketAddr::new(address.ip(), 0).to_string() },
+                "web": {
+                    "listen": SocketAddr::new(address.ip(), 0).to_string(),
+                    // The demo's keys approve nothing outside the demo.
+                    "accepted_risks": ["coordinator-can-use-browser-keys"],
+                },
             });
             if let Some((timing, config)) = self.read_timing()?.zip(config.as_object_mut()) {
                 config.insert("timing".to_owned(), timing);

@@ -311,11 +311,12 @@ fn allows(pattern: &str, arguments: &[String]) -> bool {
     fits && patterns.iter().zip(arguments).all(|(pattern, argument)| matches(pattern, argument))
 }
 
-/// `*` stands for any text.
+/// `*` stands for any text. Takes linear time: the earliest match of each literal part leaves the most for the others.
 fn matches(pattern: &str, text: &str) -> bool {
-    let Some((before, after)) = pattern.split_once('*') else { return pattern == text };
-    let Some(rest) = text.strip_prefix(before) else { return false };
-    (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| matches(after, rest))
+    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
+    between.and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))).is_some()
 }
 
 fn answer(program: &Program, ended: &Ended) -> Answer {
@@ -352,7 +353,7 @@ fn done(job: &Job, program: &Program, accepted: Option<&str>, answer: Answer) ->
         Answer::NotDone(shown) | Answer::Failed(shown) if job.maybe_sent_since.is_none() || program.repeatable => {
             ready(&shown)
         }
-        Answer::NotDone(shown) if earlier_has_ended(job) => ready(&shown),
+        // A server can still be working on the request of a command that has ended.
         Answer::NotDone(shown) | Answer::Failed(shown) => in_doubt(job, &shown),
     }
 }
@@ -370,7 +371,6 @@ fn taken_back(job: &Job, program: &Program, accepted: Option<&str>, answer: Answ
             ready(&shown)
         }
         (Answer::NotDone(shown), None) => satisfied(&shown),
-        (Answer::Done(shown), None) if earlier_has_ended(job) => ready(&shown),
         (Answer::Done(shown) | Answer::Failed(shown), None) => in_doubt(job, &shown),
     }
 }

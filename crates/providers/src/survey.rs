@@ -32,8 +32,8 @@ mod unlisted;
 
 /// The time limit for each part of a survey. A slower part is reported as not checked, and the rest is still answered.
 const PART_MAX: Duration = Duration::from_secs(30);
-/// A survey is hundreds of reads; a second one waits its turn.
-const AT_ONCE: usize = 1;
+/// A survey is hundreds of reads, so further ones wait their turn. The leader lets viewers use only one of the two.
+const AT_ONCE: usize = 2;
 const TURN_MAX: Duration = Duration::from_secs(35);
 
 /// Answers surveys. The providers implement it in production, a script in tests.
@@ -116,6 +116,13 @@ async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Find
         let text = format!("no answer within {} s", PART_MAX.as_secs());
         Finding::unknown(what, text, "check whether AWS is healthy in this region, then ask again")
     })
+}
+
+/// The finding for a part that is checked only if [`mesh_core::survey::Examination::probe`] permits it.
+fn not_probed(subject: String) -> Finding {
+    let text =
+        "not checked: agents check this only in an applied manifest, or in the draft of a person who may apply it";
+    Finding::warning(subject, text, "apply the manifest, or ask as an admin")
 }
 
 /// Turns a failed read into a finding for the operator.

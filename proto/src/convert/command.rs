@@ -83,6 +83,8 @@ oneofs! {
         BindJournal { agent, journal },
         NoteNewer { service, agent, generation },
         EndOthers { service, wanted },
+        NoteUnheard { service, agents },
+        AcceptWriter { service, writer, approvals, by },
         ConfirmWriter { service, closed, closing },
         ForgetJournal { agent, by },
         DenyIdentity { holder, reason, by },

@@ -1,6 +1,8 @@
 use mesh_core::access::denied::{Denial, Holder};
+use mesh_core::fleet::spent::{SpentApproval, SpentApprovals};
 use mesh_core::fleet::{
-    AgentRecord, Authority, AuthorityState, Closing, EnrolledKey, LeftBehind, NewerHeard, OpenCall, Reconciled, Service,
+    AgentRecord, Authority, AuthorityState, Closing, EnrolledKey, LeftBehind, NewerHeard, OpenCall, Reconciled,
+    Service, Unheard,
 };
 use mesh_core::ids::{AgentId, JournalId, KeyId, ServiceId};
 use mesh_core::lease::LEASE_DEFAULT;
@@ -42,6 +44,7 @@ messages! {
         unconfirmed,
         named,
         newer,
+        unheard,
         open_calls: HISTORY,
         armed as observing: NEGATED,
         asks,
@@ -59,6 +62,9 @@ messages! {
     };
     Authority => Authority { generation, state };
     Closing => Closing { run, since };
+    Unheard => Unheard { agents, ruled_out };
+    SpentApprovals => SpentApprovals { approvals: HISTORY, last_membership };
+    SpentApproval => SpentApproval { key, subject: COMPOSED, expires_at };
     NewerHeard => NewerHeard { agent, generation, known };
     LeftBehind => LeftBehind { run, region, through, closed_at, bytes, copies, reconciled };
     Reconciled => Reconciled { by, at, note };

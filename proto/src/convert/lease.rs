@@ -53,6 +53,7 @@ pub fn standing(service: String, ack: &Ack) -> v1::LeaseStanding {
         writes: writes.map(|generation| generation.0),
         asks: *asks,
         promise_free_for_ms: duration_millis(*free_for),
+        order: Vec::new(),
     }
 }
 

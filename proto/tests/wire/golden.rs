@@ -75,7 +75,8 @@ fn formats() -> Vec<(String, Vec<u8>)> {
     let coordinators = vec![v1::CoordinatorEntity { id: 4, names: vec!["coordinator-4".to_owned()] }];
     let (mesh, now) = ("demo".to_owned(), 1_700_000_000_123);
     let (erased_records, erased_runs) = (vec![4711, 4802], vec!["maip-g7".to_owned()]);
-    let mesh = v1::MeshEntity { mesh, now, freeze, removed, level: 3, coordinators, erased_records, erased_runs };
+    let mesh =
+        v1::MeshEntity { mesh, now, freeze, removed, level: 3, coordinators, erased_records, erased_runs, spent: None };
     add("entity-mesh", mesh.encode_to_vec());
     add("entity-service", v1::ServiceEntity::from(&values::service()).encode_to_vec());
     add("entity-run", v1::Run::from(&values::run()).encode_to_vec());

@@ -1039,6 +1039,7 @@ pub fn service() -> Service {
         closing: BTreeMap::from([(region("us-east-1"), Closing { run: id("maip-g6-fence"), since: at(3_000) })]),
         left_behind: vec![left_behind(None), left_behind(Some("entered again"))],
         unconfirmed: true,
+        unheard: None,
         named: true,
         newer: Some(NewerHeard { agent: id("use1-a"), generation: Generation(9), known: Generation(7) }),
         open_calls: vec![OpenCall {
@@ -1213,6 +1214,7 @@ pub fn services() -> Vec<Service> {
             closing: BTreeMap::new(),
             left_behind: Vec::new(),
             unconfirmed: false,
+            unheard: None,
             named: false,
             newer: None,
             open_calls: Vec::new(),
@@ -1339,6 +1341,16 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ("retire-agent", Command::RetireAgent { agent: id("use1-a"), by: by.clone() }),
         ("bind-journal", Command::BindJournal { agent: id("use1-a"), journal: journal() }),
         ("note-newer", Command::NoteNewer { service: id("maip"), agent: id("use1-a"), generation: Generation(9) }),
+        ("note-unheard", Command::NoteUnheard { service: id("maip"), agents: [id("usw2-a")].into() }),
+        (
+            "accept-writer",
+            Command::AcceptWriter {
+                service: id("maip"),
+                writer: id("us-west-2"),
+                approvals: vec![approval()],
+                by: by.clone(),
+            },
+        ),
         ("end-others", Command::EndOthers { service: id("maip"), wanted: Generation(9) }),
         (
             "confirm-writer",

@@ -6,7 +6,8 @@ use crate::world::{Event, World};
 
 const ONE_WRITER: &str = "at most one region writes";
 /// A space in which none of this ever comes about shows nothing.
-const SITUATIONS: [(&str, Seen); 5] = [
+const SITUATIONS: [(&str, Seen); 6] = [
+    ("a region writes again after an outage", |_, world| world.has_resumed()),
     ("a run is granted", |_, world| world.is_moved()),
     ("a hold goes on", |_, world| world.is_held() || !world.can_be_held()),
     ("a region's right ends", |_, world| world.is_ending()),

@@ -47,4 +47,6 @@ pub enum Rules {
     GrantsForgotten,
     /// An agent keeps its right when it acknowledges that it has ended.
     RightKeptAfterAck,
+    /// After an outage the old region gets leases, though an agent that could have carried out an order is silent.
+    OrdersNotRuledOut,
 }

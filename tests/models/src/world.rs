@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh_core::fleet::{AgentRecord, Authority, AuthorityState, Command, Fleet, Reply, Service};
-use mesh_core::ids::{AgentId, Generation, RegionId, RunId, ServiceId};
+use mesh_core::fleet::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Reply, Service};
+use mesh_core::ids::{AgentId, Generation, KeyId, RegionId, RunId, ServiceId};
 use mesh_core::lease::{Ack, Ask, AskList, Holder, MergedAsks, News, Proof, Refused, Stamp, StandingKind, Terms};
 use mesh_core::ledger::closing::{Case, Closing, FenceSeen, closing};
+use mesh_core::ledger::continuity::{Continuity, Limits};
 use mesh_core::ledger::due::{case_of_returned, givers};
 use mesh_core::ledger::naming::{Naming, naming};
 use mesh_core::ledger::{Ledger, floor};
@@ -29,6 +30,8 @@ const DEADLINE: u64 = 1;
 const RETIRED_AFTER: u64 = 4;
 /// Beyond all generations that anybody can have had since the backup.
 const RESTORED: Generation = Generation(1_000);
+/// An outage is longer than any scenario, and a report is valid in its own tick.
+const LIMITS: Limits = Limits { outage: Duration::from_nanos(100), agent_silence: Duration::from_nanos(1) };
 
 /// What can happen, and how often.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,8 @@ pub struct Scenario {
     pub fenced_by_steps: bool,
     /// Restores of the coordinators, from a backup of the first state.
     pub restores: u8,
+    /// The coordinators can be lost for long enough for an emergency order, and return.
+    pub outage: bool,
     pub elections: u8,
     pub runs: u8,
     pub aborts: u8,
@@ -80,6 +85,10 @@ pub enum Event {
     /// The steps that close region `y` are done and were read back.
     FenceSeen,
     Restore,
+    /// The coordinators are lost and return. `true`: meanwhile two people have ordered region `x` to write.
+    Outage(bool),
+    /// After the outage the leader receives the agent's standing, without the signatures of an order.
+    Reports(AgentId),
     /// A person says which region writes, rightly or not.
     WriterNamed(RegionId),
     /// The leader does what is due for the region that was named.
@@ -148,6 +157,10 @@ struct State {
     retired: BTreeSet<AgentId>,
     wiped: BTreeSet<AgentId>,
     fence_seen: bool,
+    /// What the leader knows since the outage.
+    continuity: Option<Continuity>,
+    /// Region `x` writes by an order.
+    ordered: bool,
     /// Changes of the ask list.
     changes: usize,
     restores: u8,
@@ -251,6 +264,8 @@ impl World {
             retired: BTreeSet::new(),
             wiped: BTreeSet::new(),
             fence_seen: false,
+            continuity: None,
+            ordered: false,
             changes: 0,
             restores: scenario.restores,
             elections: scenario.elections,
@@ -271,6 +286,9 @@ impl World {
     /// Regions of which somebody may write at this moment. Whoever is granted counts from the commit on, which is stricter
     /// than what its agents can do, and spares their part of the space.
     pub fn writers(&self) -> usize {
+        if self.state.ordered {
+            return 1 + usize::from(self.has_right(&y()));
+        }
         if self.fixed.scenario.consents > 0 {
             return self.despite_consent();
         }
@@ -300,6 +318,11 @@ impl World {
     /// The region that a person named after a restore has got its right.
     pub fn is_named_writer(&self) -> bool {
         self.state.restores < self.fixed.scenario.restores && !self.state.committed.unconfirmed
+    }
+
+    /// Without an order, the outage ends with a lease.
+    pub fn has_resumed(&self) -> bool {
+        !self.fixed.scenario.outage || self.state.continuity.is_some() && self.has_right(&y())
     }
 
     pub fn can_be_restored(&self) -> bool {
@@ -406,6 +429,9 @@ impl World {
             if state.asks > 0 && node.asked.is_none_or(|at| at < state.now) && node.holder.may_ask() {
                 events.push(Event::Asks(id.clone()));
             }
+            if state.continuity.is_some() {
+                events.push(Event::Reports(id.clone()));
+            }
             let known = node.holder.record().floor;
             if known < floor {
                 events.push(Event::Told(id.clone()));
@@ -449,6 +475,9 @@ impl World {
         }
         if state.committed.unconfirmed && !state.committed.named {
             events.extend(["y", "x"].map(|name| Event::WriterNamed(region(name))));
+        }
+        if self.fixed.scenario.outage && state.continuity.is_none() && is_idle && !self.has_right(&y()) {
+            events.extend([false, true].map(Event::Outage));
         }
         if state.consents > 0 && self.wanted().is_some() {
             events.push(Event::Consent);
@@ -523,6 +552,8 @@ impl World {
                 self.state.arrived.take_if(|(at, _)| *at == y());
             }
             Event::Restore => self.restore()?,
+            Event::Outage(ordered) => self.outage(*ordered),
+            Event::Reports(id) => self.reports(id)?,
             Event::WriterNamed(writer) => self.name_writer(writer)?,
             Event::NamingGoesOn => {
                 let due = self.due_of_naming()?;
@@ -568,6 +599,9 @@ impl World {
             (true, _) => return None,
             (false, _) => self.service(&self.state.committed),
         };
+        if self.awaits_reports(id)? && self.fixed.rules != Rules::OrdersNotRuledOut {
+            return Some(());
+        }
         let (mut other, at) = (Ledger::default(), self.mono());
         let ledger = if former { &mut other } else { &mut self.state.ledger };
         let news = ledger.news(&self.fixed.id, &service, id, &self.fixed.agents, at)?;
@@ -739,6 +773,47 @@ impl World {
         Some(())
     }
 
+    /// An order waits until no lease can be alive, so no message from before it still has an effect.
+    fn outage(&mut self, ordered: bool) {
+        self.state.wire.clear();
+        (self.state.continuity, self.state.ordered, self.state.runs) = (Some(Continuity::default()), ordered, 0);
+        let conductor = self.state.nodes.get_mut(&agent("x1")).filter(|_| ordered);
+        if let Some(conductor) = conductor {
+            conductor.holder.end(RESTORED);
+        }
+        self.elect(self.mono());
+    }
+
+    fn reports(&mut self, id: &AgentId) -> Option<()> {
+        let (ack, now) = (self.state.nodes.get(id)?.holder.ack(stamp(self.state.now)), self.mono());
+        self.state.ledger.acknowledged(&self.fixed.id, id, ack, now);
+        self.state.continuity.as_mut()?.note_report(id, None, LIMITS, now);
+        Some(())
+    }
+
+    /// Whether the leader withholds the agent's lease, since it has not ruled out an order.
+    fn awaits_reports(&mut self, id: &AgentId) -> Option<bool> {
+        let Some(mut continuity) = self.state.continuity.take() else { return Some(false) };
+        let key = |owner: &str| {
+            let (public_key, enrolled_by, enrolled_at) = Default::default();
+            Some((
+                KeyId::new(owner).ok()?,
+                EnrolledKey { owner: owner.to_owned(), public_key, enrolled_by, enrolled_at },
+            ))
+        };
+        let fleet = Fleet { keys: BTreeMap::from([key("ann")?, key("bob")?]), ..self.fleet() };
+        continuity.update(&fleet, &self.state.ledger, LIMITS, self.mono());
+        let permitted = continuity.permits_lease(&self.fixed.id, &self.region_of(id)?);
+        self.state.continuity = Some(continuity);
+        Some(!permitted)
+    }
+
+    fn fleet(&self) -> Fleet {
+        let service = Service::clone(&self.service(&self.state.committed));
+        let services = BTreeMap::from([(self.fixed.id.clone(), service)]);
+        Fleet { services, agents: self.fixed.agents.clone(), ..Fleet::default() }
+    }
+
     fn name_writer(&mut self, writer: &RegionId) -> Option<()> {
         let (service, writer, by) = (self.fixed.id.clone(), Some(writer.clone()), "ann".to_owned());
         self.commit(&Command::SetArmed { service, armed: true, writer, by })
@@ -762,9 +837,7 @@ impl World {
 
     /// What the core makes of a command.
     fn commit(&mut self, command: &Command) -> Option<()> {
-        let service = Service::clone(&self.service(&self.state.committed));
-        let services = BTreeMap::from([(self.fixed.id.clone(), service)]);
-        let mut fleet = Fleet { services, agents: self.fixed.agents.clone(), ..Fleet::default() };
+        let mut fleet = self.fleet();
         if matches!(fleet.apply(Timestamp::default(), command).reply, Reply::Refused(_)) {
             return None;
         }

@@ -37,6 +37,7 @@ fn plain() -> Scenario {
         wiped: Vec::new(),
         fenced_by_steps: false,
         restores: 0,
+        outage: false,
         elections: 0,
         runs: 1,
         aborts: 0,
@@ -277,4 +278,19 @@ fn whoever_is_named_waits_for_the_end_of_what_others_have() {
 #[test]
 fn a_backup_does_not_know_who_writes() {
     breaks(Scenario { asks: 0, ticks: 3, ..with_restore() }, Rules::BackupNamesTheWriter);
+}
+
+/// The coordinators return from an outage in which the other region's agent may have carried out an emergency order.
+fn with_outage() -> Scenario {
+    Scenario { agents: vec!["y1", "x1"], lists: vec![vec!["y1", "x1"]], outage: true, asks: 0, ticks: 2, ..plain() }
+}
+
+#[test]
+fn one_region_writes_when_the_coordinators_return_after_an_emergency_order() {
+    holds(with_outage());
+}
+
+#[test]
+fn a_leader_that_does_not_rule_out_an_order_lets_the_old_region_write_too() {
+    breaks(with_outage(), Rules::OrdersNotRuledOut);
 }

@@ -147,6 +147,7 @@ impl Fake {
                 leases: Vec::new(),
                 steered: Vec::new(),
                 served: None,
+                orders_ruled_out: true,
             })),
             Said::Outcome(report) if acknowledges => {
                 Some(Say::OutcomeAck(v1::OutcomeAck { service: report.service.clone(), intent: report.intent }))

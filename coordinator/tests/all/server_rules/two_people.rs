@@ -1,7 +1,8 @@
 use std::time::Duration;
 
 use mesh_core::access::{Role, enroll_subject, loss_subject};
-use mesh_core::ids::KeyId;
+use mesh_core::fleet::Command;
+use mesh_core::ids::{Hash32, KeyId};
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
 use mesh_proto::v1::pki_client::PkiClient;
@@ -90,6 +91,50 @@ async fn an_approval_counts_only_from_its_keys_owner_for_this_run_and_while_it_h
     assert_eq!(answer.missing, 1);
     let answer = ann.approve(approve(good)).await.expect("taken").into_inner();
     assert_eq!(answer.missing, 1, "one person twice is still one person");
+    let ahead = sign(&key, "k1", &subject, unix_now().plus(24 * HOUR + Duration::from_secs(300)));
+    ann.approve(approve(ahead)).await.expect("a day, by a clock that is five minutes ahead");
+}
+
+#[tokio::test]
+async fn one_person_cannot_name_a_writer_while_another_region_is_not_proven_fenced() {
+    let world = World::start(1).await;
+    let keys = [("k1", enroll(&world, "k1", "ann").await), ("k2", enroll(&world, "k2", "bob").await)];
+    let now = unix_now();
+    world.shared.apply(&Command::Restored {
+        backup: Hash32([1; 32]),
+        made_at: now,
+        lost_at: now,
+        by: "ann".to_owned(),
+    });
+    let request = |despite_problems, signers: &[(&str, ApprovalKey)]| v1::SetArmedRequest {
+        service: "maip".to_owned(),
+        armed: true,
+        writer: Some("us-east-1".to_owned()),
+        despite_problems,
+        approvals: signers
+            .iter()
+            .map(|(id, key)| sign(key, id, "name-writer maip us-east-1", now.plus(HOUR)))
+            .collect(),
+    };
+    let mut operator = world.operator(1, Role::Operator, "ops");
+    for refused in [request(false, &[]), request(true, &[]), request(true, &keys[..1])] {
+        let status = operator.set_armed(refused).await.expect_err("no agent has checked us-west-2");
+        assert!(status.message().contains("name-writer maip us-east-1"), "{status}");
+    }
+    operator.set_armed(request(true, &keys)).await.expect("two people accept the risk");
+}
+
+#[tokio::test]
+async fn an_agent_with_the_data_directory_of_another_mesh_is_not_registered() {
+    let world = World::start(1).await;
+    let _first = world.agent(1, "us-east-1", "use1-a").await;
+    let mut clone = world.connect(1, "eu-central-1", "euc1-a").await;
+    let (agent, region) = ("euc1-a".to_owned(), "eu-central-1".to_owned());
+    let hello = v1::Hello { agent, region, mesh_instance: 77, ..Default::default() };
+    clone.say(v1::from_agent::Message::Hello(hello)).await;
+    let status = clone.next().await.expect_err("refused");
+    assert!(status.message().contains("belongs to another mesh"), "{status}");
+    assert_eq!(world.shared.with_fleet(|fleet| fleet.agents.len()), 1);
 }
 
 #[tokio::test]

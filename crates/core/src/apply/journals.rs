@@ -4,6 +4,7 @@
 use super::{Change, Outcome, not_found, precondition};
 use crate::fleet::{Entity, Fleet, Refusal, Reply};
 use crate::ids::{AgentId, JournalId, ServiceId};
+use crate::time::Timestamp;
 
 impl Fleet {
     /// Checks that `journal` is the one bound to the agent's name. Returns `Ok(false)` if no journal is bound yet.
@@ -16,6 +17,24 @@ impl Fleet {
                 "agent {agent} is registered with another journal ({known}). If the agent with that journal still runs, stop \
                  this one, or give it a name of its own. If its data directory is lost: `meshctl agents replace {agent}` \
                  lets this one take its place, and says when only a new name is safe"
+            ))),
+        }
+    }
+
+    /// Refuses an agent whose data directory was used in another mesh: its generations and promises mean nothing here.
+    /// `used_in` is the [`Fleet::instance`] that the directory records.
+    pub fn check_origin(
+        &self,
+        agent: &AgentId,
+        journal: Option<JournalId>,
+        used_in: Option<Timestamp>,
+    ) -> Result<(), Refusal> {
+        let is_bound = self.check_journal(agent, journal) == Ok(true);
+        match used_in.filter(|used_in| !is_bound && Some(*used_in) != self.instance()) {
+            None => Ok(()),
+            Some(used_in) => Err(precondition(format!(
+                "the data directory of agent {agent} belongs to another mesh, whose first agent joined at {used_in}. If \
+                 the host was cloned, or that mesh is gone for good, start the agent with an empty `data_dir`"
             ))),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Change, KEYS_MAX, Outcome, conflict, invalid, not_found, precondition, refuse};
 use crate::access;
+use crate::fleet::spent::SPENT_MAX;
 use crate::fleet::{EnrolledKey, Entity, Fleet, Refusal, RefusalCode, Reply};
 use crate::ids::KeyId;
 use crate::run::Approval;
@@ -69,6 +70,8 @@ impl Fleet {
         let mut touched = Vec::new();
         for run in self.runs.values_mut().filter(|run| !run.state.is_terminal()) {
             let before = run.approvals.len();
+            // They stay invalid if the key is enrolled again.
+            self.spent.record(run.approvals.iter().filter(|approval| approval.key == *key));
             run.approvals.retain(|approval| approval.key != *key);
             if run.approvals.len() < before {
                 touched.push(Entity::Run(run.id.clone()));
@@ -96,23 +99,35 @@ impl Fleet {
     }
 
     pub(super) fn note_membership(&mut self, text: &str, approvals: &[Approval]) -> Outcome {
-        self.require_two(&access::membership_subject(text), approvals)?;
+        let subject = access::membership_subject(text);
+        self.require_two(&subject, approvals)?;
+        self.spent.last_membership = Some(subject);
         Ok(Change { reply: Reply::Ok, touched: Vec::new(), text: format!("membership: {text}") })
     }
 
+    /// Like [`Self::check_two`], and uses the approvals up. Call it after all other checks of a command.
+    pub(super) fn require_two(&mut self, subject: &str, approvals: &[Approval]) -> Result<(), Refusal> {
+        let counted = self.check_two(subject, approvals)?;
+        self.spent.record(counted);
+        Ok(())
+    }
+
     /// Requires the signatures of two owners for `subject`, unless fewer than two owners are enrolled. Without that
-    /// exception, a second owner could never be added.
-    pub(super) fn require_two(&self, subject: &str, approvals: &[Approval]) -> Result<(), Refusal> {
-        let owners: BTreeSet<&str> = self.keys.values().map(|key| key.owner.as_str()).collect();
-        if owners.len() < access::OWNERS_BEFORE_TWO_PERSON {
-            return Ok(());
+    /// exception, a second owner could never be added. Returns the approvals that counted.
+    pub(super) fn check_two<'a>(&self, subject: &str, approvals: &'a [Approval]) -> Result<Vec<&'a Approval>, Refusal> {
+        if !self.has_two_owners() {
+            return Ok(Vec::new());
         }
-        let mut owners = BTreeSet::new();
-        for approval in approvals.iter().filter(|approval| approval.subject == subject) {
-            owners.insert(self.check_approval(approval)?);
+        if self.spent.approvals.iter().filter(|spent| spent.expires_at > self.now).count() >= SPENT_MAX {
+            return Err(precondition(format!(
+                "{SPENT_MAX} approvals were used and have not expired: try again when the first has, within a day"
+            )));
         }
+        let counted: Vec<&Approval> = approvals.iter().filter(|approval| approval.subject == subject).collect();
+        let owners = counted.iter().map(|approval| self.check_approval(approval));
+        let owners: BTreeSet<String> = owners.collect::<Result<_, _>>()?;
         if owners.len() >= access::APPROVALS_NEEDED {
-            return Ok(());
+            return Ok(counted);
         }
         Err(refuse(
             RefusalCode::NeedsApproval,

@@ -134,6 +134,9 @@ impl Fleet {
         if armed && service.unconfirmed {
             return self.name_writer(id, writer);
         }
+        if let Some(writer) = writer.filter(|_| armed && service.unheard.is_some()) {
+            return self.rule_out_order(id, writer);
+        }
         // The reply to an earlier, equal request may have been lost.
         if let Some(writer) = writer.filter(|writer| **writer != service.active) {
             return Err(precondition(format!(
@@ -243,6 +246,7 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
         left_behind: Vec::new(),
         unreplicated: BTreeMap::new(),
         unconfirmed: false,
+        unheard: None,
         named: false,
         newer: None,
         open_calls: Vec::new(),

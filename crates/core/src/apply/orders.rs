@@ -356,6 +356,10 @@ impl Fleet {
         if approval.expires_at <= self.now {
             return Err(refuse(RefusalCode::NeedsApproval, format!("the approval by {} has expired", approval.key)));
         }
+        if self.spent.refuses(approval) {
+            let used = format!("the approval by {} was used before, and works only once: sign again", approval.key);
+            return Err(refuse(RefusalCode::NeedsApproval, used));
+        }
         Ok(key.owner.clone())
     }
 }

@@ -225,6 +225,7 @@ impl Service {
         // Agents direct clients according to this state, and the service may have moved since.
         self.unconfirmed = self.manifest.writer == WriterMode::Single || steer::follows_health(&self.manifest);
         self.named = false;
+        self.unheard = None;
         // The scheduled switchover may have been cancelled or carried out since.
         self.scheduled = None;
         // The progress of a rollout or drill is unknown.

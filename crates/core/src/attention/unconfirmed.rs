@@ -8,7 +8,10 @@ use crate::time::Timestamp;
 
 pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
     let leased = service.manifest.fence.is_leased();
-    if !service.unconfirmed || !(leased || service.newer.is_some()) {
+    if !service.unconfirmed {
+        return unheard(service, now);
+    }
+    if !leased && service.newer.is_none() {
         return None;
     }
     let id = &service.manifest.service;
@@ -43,6 +46,23 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
         since: now,
         text,
         remedies,
+    })
+}
+
+fn unheard(service: &Service, now: Timestamp) -> Option<Item> {
+    let unheard = service.unheard.as_ref().filter(|unheard| !unheard.ruled_out)?;
+    let (id, active) = (&service.manifest.service, &service.active);
+    Some(Item {
+        kind: Kind::Unconfirmed,
+        service: id.clone(),
+        subject: "unheard".to_owned(),
+        to: active.clone(),
+        since: now,
+        text: format!(
+            "{active} may not write {id}: {}. This ends when they reach the coordinators.",
+            unheard.in_words()
+        ),
+        remedies: vec![Remedy::new("If nobody has moved it", format!("meshctl arm {id} --writer {active}"))],
     })
 }
 

@@ -9,7 +9,7 @@ const NOW: u64 = 1_000_000;
 const ROUNDS_MAX: u64 = 3_000;
 
 fn known() -> Known {
-    Known { manifest: maip(), version: 3, active: region(EAST), generation: Generation(5) }
+    Known { manifest: maip(), version: 3, active: region(EAST), generation: Generation(5), moving_to: None }
 }
 
 fn order(known: &Known) -> Order {
@@ -151,6 +151,57 @@ fn what_is_old_or_foreign_is_refused() {
     let mut forged = order.clone();
     forged.plan.steps.retain(|step| !step.id.as_str().starts_with("rds-reboot"));
     assert_eq!(check(&known, &forged, false, later(60)), Err(Refused::OtherPlan));
+}
+
+#[test]
+fn an_agent_that_knows_more_than_the_plan_started_from_refuses() {
+    let (stale, third) = (known(), region("eu-central-1"));
+    let order = order(&stale);
+    let (planned, newer) = (stale.generation, stale.generation.next());
+    for (known, refused) in [
+        (Known { generation: newer, ..known() }, Refused::ChangedSince { planned, known: newer }),
+        (
+            Known { active: third.clone(), ..known() },
+            Refused::OtherActive { planned: region(EAST), active: third.clone() },
+        ),
+        (Known { moving_to: Some(third.clone()), ..known() }, Refused::Moving(third.clone())),
+    ] {
+        assert_eq!(check_current(&known, &order.plan, false), Err(refused.clone()), "an agent that takes part");
+        assert_eq!(check(&known, &order, false, at(NOW)), Err(refused), "the agent that conducts");
+    }
+    for known in [Known { generation: Generation(4), ..known() }, Known { moving_to: Some(region(WEST)), ..known() }] {
+        assert_eq!(check(&known, &order, false, at(NOW)), Ok(()), "it knows less, or the same move");
+    }
+}
+
+#[test]
+fn an_order_is_resumed_after_its_grant_and_never_after_the_writer_was_named() {
+    let order = order(&known());
+    let granted = Known { active: region(WEST), generation: order.plan.generation, ..known() };
+    assert_eq!(check(&granted, &order, true, at(NOW)), Ok(()));
+    let named = Known { generation: order.plan.generation.next(), ..known() };
+    assert!(matches!(check(&named, &order, true, at(NOW)), Err(Refused::OldGeneration(..))));
+}
+
+#[test]
+fn the_clock_of_a_signer_may_be_some_minutes_off() {
+    let order = order(&known());
+    for now in [at(NOW - 420), at(NOW + 420)] {
+        assert_eq!(check(&known(), &order, false, now), Ok(()));
+        assert!(order.signed_by(&signed(&order, &["k1", "k2"]), &keys(), now).is_ok());
+    }
+}
+
+#[test]
+fn only_two_people_who_signed_one_order_of_a_run_are_evidence_of_its_generation() {
+    let order = order(&known());
+    let run = order.run().expect("a name");
+    let count = |run: &RunId, approvals: Vec<Approval>| evidence(run, &approvals, &keys()).map(|found| found.len());
+    assert_eq!(count(&run, signed(&order, &["k1", "k3", "k2"])), Some(2));
+    assert_eq!(count(&run, signed(&order, &["k1", "k3", "unknown"])), None);
+    assert_eq!(count(&RunId::new("maip-g100").expect("a name"), signed(&order, &["k1", "k2"])), None);
+    let other = Order { made_at: at(NOW + 1), ..order.clone() };
+    assert_eq!(count(&run, [signed(&order, &["k1"]), signed(&other, &["k2"])].concat()), None);
 }
 
 #[test]

@@ -92,6 +92,11 @@ impl Service {
         self.unconfirmed && self.named
     }
 
+    /// Whether `meshctl arm --writer` has something to decide.
+    pub fn awaits_writer(&self) -> bool {
+        self.unconfirmed || self.unheard.as_ref().is_some_and(|unheard| !unheard.ruled_out)
+    }
+
     /// Every region but the active one that may have had the authority to write.
     pub fn others(&self) -> BTreeSet<RegionId> {
         let known = self.manifest.regions.keys().chain(self.authority.keys());

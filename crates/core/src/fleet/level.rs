@@ -37,6 +37,8 @@ impl Command {
             | Self::RegisterAgent { .. }
             | Self::RetireAgent { .. }
             | Self::NoteNewer { .. }
+            | Self::NoteUnheard { .. }
+            | Self::AcceptWriter { .. }
             | Self::EndOthers { .. }
             | Self::ConfirmWriter { .. }
             | Self::BindJournal { .. }

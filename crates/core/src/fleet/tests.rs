@@ -13,12 +13,14 @@ use crate::run::{Approval, Direction, Need, Outcome, OutcomeResult, Run, RunStat
 use crate::time::Timestamp;
 
 mod again;
+mod approvals;
 mod automatic;
 mod aws_events;
 mod aws_storm;
 mod channels;
 mod clients;
 mod content;
+mod continuity;
 mod despite;
 mod drills;
 mod history;

@@ -120,7 +120,7 @@ impl Book {
 
     /// The last emergency order of two people, unless the agent has since learned of a newer generation.
     pub fn order(&self, service: &ServiceId) -> Option<Ordered> {
-        self.orders.get(service).copied().filter(|order| order.generation >= self.floor(service))
+        self.orders.get(service).filter(|order| order.generation >= self.floor(service)).cloned()
     }
 
     /// The services that have a floor.
@@ -199,9 +199,8 @@ impl Book {
             }
             Event::Ordered { service, order } => {
                 self.raise_floor(service, order.generation);
-                let known = self.orders.entry(service.clone()).or_insert(*order);
-                if (order.generation, order.writes) > (known.generation, known.writes) {
-                    *known = *order;
+                if order.supersedes(self.orders.get(service)) {
+                    self.orders.insert(service.clone(), order.clone());
                 }
             }
         }
@@ -228,7 +227,7 @@ impl Book {
         });
         let orders = self.orders.iter().map(|(service, order)| Record {
             at: now,
-            event: Event::Ordered { service: service.clone(), order: *order },
+            event: Event::Ordered { service: service.clone(), order: order.clone() },
         });
         let acknowledged = self.acknowledged.iter().flat_map(|(service, seqs)| {
             seqs.iter().map(move |seq| Record {

@@ -21,7 +21,7 @@ const EXIT_ERROR: u8 = 1;
 const EXIT_CONNECTION: u8 = 2;
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// These make the server cancel a statement whose client is gone, within half of
-/// [`mesh_core::plan::PROGRAM_LIFETIME`]. After that time another agent may run the step. Servers before version 14 do
+/// [`mesh_core::plan::PROGRAM_LIFETIME`]. After that time a person may retry the step. Servers before version 14 do
 /// not have the second setting, and finish the statement.
 const END_WITH_CLIENT: [&str; 2] = [
     "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3",

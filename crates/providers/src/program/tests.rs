@@ -145,9 +145,11 @@ async fn after_a_lost_agent_nothing_runs_blind() {
     let checked = host.program("true", STATE, Some("Disabled"));
     assert!(matches!(host.after_lost(&checked, 10).await, Observation::Pending { .. }), "it may still run");
     assert!(
-        matches!(host.after_lost(&checked, 61).await, Observation::Ready { .. }),
-        "the check says that it is not done"
+        matches!(host.after_lost(&checked, 77).await, Observation::Ambiguous { .. }),
+        "its request may still be in progress at a server"
     );
+    let undo = Program { undoes: true, ..host.program("true", STATE, Some("Enabled")) };
+    assert!(matches!(host.after_lost(&undo, 77).await, Observation::Ambiguous { .. }), "so may that of an undo");
     let failing = host.program("true", "exit 1", None);
     assert!(
         matches!(host.after_lost(&failing, 61).await, Observation::Ambiguous { .. }),
@@ -244,6 +246,25 @@ fn a_pattern_allows_word_by_word() {
     assert!(!allowed("s3 sync s3://prod-* s3://backup-*", "s3 sync s3://prod-a s3://backup-b --delete"));
     assert!(!allowed("s3 sync *", "s3 rm s3://prod") && !allowed("s3 ls", "s3 ls s3://a"));
     assert!(allowed("* describe-*", "rds describe-db-instances") && !allowed("* describe-*", "rds delete-db-instance"));
+}
+
+#[test]
+fn stars_match_any_text_without_backtracking() {
+    for (pattern, text, wanted) in [
+        ("*", "", true),
+        ("a*a", "a", false),
+        ("a*a", "aa", true),
+        ("a**b*c", "abc", true),
+        ("*ab*ab", "ab", false),
+        ("*aab*c", "aaabxc", true),
+        ("a*b*c", "acb", false),
+        ("a?c", "abc", false),
+        ("ü*ö*", "üxöx", true),
+    ] {
+        assert_eq!(matches(pattern, text), wanted, "{pattern} {text}");
+    }
+    let (pattern, text) = ("a*".repeat(64), "a".repeat(2_000));
+    assert!(matches(&pattern, &text) && !matches(&format!("{pattern}b"), &text));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use mesh_core::manifest::{Notice, Outlet};
 use mesh_core::survey::{Examination, Finding};
 
-use super::Scene;
+use super::{Scene, not_probed};
 use crate::dns::Resolver;
 use crate::outlets::{Obstacle, Outlets};
 use crate::probe::Dialer;
@@ -14,11 +14,19 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
     let outlets = Outlets::new(dialer, config.aws.call_timeout);
     let notices = examination.manifest.notices.iter();
     let notices = notices.filter_map(|notice| notice.outlet().map(|outlet| (notice, outlet)));
+    // A draft may name any mail server, and any file of credentials to send there.
+    if !examination.probe {
+        return notices.map(|(notice, _)| not_probed(subject(scene, notice))).collect();
+    }
     futures::future::join_all(notices.map(|(notice, outlet)| one(scene, &outlets, notice, outlet))).await
 }
 
+fn subject(scene: &Scene<'_>, notice: &Notice) -> String {
+    format!("{} notice {}", scene.region, notice.label())
+}
+
 async fn one(scene: &Scene<'_>, outlets: &Outlets, notice: &Notice, outlet: &Outlet) -> Finding {
-    let subject = format!("{} notice {}", scene.region, notice.label());
+    let subject = subject(scene, notice);
     match outlets.check(outlet).await {
         Ok(text) => Finding::ok(&subject, text),
         Err(Obstacle::Secret(reason)) => {

@@ -1,4 +1,5 @@
-//! Checks that this agent allows the team's own commands, and runs their checks.
+//! Checks that this agent allows the team's own commands, and runs their checks. The commands of a draft are neither
+//! matched nor parsed unless the caller may apply it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use mesh_core::planner;
 use mesh_core::survey::{Examination, Finding, Level};
 
 use super::examine::subject_of_agent;
-use super::{Scene, bounded, looks};
+use super::{Scene, bounded, looks, not_probed};
 use crate::program::{ProgramConfig, refusal};
 
 /// After this time the remaining steps are checked only against the allowed commands, because the caller is waiting.
@@ -17,11 +18,15 @@ const CHECKS_MAX: Duration = Duration::from_secs(15);
 const SHOWN_MAX: usize = 24;
 
 pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+    if !examination.probe {
+        let has_steps = !steps_here(scene, examination).is_empty();
+        return Vec::from_iter(has_steps.then(|| not_probed(format!("{} steps", subject_of_agent(scene)))));
+    }
     let began = Instant::now();
     let mut findings = Vec::new();
     for step in steps_here(scene, examination).into_iter().take(SHOWN_MAX) {
         let subject = subject_of(&subject_of_agent(scene), &step);
-        let asks = examination.probe && began.elapsed() < CHECKS_MAX;
+        let asks = began.elapsed() < CHECKS_MAX;
         let finding = bounded(&subject.clone(), one(scene, examination, subject, step, asks)).await;
         findings.push(finding.unwrap_or_else(|finding| finding));
     }
@@ -30,6 +35,9 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
 
 /// The steps that this agent does not allow; nothing is run. Any agent of a region may be given them.
 pub(super) fn refused(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
+    if !examination.probe {
+        return Vec::new();
+    }
     let (agent, steps) = (subject_of_agent(scene), steps_here(scene, examination));
     let missing = steps.iter().filter_map(|step| missing(subject_of(&agent, step), &scene.config.programs, step));
     missing.take(SHOWN_MAX).collect()
@@ -55,7 +63,6 @@ async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step
     if let Some(missing) = missing(subject.clone(), &scene.config.programs, &step) {
         return missing;
     }
-    // A caller with read-only access must not be able to run the commands of a draft.
     let Some(job) = looks::job(scene, examination, step.action).filter(|_| asks) else {
         return Finding::ok(subject, "is allowed by this agent");
     };

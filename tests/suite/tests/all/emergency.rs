@@ -15,6 +15,7 @@ use mesh_suite::Rig;
 use mesh_suite::ctl::Said;
 use mesh_suite::rig::LONG;
 use mesh_suite::writing::{LEASED, WRITES, until_written};
+use rustix::process::Signal;
 use serde_json::Value;
 
 const LOST: &str = "us-east-1";
@@ -83,12 +84,21 @@ async fn carried_out(rig: &Rig, agent: &str, file: &str) -> Value {
     }
 }
 
-/// Until people are asked which region writes.
-async fn until_asked(rig: &Rig) {
+/// The old region's database is still open, so that takes two people.
+async fn name_target(rig: &Rig) {
+    let alone = ["arm", "maip", "--writer", TARGET, "--despite-problems", "--yes"].map(str::to_owned).to_vec();
+    ctl(rig, "operator", alone.clone()).await.expect(REFUSED);
+    let approvals = rig.approvals(&format!("name-writer maip {TARGET}")).await;
+    ctl(rig, "operator", [alone, approvals].concat()).await.expect(0);
+}
+
+/// Until people are asked which region writes, for this reason.
+async fn until_asked(rig: &Rig, reason: &str) {
+    let asks = |item: &Value| item["kind"] == "unconfirmed" && item.to_string().contains(reason);
     let deadline = Instant::now() + LONG;
     loop {
         let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
-        if status["attention"].as_array().is_some_and(|items| items.iter().any(|item| item["kind"] == "unconfirmed")) {
+        if status["attention"].as_array().is_some_and(|items| items.iter().any(asks)) {
             return;
         }
         assert!(Instant::now() < deadline, "nobody is asked where the service is: {status}");
@@ -151,10 +161,10 @@ async fn without_coordinators_two_people_move_a_service_and_the_mesh_asks_where_
         rig.restart(&format!("agent-{agent}"));
     }
     rig.until_whole().await;
-    until_asked(&rig).await;
+    until_asked(&rig, "has seen generation").await;
     let refused = rig.ctl(&["failover", "--to", TARGET, "--service", "maip", "--yes"]).await;
     assert_ne!(refused.code, 0, "the mesh moves nothing that it does not know: {refused:?}");
-    rig.ctl(&["arm", "maip", "--writer", TARGET, "--despite-problems", "--yes"]).await.expect(0);
+    name_target(&rig).await;
     let service =
         rig.mesh().find_service(&"maip".parse().expect("a name")).await.expect("an answer").expect("it is there");
     assert_eq!(service.active.as_str(), TARGET);
@@ -186,18 +196,61 @@ async fn where_leases_decide_the_region_that_took_over_writes_alone_also_when_ev
     assert_eq!(moved["run"]["state"], "done", "{moved}");
     until_written(&writers, TARGET, WRITES).await;
 
+    // The coordinators and the old region return, and reach no agent that knows of the order.
+    let signal =
+        |rig: &Rig, signal| agents(rig, TARGET).iter().for_each(|it| rig.signal(&format!("agent-{it}"), signal));
+    signal(&rig, Signal::STOP);
+    let before = writers.accepted_in(lost);
     for node in 1..=3 {
         rig.restart(&format!("coordinator-{node}"));
     }
-    until_asked(&rig).await;
     rig.region(lost, "up").await;
     for agent in &gone {
         rig.restart(&format!("agent-{agent}"));
     }
+    until_asked(&rig, "have not reported").await;
+    rig.ctl(&["arm", "maip", "--writer", lost, "--despite-problems", "--yes"]).await.expect(REFUSED);
+    assert_eq!(writers.accepted_in(lost), before, "the old region got no lease");
+    signal(&rig, Signal::CONT);
+    until_asked(&rig, "has seen generation").await;
     rig.until_whole().await;
     until_written(&writers, TARGET, WRITES).await;
-    rig.ctl(&["arm", "maip", "--writer", TARGET, "--despite-problems", "--yes"]).await.expect(0);
+    name_target(&rig).await;
     until_written(&writers, TARGET, WRITES).await;
     let accepted = writers.stop().await;
     assert_eq!(writers_max(&accepted, lost, TARGET), Some(1), "OneWriter");
+}
+
+#[tokio::test]
+async fn an_order_through_an_agent_that_missed_a_failover_is_refused_by_the_others() {
+    let mut rig = Rig::raise().await;
+    let agent = gives_promises(&mut rig, TARGET).await;
+    let witness = gives_promises(&mut rig, WITNESS).await;
+    rig.until_whole().await;
+    let (name, _) = agent.split_once('=').expect("a name");
+    until_told_of(&rig, name, witness.split_once('=').expect("an address").1).await;
+    rig.kill(&format!("agent-{name}"));
+    rig.ctl(&["failover", "--to", TARGET, "--service", "maip", "--yes"]).await.expect(0);
+    for node in 1..=3 {
+        rig.kill(&format!("coordinator-{node}"));
+    }
+    rig.restart(&format!("agent-{name}"));
+
+    let (file, deadline) = (rig.path("maip.order").display().to_string(), Instant::now() + LONG);
+    while ctl(&rig, "operator", plan(&agent, &file)).await.code != 0 {
+        assert!(Instant::now() < deadline, "the agent never answered: {}", rig.log(&format!("agent-{name}")));
+        tokio::time::sleep(POLL).await;
+    }
+    for person in ["ann", "bob"] {
+        ctl(&rig, person, sign(&file)).await.expect(0);
+    }
+    // At first it is refused since the agent has just started.
+    let said = loop {
+        let said = ctl(&rig, "operator", run(&agent, &file)).await;
+        if said.code != REFUSED || Instant::now() > deadline {
+            break said;
+        }
+        tokio::time::sleep(POLL).await;
+    };
+    assert!(said.code != 0 && format!("{said:?}").contains("knows us-west-2 as the active region"), "{said:?}");
 }

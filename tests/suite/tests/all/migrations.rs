@@ -87,11 +87,11 @@ fn configuration(rig: &Rig) -> String {
     ];
     let hook: String = hook.iter().map(|(key, words)| format!("{key} = {words}\n")).collect();
     let program = json!(mesh_suite::binaries().join("meshctl"));
-    let state = json!(rig.path("state"));
+    let (state, terraform) = (json!(rig.path("state")), json!(terraform()));
     format!(
         "\n[hooks.stop-writers]\n{hook}\n[programs.aws]\n[programs.meshctl]\npath = {program}\n\
          allow = [\"check *\", \"copy *\", \"terraform *\"]\n\
-         environment = {{ XDG_STATE_HOME = {state} }}\n"
+         environment = {{ XDG_STATE_HOME = {state}, TERRAFORM_PROGRAM = {terraform} }}\n"
     )
 }
 
@@ -100,16 +100,14 @@ fn configuration(rig: &Rig) -> String {
 fn manifest(rig: &Rig, service: &str, watch: &str) -> String {
     let name = format!("{service}.maip.example.com");
     let infra = rig.path(&format!("infra-{service}")).display().to_string();
-    let program = format!("--program {} --directory", terraform().display());
     let (own, table) = (rig.path(&format!("{service}.yaml")).display().to_string(), table(service));
     let (before, rest) = EXAMPLE.split_once("    - name: table-encrypted").expect("the example has this step");
     let (_, after) = rest.split_once("expect: \"403\"\n").expect("the example has this step");
     let watch = format!("watch: {watch}\n  ttl-ahead: 2s");
-    let replaced: [(&str, &str); 13] = [
+    let replaced: [(&str, &str); 12] = [
         ("_prod }]", "_prod, billing: provisioned }]"),
         ("/srv/serverless-app", &infra),
         ("/etc/mesh/serverless-app.yaml", &own),
-        ("--directory", &program),
         ("serverless-app", service),
         ("serverless_app_primary_prod", &table),
         ("us-west-1", EAST),

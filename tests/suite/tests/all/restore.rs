@@ -101,6 +101,7 @@ async fn a_mesh_that_lost_every_disk_goes_on_from_its_backup_and_moves_a_service
     give_new_ids(&rig);
     let (taken, said) = restore(&rig, &file, &["--lost-minutes-ago", "11"]);
     assert!(taken && said.contains("NOT KNOWN") && said.contains("meshctl arm"), "{said}");
+    assert!(said.contains("repeat every later `meshctl pki deny`"), "denials after the backup are lost: {said}");
     let (twice, said) = restore(&rig, &file, &[]);
     assert!(!twice && said.contains("not empty"), "{said}");
     for node in 1..=3 {
@@ -153,7 +154,7 @@ async fn a_service_that_moved_after_the_backup_is_written_in_one_region_once_a_p
 
     // The backup says that the service runs where it did before.
     let service = SERVICE.parse().expect("a name");
-    let wrong = rig.mesh().name_writer(&service, &LOST.parse().expect("a region"), false).await;
+    let wrong = rig.mesh().name_writer(&service, &LOST.parse().expect("a region"), None).await;
     let wrong = wrong.expect_err("its database is closed");
     assert!(wrong.to_string().contains("accepts no writes"), "{wrong}");
     rig.ctl(&["arm", SERVICE, "--writer", NEW, "--yes"]).await.expect(0);

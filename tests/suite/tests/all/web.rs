@@ -165,7 +165,7 @@ async fn a_link_comes_from_a_coordinator_that_serves_the_page_though_others_do_n
         let path = rig.path(name).join("coordinator.toml");
         let config = std::fs::read_to_string(&path).expect("its configuration");
         let (before, table) = config.split_once("[web]\n").expect("it has the table");
-        let (_, after) = table.split_once('\n').expect("the table has one line");
+        let after = table.find("\n[").and_then(|next| table.get(next..)).unwrap_or_default();
         std::fs::write(&path, format!("{before}{after}")).expect("written");
         rig.kill(name);
         rig.restart(name);

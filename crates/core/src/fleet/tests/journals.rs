@@ -75,3 +75,17 @@ fn an_agent_with_an_open_step_is_not_replaced() {
         crate::run::RunState::Refused { reason: "overridden".to_owned() };
     accepted(&mut fleet, at(5), &forget("west-a"));
 }
+
+#[test]
+fn a_data_directory_of_another_mesh_is_refused_and_one_that_joined_after_a_backup_is_not() {
+    let mut fleet = bound();
+    let own = fleet.instance();
+    accepted(&mut fleet, at(9), &Command::RegisterAgent { agent: agent("late"), region: region("eu-central-1") });
+    accepted(&mut fleet, at(9), &Command::RetireAgent { agent: agent("west-b"), by: "ada".to_owned() });
+    assert_eq!(fleet.instance(), own);
+    for name in ["unknown", "east-b"] {
+        let check = |used_in| fleet.check_origin(&agent(name), Some(SECOND), used_in);
+        assert_eq!((check(None), check(own)), (Ok(()), Ok(())));
+        assert!(check(Some(at(77))).is_err_and(|refusal| refusal.message.contains("empty `data_dir`")));
+    }
+}

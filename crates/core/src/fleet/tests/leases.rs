@@ -802,6 +802,7 @@ fn a_leader_that_hears_of_a_newer_generation_grants_no_lease_until_a_person_says
         let mut mesh = Mesh::new(fences(true), LossPolicy::Block);
         assert_eq!(mesh.regions_with_right(), [EAST]);
         hears_of(&mut mesh, "west-a", 9);
+        hears_of(&mut mesh, "west-b", 8);
         mesh.play_until(60, |_| false);
         assert_eq!(mesh.regions_with_right(), [""; 0]);
         let items = crate::attention::items(&mesh.fleet, at(mesh.second));
@@ -816,11 +817,23 @@ fn a_leader_that_hears_of_a_newer_generation_grants_no_lease_until_a_person_says
 }
 
 #[test]
+fn the_report_of_one_agent_disarms_no_service_and_ends_no_lease() {
+    let mut mesh = Mesh::new(fences(true), LossPolicy::Block);
+    for generation in [1, 2, 1_000] {
+        hears_of(&mut mesh, "west-a", generation);
+        mesh.play_until(30, |_| false);
+        assert!(is_armed(&mesh.fleet));
+        assert_eq!(mesh.regions_with_right(), [EAST]);
+    }
+}
+
+#[test]
 fn a_run_ends_where_somebody_else_has_decided_about_the_service() {
     let mut mesh = Mesh::new(fences(true), LossPolicy::Accept);
     mesh.start();
     mesh.second();
     hears_of(&mut mesh, "west-a", 9);
+    mesh.ledger.corroborate(&service("maip"), Generation(9));
     assert!(mesh.play_until(5, has_ended), "it would grant the west what another mesh may have granted");
     assert!(matches!(&run(&mesh.fleet).state, RunState::Refused { reason } if reason.contains("generation 9")));
     let leased = &mesh.fleet.services[&service("maip")];
@@ -831,6 +844,7 @@ fn a_run_ends_where_somebody_else_has_decided_about_the_service() {
 fn what_a_retired_agent_knew_does_not_count() {
     let mut mesh = Mesh::new(fences(true), LossPolicy::Block);
     hears_of(&mut mesh, "west-a", 9);
+    mesh.ledger.corroborate(&service("maip"), Generation(9));
     mesh.play_until(5, |_| false);
     retire(&mut mesh, "west-a");
     accepted(&mut mesh.fleet, at(mesh.second), &arm(Some(EAST)));

@@ -58,6 +58,13 @@ pub async fn a_role_may_do_what_the_table_says_and_no_more(rig: &Rig) {
     let text = std::fs::read_to_string(&manifest).expect("the manifest") + "# mine\n";
     let mine = write(rig, "mine.yaml", &text);
     refused(&operator, &["apply", "-f", &mine, "--yes"], 4, &needs_admin).await;
+    let steps = "steps: [{ name: own, after: capacity, run: warm-up now, repeatable: true }]\n";
+    let draft = write(rig, "draft.yaml", &format!("{text}{steps}"));
+    for (profile, is_examined) in [(&viewer, false), (&rig.stand.layout.profile(), true)] {
+        let said = meshctl(profile, &["--json", "doctor", "-f", &draft]).await;
+        let is_compared = said.stdout.contains("does not allow warm-up");
+        assert_eq!(is_compared, is_examined, "agents examine only the commands of an admin's draft: {said:?}");
+    }
 
     for program in [&agent, &coordinator] {
         let role = if program == &agent { "role agent" } else { "role coordinator" };

@@ -235,3 +235,22 @@ async fn two_people_approve(rig: &Rig, operator: &Visit, run: &RunId, (leader, f
     bob.send(&bob.form(&path).await.signed(&key_of("bob")), 200, "has all signatures").await;
     assert_eq!(actors(&bob, "approve").await, ["approver/ann", "approver/ann", "approver/bob"]);
 }
+
+#[tokio::test]
+async fn the_page_has_no_approval_keys_unless_the_coordinator_accepts_their_risk() {
+    let mut rig = Rig::raise_empty().await;
+    let path = rig.path("coordinator-1").join("coordinator.toml");
+    let config = std::fs::read_to_string(&path).expect("its configuration");
+    let default: Vec<&str> = config.lines().filter(|line| !line.starts_with("accepted_risks")).collect();
+    std::fs::write(&path, default.join("\n")).expect("written");
+    rig.kill("coordinator-1");
+    rig.restart("coordinator-1");
+    rig.until_whole().await;
+    let ann = enter(&rig, "ann", 1, true).await;
+    for path in ["/key", "/act/approve?run=maip-g1"] {
+        let answer = ann.get(path).await;
+        assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{path}");
+        let page = answer.text().await.expect("text");
+        assert!(page.contains("meshctl approve") && !page.contains("indexedDB"), "{page}");
+    }
+}
