@@ -34,12 +34,32 @@ pub enum CopyCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum VerifyCommand {
-    /// Compare two tables, and list the items that differ. Reads both tables completely.
-    Table(Table),
-    /// Compare two buckets object by object.
-    Bucket(Bucket),
+    /// Compare two tables, and list the items and the settings (keys, indexes, time to live) that differ. Reads both
+    /// tables completely.
+    Table(VerifyTable),
+    /// Compare two buckets object by object, and their settings: versioning, lifecycle, encryption, public access, CORS,
+    /// object lock.
+    Bucket(VerifyBucket),
     /// Compare secrets. Their values are never written to disk or shown.
     Secrets(Secrets),
+}
+
+#[derive(Debug, Args)]
+pub struct VerifyTable {
+    #[command(flatten)]
+    pub table: Table,
+    /// Compare only the items.
+    #[arg(long)]
+    pub ignore_settings: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct VerifyBucket {
+    #[command(flatten)]
+    pub bucket: Bucket,
+    /// Compare only the objects.
+    #[arg(long)]
+    pub ignore_settings: bool,
 }
 
 #[derive(Debug, Args)]
@@ -68,10 +88,17 @@ pub struct CopyTable {
     /// Keep the target in sync until Ctrl-C.
     #[arg(long)]
     pub follow: bool,
-    /// Copy only what is written from now on; both tables must be equal now. Start this before the first write in a new
-    /// region, and you can return without loss.
+    /// Copy only what was written since --begin. Begin before the first write in a new region, and you can return
+    /// without loss.
     #[arg(long, conflicts_with_all = ["without_changes", "keep_existing"])]
     pub only_changes: bool,
+    /// With --only-changes: both sides are equal now, so begin if there is no saved progress. A cutover of `meshctl
+    /// migrate` does this itself; never put it into a manifest.
+    #[arg(long, requires = "only_changes")]
+    pub begin: bool,
+    /// Copy deletions even if the source has lost more than it still has.
+    #[arg(long)]
+    pub allow_deletions: bool,
     /// Copy without changes made meanwhile: nobody may write until the copy ends. Needs no stream.
     #[arg(long, conflicts_with = "follow")]
     pub without_changes: bool,
@@ -114,10 +141,17 @@ pub struct CopyBucket {
     /// With --follow: the time between two comparisons of the whole bucket.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = lasting)]
     pub every: Duration,
-    /// Both buckets are equal now: objects of the same size count as copied, unless S3 shows that they differ. Start
-    /// this before the first write in a new region, and you can return without loss.
+    /// Both buckets were equal at --begin: objects of the same size count as copied, unless S3 shows that they differ.
+    /// Begin before the first write in a new region, and you can return without loss.
     #[arg(long, conflicts_with = "keep_existing")]
     pub only_changes: bool,
+    /// With --only-changes: both sides are equal now, so begin if there is no saved progress. A cutover of `meshctl
+    /// migrate` does this itself; never put it into a manifest.
+    #[arg(long, requires = "only_changes")]
+    pub begin: bool,
+    /// Copy deletions even if the source has lost more than it still has.
+    #[arg(long)]
+    pub allow_deletions: bool,
     /// Allow a target that has other objects with the same keys. They stay as they are.
     #[arg(long)]
     pub keep_existing: bool,

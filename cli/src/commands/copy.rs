@@ -6,10 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mesh_copy::{CallError, CopyError, Report, bucket, secrets, table};
+use mesh_core::migration::BEGINS_COPY_BACK;
 use serde_json::json;
 
 use super::Context;
-use crate::args::copy::{Bucket, CopyBucket, CopyCommand, CopySecrets, CopyTable, Secrets, Table, VerifyCommand};
+use crate::args::copy::{
+    Bucket, CopyBucket, CopyCommand, CopySecrets, CopyTable, Secrets, Table, VerifyBucket, VerifyCommand, VerifyTable,
+};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::render::copy as render;
@@ -42,6 +45,8 @@ async fn copy_table(context: &Context, args: &CopyTable) -> Outcome {
         changes,
         follow: args.follow,
         keep_existing: args.keep_existing,
+        may_begin: args.begin || is_cutover(),
+        allow_deletions: args.allow_deletions,
         home: home(args.state.clone(), &table_place(&args.table, args.only_changes))?,
         ..table_options(&args.table)
     };
@@ -55,6 +60,11 @@ async fn copy_table(context: &Context, args: &CopyTable) -> Outcome {
     Ok(Exit::Ok)
 }
 
+/// Whether an agent runs this command as the step of a cutover that begins the copy back.
+fn is_cutover() -> bool {
+    std::env::var("MESH_STEP").is_ok_and(|step| step.starts_with(BEGINS_COPY_BACK))
+}
+
 fn table_options(args: &Table) -> table::Options {
     table::Options {
         name: args.name.clone(),
@@ -65,6 +75,8 @@ fn table_options(args: &Table) -> table::Options {
         changes: table::Changes::Included,
         follow: false,
         keep_existing: false,
+        may_begin: false,
+        allow_deletions: false,
         home: PathBuf::new(),
     }
 }
@@ -81,6 +93,8 @@ async fn copy_bucket(context: &Context, args: &CopyBucket) -> Outcome {
         kms_key: args.kms_key.clone(),
         part_bytes: args.part_size * MIB,
         keep_existing: args.keep_existing,
+        may_begin: args.begin || is_cutover(),
+        allow_deletions: args.allow_deletions,
         only_changes: args.only_changes,
         follow: args.follow.then_some(args.every),
         ..bucket_options(&args.bucket)?
@@ -111,6 +125,8 @@ fn bucket_options(args: &Bucket) -> Result<bucket::Options, Failure> {
         kms_key: None,
         part_bytes: 0,
         keep_existing: false,
+        may_begin: false,
+        allow_deletions: false,
         only_changes: false,
         follow: None,
         home: home(args.state.clone(), &place)?,
@@ -147,19 +163,20 @@ fn shown(context: &Context, outcomes: &[secrets::Outcome]) -> Outcome {
     Ok(if outcomes.iter().all(|outcome| outcome.fate.is_good()) { Exit::Ok } else { Exit::Failed })
 }
 
-async fn verify_table(context: &Context, args: &Table) -> Outcome {
+async fn verify_table(context: &Context, VerifyTable { table: args, ignore_settings }: &VerifyTable) -> Outcome {
     let (options, report) = (table_options(args), Report::default());
-    let Some(compared) = watched(context, &args.name, &report, table::verify::verify(&options, &report)).await? else {
+    let comparing = table::verify::verify(&options, !ignore_settings, &report);
+    let Some(compared) = watched(context, &args.name, &report, comparing).await? else {
         return Ok(Exit::Interrupted);
     };
     context.output.either(&compared, || render::table_compared(args, &compared))?;
     Ok(if compared.equal { Exit::Ok } else { Exit::Failed })
 }
 
-async fn verify_bucket(context: &Context, args: &Bucket) -> Outcome {
+async fn verify_bucket(context: &Context, VerifyBucket { bucket: args, ignore_settings }: &VerifyBucket) -> Outcome {
     let (options, report) = (bucket_options(args)?, Report::default());
-    let Some(compared) = watched(context, &args.source, &report, bucket::verify::verify(&options, &report)).await?
-    else {
+    let comparing = bucket::verify::verify(&options, !ignore_settings, &report);
+    let Some(compared) = watched(context, &args.source, &report, comparing).await? else {
         return Ok(Exit::Interrupted);
     };
     context.output.either(&compared, || render::bucket_compared(args, &compared))?;

@@ -151,8 +151,8 @@ impl Needs {
                     self.allow("secretsmanager", &["ReplicateSecretToRegions"], [source]);
                 }
             }
-            CopyCommand::Verify { verify: VerifyCommand::Table(table) } => self.table(&table, false, holder),
-            CopyCommand::Verify { verify: VerifyCommand::Bucket(bucket) } => self.bucket(&bucket, false, holder),
+            CopyCommand::Verify { verify: VerifyCommand::Table(verify) } => self.table(&verify.table, false, holder),
+            CopyCommand::Verify { verify: VerifyCommand::Bucket(verify) } => self.bucket(&verify.bucket, false, holder),
             CopyCommand::Verify { verify: VerifyCommand::Secrets(secrets) } => self.secrets(&secrets, false, holder),
         }
         Some(())
@@ -170,6 +170,8 @@ impl Needs {
                 [format!("{source}/stream/*")],
             );
             self.allow("dynamodb", &["DeleteItem", "PartiQLInsert", "PutItem"], [target]);
+        } else {
+            self.allow("dynamodb", &["DescribeTimeToLive"], [source, target]);
         }
     }
 
@@ -179,6 +181,16 @@ impl Needs {
         if writes {
             let changes = ["AbortMultipartUpload", "DeleteObject", "PutObject", "PutObjectTagging"];
             self.allow("s3", &changes, with_objects(&bucket.target, holder));
+        } else {
+            let settings = [
+                "GetBucketCORS",
+                "GetBucketObjectLockConfiguration",
+                "GetBucketPublicAccessBlock",
+                "GetBucketVersioning",
+                "GetEncryptionConfiguration",
+                "GetLifecycleConfiguration",
+            ];
+            self.allow("s3", &settings, both.concat());
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mesh_copy::plan::settings::Difference;
 use mesh_copy::secrets::{Fate, Outcome};
 use mesh_copy::{Progress, bucket, table};
 use mesh_core::time::Timestamp;
@@ -76,8 +77,12 @@ pub fn bucket_copied(args: &Bucket, outcome: &bucket::Outcome) -> String {
 pub fn table_compared(args: &TableArgs, compared: &table::verify::Comparison) -> String {
     let TableArgs { name, from, to, .. } = args;
     let (one, other) = (count(compared.source_items), count(compared.target_items));
-    if compared.equal {
+    let settings = settings(compared.settings.as_deref(), from.as_str(), to.as_str());
+    if compared.equal && settings.is_empty() {
         return format!("{name} is equal in {from} and {to}: {one} items");
+    }
+    if compared.ranges.is_empty() {
+        return [vec![format!("{name} has the same {one} items in {from} and {to}")], settings].concat().join("\n");
     }
     let mut lines = vec![format!("{name} differs: {one} items in {from}, {other} in {to}")];
     for item in &compared.items {
@@ -96,21 +101,42 @@ pub fn table_compared(args: &TableArgs, compared: &table::verify::Comparison) ->
         "differing ranges (items in {from}, in {to}): {}{more}",
         ranges.map(range).collect::<Vec<_>>().join(", ")
     ));
+    lines.extend(settings);
     lines.join("\n")
+}
+
+/// No line if the settings were compared and are equal.
+fn settings(differing: Option<&[Difference]>, source: &str, target: &str) -> Vec<String> {
+    let Some(differing) = differing else { return vec!["the settings were not compared".to_owned()] };
+    let line = |one: &Difference| {
+        let [here, there] = [&one.source, &one.target].map(|value| value.as_deref().unwrap_or("none"));
+        format!("{} differs: {here} in {source}; {there} in {target}", one.setting)
+    };
+    let next = format!("correct the settings in {target}; if the differences are intended, add --ignore-settings");
+    differing.iter().map(line).chain((!differing.is_empty()).then_some(next)).collect()
 }
 
 pub fn bucket_compared(args: &Bucket, compared: &bucket::verify::Comparison) -> String {
     let Bucket { source, target, .. } = args;
     let (one, other) = (count(compared.source_objects), count(compared.target_objects));
-    let mut lines = match compared.equal {
-        true => vec![format!("{source} and {target} are equal: {one} objects, {} bytes", count(compared.source_bytes))],
-        false => vec![format!("{} objects differ: {one} in {source}, {other} in {target}", count(compared.differing))],
-    };
+    let settings = settings(compared.settings.as_deref(), source, target);
+    let mut lines = vec![match (compared.differing, compared.unproven) {
+        (0, 0) if settings.is_empty() => {
+            format!("{source} and {target} are equal: {one} objects, {} bytes", count(compared.source_bytes))
+        }
+        (0, 0) => format!("{source} and {target} have the same {one} objects"),
+        (0, _) => format!("{source} and {target} have {one} objects with the same keys and sizes"),
+        (differing, _) => format!("{} objects differ: {one} in {source}, {other} in {target}", count(differing)),
+    }];
     lines.extend(compared.objects.iter().map(|left| format!("  {}: {}", left.key, left.reason)));
     if compared.unproven > 0 {
         let unproven = count(compared.unproven);
-        lines.push(format!("{unproven} objects were compared by size only: S3 has no checksum of them"));
+        lines.push(format!(
+            "the content of {unproven} objects is not checked: S3 has no checksum of them. Name the directory of their \
+             copy with --state"
+        ));
     }
+    lines.extend(settings);
     lines.join("\n")
 }
 

@@ -2,6 +2,7 @@
 //! sync.
 
 mod bring;
+mod deletions;
 mod notes;
 mod pass;
 pub mod verify;
@@ -47,6 +48,10 @@ pub struct Options {
     pub keep_existing: bool,
     /// Both buckets are equal when the copy begins, also where their ETags differ.
     pub only_changes: bool,
+    /// A copy of `only_changes` may begin now, if it has no saved progress.
+    pub may_begin: bool,
+    /// Deletions are copied even if they remove most of the bucket.
+    pub allow_deletions: bool,
     /// Continues until it is stopped, with this pause between two passes.
     pub follow: Option<Duration>,
     pub home: PathBuf,
@@ -90,6 +95,9 @@ struct State {
     failed: Vec<Left>,
     /// Objects in the source, as the last whole pass found them.
     objects: u64,
+    /// The most objects that a whole pass has found, since a person last allowed deletions.
+    #[serde(default)]
+    objects_max: u64,
     copied: u64,
     changed: u64,
     deleted: u64,
@@ -150,7 +158,10 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Outcome, CopyErr
             return Ok(Outcome { progress, failed, ..Outcome::default() });
         }
     };
-    let mut state = home::load::<State>(&options.home)?.unwrap_or_else(|| State::new(options));
+    let mut state = match home::load::<State>(&options.home)? {
+        None if options.only_changes && !options.may_begin => return Err(CopyError::progress_lost(&options.home)),
+        saved => saved.unwrap_or_else(|| State::new(options)),
+    };
     state.check(options)?;
     if state.is_running {
         sleep(SETTLED_AFTER).await;
@@ -178,6 +189,7 @@ impl State {
             through_ms: None,
             failed: Vec::new(),
             objects: 0,
+            objects_max: 0,
             copied: 0,
             changed: 0,
             deleted: 0,

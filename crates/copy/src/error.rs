@@ -27,6 +27,26 @@ impl CopyError {
         }
     }
 
+    /// A copy of changes alone cannot tell from when they are missing.
+    pub(crate) fn progress_lost(home: &Path) -> Self {
+        let reason = format!(
+            "this copy has no saved progress in {}, so it would miss every change that was made before now",
+            home.display()
+        );
+        Self::refused(reason).hint(
+            "run it where it was begun, or bring that directory here. Only if both sides are equal now (`meshctl copy \
+             verify`), begin it with --begin. docs/copy.md, \"Lost progress\", has the other case",
+        )
+    }
+
+    pub(crate) fn emptied(source: &str, gone: u64, remaining: u64) -> Self {
+        let reason = format!(
+            "{source} has shrunk by {gone}, and only {remaining} are left: the copy has stopped before it deletes more in \
+             the target, which may be the only copy"
+        );
+        Self::refused(reason).hint("if these deletions are wanted in the target too, add --allow-deletions")
+    }
+
     pub(crate) fn file(attempted: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::File { attempted, path: path.clone(), source }

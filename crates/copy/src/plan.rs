@@ -6,6 +6,7 @@
 
 pub mod change;
 pub mod condition;
+pub mod deletions;
 pub mod doubts;
 pub mod flight;
 pub mod item;
@@ -16,5 +17,6 @@ pub mod object;
 pub mod pace;
 pub mod pattern;
 pub mod ranges;
+pub mod settings;
 pub mod shards;
 pub mod speed;

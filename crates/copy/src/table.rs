@@ -1,5 +1,6 @@
 //! One table of DynamoDB, copied with the changes that are made meanwhile.
 
+mod deletions;
 mod follow;
 mod insert;
 mod scan;
@@ -58,6 +59,10 @@ pub struct Options {
     pub follow: bool,
     /// The target may have items, which stay as they are.
     pub keep_existing: bool,
+    /// A copy of [`Changes::Only`] may begin now, if it has no saved progress.
+    pub may_begin: bool,
+    /// Deletions are copied even if they remove most of the table.
+    pub allow_deletions: bool,
     pub home: PathBuf,
 }
 
@@ -83,6 +88,8 @@ struct Run<'a> {
     clock: Clock,
     /// The run ends when everything that was written before is in the target. None: the scan has not ended.
     goal_ms: Mutex<Option<u64>>,
+    /// The source had at least this many items when this run last counted them.
+    counted: Mutex<u64>,
 }
 
 /// Copies until the target has everything that was written before this call, or continues if it is to follow the
@@ -108,6 +115,9 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Progress, CopyEr
     let stream = stream.map(|arn| Stream::new(&aws, &options.from, arn));
     let state = match home::load::<State>(&options.home)? {
         Some(state) => resume(state, &sides, stream.as_ref(), clock).await?,
+        None if options.changes == Changes::Only && !options.may_begin => {
+            return Err(CopyError::progress_lost(&options.home));
+        }
         None => {
             check_empty(options, &target).await?;
             State::new(sides, stream.as_ref(), clock.now_ms().saturating_sub(MARGIN_MS), options.changes, &described)
@@ -131,6 +141,7 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Progress, CopyEr
         landed: Notify::new(),
         clock,
         goal_ms: Mutex::default(),
+        counted: Mutex::default(),
         source,
         target,
     };

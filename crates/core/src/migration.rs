@@ -18,6 +18,9 @@ pub const CUTOVER: &str = "cutover.go";
 pub const MOVE: &str = "cutover.move";
 /// The question after whose answer nothing can be taken back.
 pub const FINISH: &str = "finish.approval";
+/// The prefix of a switchover's steps that begin a copy back. Only these steps run while both sides are equal and nobody
+/// writes, so no other step may begin one.
+pub const BEGINS_COPY_BACK: &str = "back-";
 
 /// The phase that creates the new region.
 pub const BUILD: &str = "build";

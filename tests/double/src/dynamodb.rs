@@ -85,6 +85,7 @@ fn dispatch(world: &mut World, call: &Call) -> Result<Node, ApiError> {
         "CreateBackup" => backup::create(world, region, input),
         "ListBackups" => backup::list(world, region, input),
         "DescribeTable" => describe::table(world, region, input),
+        "DescribeTimeToLive" => describe::time_to_live(world, region, input),
         "ListTables" => describe::list(world, region, input),
         "PutItem" | "UpdateItem" | "DeleteItem" => write::one(world, region, &call.operation, input),
         "BatchWriteItem" => batch::write(world, region, input),

@@ -33,6 +33,9 @@ struct Shard {
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub records: Vec<Record>,
+    /// How many of them create an item, and how many delete one.
+    pub inserted: u64,
+    pub removed: u64,
     /// Of the last record: its sequence number, and when it was written.
     pub last: Option<(String, u64)>,
     /// None: the shard has ended.
@@ -118,6 +121,8 @@ impl Stream {
         }
         #[derive(Deserialize)]
         struct Event {
+            #[serde(rename = "eventName")]
+            name: String,
             dynamodb: Entry,
         }
         #[derive(Deserialize)]
@@ -135,9 +140,11 @@ impl Stream {
         let written_ms = |seconds: f64| format!("{:.0}", (seconds * 1000.0).max(0.0)).parse().unwrap_or_default();
         let last = records.last().map(|event| &event.dynamodb);
         let last = last.map(|entry| (entry.sequence_number.clone(), written_ms(entry.approximate_creation_date_time)));
+        let count = |name: &str| records.iter().map(|event| u64::from(event.name == name)).sum();
+        let (inserted, removed) = (count("INSERT"), count("REMOVE"));
         let record =
-            |Event { dynamodb: entry }| Record { key: entry.keys, before: entry.old_image, after: entry.new_image };
-        Ok(Batch { records: records.into_iter().map(record).collect(), last, next })
+            |Event { dynamodb: entry, .. }| Record { key: entry.keys, before: entry.old_image, after: entry.new_image };
+        Ok(Batch { records: records.into_iter().map(record).collect(), inserted, removed, last, next })
     }
 
     async fn call(&self, action: &'static str, input: &Value) -> Result<bytes::Bytes, CallError> {

@@ -64,6 +64,7 @@ impl Run<'_> {
             copied: Reader::open(dir, &under.after)?,
         };
         let (unnoted, unnoted_ms) = (std::mem::take(&mut under.begun), under.begun_ms);
+        let (mut deletions, mut deletions_max) = (0, 0);
         loop {
             let chunk = self.chunk(&mut lists, &unnoted).await?;
             let Some((last, _)) = chunk.last() else { break };
@@ -76,6 +77,11 @@ impl Run<'_> {
                     (key, known, deed)
                 })
                 .collect();
+            let due: u64 = deeds.iter().map(|(.., deed)| u64::from(matches!(deed, Deed::Delete { .. }))).sum();
+            deletions += due;
+            if due > 0 && deletions > deletions_max && !self.options.allow_deletions {
+                deletions_max = self.check_deletions().await?;
+            }
             let begun = deeds.iter().filter_map(|(key, known, deed)| Some((key.clone(), known.begun(deed)?)));
             // Keys that the killed run had begun count as begun until they are done.
             let ahead: Vec<(String, Begun)> = unnoted
@@ -117,6 +123,8 @@ impl Run<'_> {
         let mut state = self.state();
         state.pass = None;
         state.objects = under.objects;
+        state.objects_max =
+            if self.options.allow_deletions { under.objects } else { state.objects_max.max(under.objects) };
         let has_conflicts = {
             let outcome = lock(&self.outcome);
             state.failed.clone_from(&outcome.failed);

@@ -1,5 +1,5 @@
 //! Do two buckets hold the same objects? Both are listed side by side; where ETags are inconclusive, checksums or the
-//! copy's own notes decide.
+//! copy's own notes decide. The buckets' settings must be equal too.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
@@ -12,6 +12,7 @@ use crate::error::CopyError;
 use crate::plan::merge::{Merge, Step, Which};
 use crate::plan::object::{Copied, Known, Object, is_same};
 use crate::plan::pattern;
+use crate::plan::settings::{Difference, differences};
 use crate::report::{Progress, Report};
 
 const CHUNK: usize = 1000;
@@ -38,6 +39,8 @@ pub struct Comparison {
     /// Equal in size, but the content cannot be compared: encrypted or copied in parts, without a checksum, and not by
     /// this copy.
     pub unproven: u64,
+    /// Settings that differ. `None`: they were not compared.
+    pub settings: Option<Vec<Difference>>,
 }
 
 pub(super) enum Verdict {
@@ -46,12 +49,16 @@ pub(super) enum Verdict {
     Unproven,
 }
 
-pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, CopyError> {
+pub async fn verify(options: &Options, with_settings: bool, report: &Report) -> Result<Comparison, CopyError> {
     let aws = Aws::load(&options.asked).await?;
     let (source, _) = Bucket::find(&aws, &options.source, &options.asked).await?;
     let (target, _) = Bucket::find(&aws, &options.target, &options.asked).await?;
     let mut notes = Reader::open(&options.home, "")?;
     let (mut merge, mut found) = (Merge::default(), Comparison::default());
+    if with_settings {
+        let (one, other) = tokio::try_join!(source.compared_settings(), target.compared_settings())?;
+        found.settings = Some(differences(&one, &other));
+    }
     let (mut source_after, mut target_after) = (String::new(), String::new());
     let mut has_ended = false;
     while !has_ended {
@@ -97,7 +104,7 @@ pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, Co
         }
         report.set(Progress { seen: found.source_objects, ..Progress::default() });
     }
-    found.equal = found.differing == 0;
+    found.equal = found.differing == 0 && found.unproven == 0 && found.settings.as_ref().is_none_or(Vec::is_empty);
     Ok(found)
 }
 

@@ -118,8 +118,10 @@ impl Run<'_> {
         };
         let is_quiet = batch.records.is_empty();
         if !is_quiet {
+            self.check_deletions(&batch).await?;
             self.landed().await;
             self.apply(batch.records).await?;
+            self.record_deletions(batch.inserted, batch.removed);
         }
         self.state().shards.record(&shard, Answer { last: batch.last, ended: batch.next.is_none(), asked_ms });
         Ok((shard, batch.next, is_quiet))

@@ -41,6 +41,9 @@ pub(super) struct State {
     pub copied: u64,
     pub changed: u64,
     pub deleted: u64,
+    /// How many items the source has fewer than at its largest, by the records that were copied.
+    #[serde(default)]
+    pub shrinkage: u64,
     /// They outlast a kill: the records that raised them are not read again.
     #[serde(default)]
     pub doubts: Doubts,
@@ -88,6 +91,7 @@ impl State {
             copied: 0,
             changed: 0,
             deleted: 0,
+            shrinkage: 0,
             doubts: Doubts::default(),
             foreign: Vec::new(),
             is_running: true,

@@ -1,4 +1,5 @@
 //! Are two tables equal? Compares counts and checksums of key ranges, and then the items of the ranges that differ.
+//! Keys, indexes and the time to live must be equal too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -17,6 +18,7 @@ use crate::pacer::Pacer;
 use crate::plan::item::{Digest, are_equal, canonical, digest, key_of};
 use crate::plan::pace::{Units, Urgency};
 use crate::plan::ranges::{Range, Ranges};
+use crate::plan::settings::{Difference, differences};
 use crate::plan::speed::number;
 use crate::report::{Progress, Report};
 
@@ -41,6 +43,8 @@ pub struct Comparison {
     pub ranges: Vec<Differing>,
     /// Items that differ: the first hundred.
     pub items: Vec<Item>,
+    /// Settings that differ. `None`: they were not compared.
+    pub settings: Option<Vec<Difference>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -66,7 +70,7 @@ struct Side {
 }
 
 /// Reads both tables whole, with a share of their capacity.
-pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, CopyError> {
+pub async fn verify(options: &Options, with_settings: bool, report: &Report) -> Result<Comparison, CopyError> {
     let aws = Aws::load(&options.from).await?;
     let source = Table::new(&aws, &options.from, &options.name);
     let target = Table::new(&aws, &options.to, options.to_name.as_ref().unwrap_or(&options.name));
@@ -74,6 +78,22 @@ pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, Co
     let about = Some(described.item_count).filter(|count| *count > 0);
     let source = Side::new(source, &described, options.share);
     let target = Side::new(target.clone(), &target.describe().await?.0, options.share);
+    let mut comparison = compare_items(&source, &target, about, report).await?;
+    if with_settings {
+        let (one, other) = tokio::try_join!(source.table.compared_settings(), target.table.compared_settings())?;
+        let differing = comparison.settings.insert(differences(&one, &other));
+        comparison.equal &= differing.is_empty();
+    }
+    Ok(comparison)
+}
+
+/// `about`: the number of items to expect.
+async fn compare_items(
+    source: &Side,
+    target: &Side,
+    about: Option<u64>,
+    report: &Report,
+) -> Result<Comparison, CopyError> {
     let seen = Mutex::new(Progress { about, ..Progress::default() });
     let count = |items: u64| {
         let mut seen = lock(&seen);
@@ -88,6 +108,7 @@ pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, Co
         target_items: of_target.items(),
         ranges: Vec::new(),
         items: Vec::new(),
+        settings: None,
     };
     if comparison.equal {
         return Ok(comparison);
@@ -108,7 +129,7 @@ pub async fn verify(options: &Options, report: &Report) -> Result<Comparison, Co
     let find = |key: &Vec<u8>| in_source.get(key).or_else(|| in_target.get(key)).map(|(key, _)| key.as_bytes());
     let named = keys.iter().take(NAMED_MAX).filter_map(|key| find(key));
     let named: Vec<Value> = named.map(|key| read("dynamodb:Scan", key)).collect::<Result<_, _>>()?;
-    comparison.items = still_differing(&source, &target, named).await?;
+    comparison.items = still_differing(source, target, named).await?;
     // A range is equal after all if its items were only on their way.
     let is_explained = keys.len() <= NAMED_MAX && comparison.items.is_empty();
     let is_equal = |range: &Range| is_explained && wanted.contains(range);

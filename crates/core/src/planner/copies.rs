@@ -10,6 +10,7 @@ use crate::ids::{RegionId, StepId};
 use crate::manifest::Manifest;
 use crate::manifest::migration::Copied;
 use crate::manifest::steps::{OnFailure, Side, Task};
+use crate::migration::BEGINS_COPY_BACK;
 use crate::plan::{Action, Again, LAST_COPY, Reversibility, Step};
 
 /// DynamoDB keeps the changes of a table for 24 hours. Several copies fit into that time, in case one fails.
@@ -103,7 +104,14 @@ impl Builder<'_> {
                 rest.push(equal);
             }
             if of.back.is_some() && self.manifest.primary() == Some(from) {
-                rest.push(copy(&name("back"), of, self.manifest, (to, from), timeout, after)?);
+                rest.push(copy(
+                    &format!("{BEGINS_COPY_BACK}{}", of.name),
+                    of,
+                    self.manifest,
+                    (to, from),
+                    timeout,
+                    after,
+                )?);
             }
         }
         if let Some(grant) = self.steps.get_mut(at) {

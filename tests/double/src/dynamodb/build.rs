@@ -36,6 +36,7 @@ pub fn add(world: &mut World, entry: &TableEntry) -> Result<(), String> {
             items: std::collections::BTreeMap::new(),
             count: Count::default(),
             sourced_ms: None,
+            expires_by: None,
         };
         if world.dynamodb.tables.insert(table.key.clone(), table).is_some() {
             return Err(format!("table {}: twice in {region}", entry.table));

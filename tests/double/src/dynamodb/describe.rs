@@ -13,6 +13,13 @@ pub fn table(world: &mut World, region: &str, input: &Node) -> Result<Node, ApiE
     one(world, "Table", &key(region, &table_name(input)?))
 }
 
+pub fn time_to_live(world: &World, region: &str, input: &Node) -> Result<Node, ApiError> {
+    allow(input, &["TableName"])?;
+    let attribute = world.dynamodb.table(region, &table_name(input)?)?.expires_by.clone();
+    let status = Node::map().with("TimeToLiveStatus", if attribute.is_some() { "ENABLED" } else { "DISABLED" });
+    Ok(Node::map().with("TimeToLiveDescription", status.with_some("AttributeName", attribute)))
+}
+
 pub fn one(world: &mut World, member: &str, key: &TableKey) -> Result<Node, ApiError> {
     let (now_ms, every_ms) = (world.now_ms, world.settings.dynamodb_item_count_ms);
     let table = world.dynamodb.table_mut(&key.region, &key.name)?;

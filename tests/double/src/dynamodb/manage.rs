@@ -44,6 +44,7 @@ pub fn create(world: &mut World, region: &str, input: &Node) -> Result<Node, Api
         items: BTreeMap::new(),
         count: Count::default(),
         sourced_ms: None,
+        expires_by: None,
     };
     world.dynamodb.tables.insert(key.clone(), table);
     later(world, &key, CREATION);

@@ -78,6 +78,7 @@ fn add(world: &mut World, of: &TableKey, new: &TableKey) -> Result<Node, ApiErro
         items: BTreeMap::new(),
         count: Count::default(),
         sourced_ms: None,
+        expires_by: None,
     };
     world.dynamodb.tables.insert(new.clone(), table);
     for member in &members {

@@ -76,6 +76,8 @@ pub struct Table {
     pub count: Count,
     /// When it was last the source of a new replica.
     pub sourced_ms: Option<u64>,
+    /// The attribute of the time to live. Tests set it; no item expires.
+    pub expires_by: Option<String>,
 }
 
 /// `ItemCount` and `TableSizeBytes`, as of the last counting.

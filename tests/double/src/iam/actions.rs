@@ -49,6 +49,9 @@ fn of_s3(operation: &str) -> &str {
         "PutPublicAccessBlock" | "DeletePublicAccessBlock" => "PutBucketPublicAccessBlock",
         "GetBucketEncryption" => "GetEncryptionConfiguration",
         "PutBucketEncryption" => "PutEncryptionConfiguration",
+        "GetBucketLifecycleConfiguration" => "GetLifecycleConfiguration",
+        "GetBucketCors" => "GetBucketCORS",
+        "GetObjectLockConfiguration" => "GetBucketObjectLockConfiguration",
         "GetBucketReplication" => "GetReplicationConfiguration",
         "PutBucketReplication" | "DeleteBucketReplication" => "PutReplicationConfiguration",
         "CopyObject" | "CreateMultipartUpload" | "UploadPart" | "UploadPartCopy" | "CompleteMultipartUpload" => {

@@ -30,6 +30,16 @@ pub const REPLICATION: Part = Part {
     root: "ReplicationConfiguration",
     missing: ("ReplicationConfigurationNotFoundError", "The replication configuration was not found"),
 };
+pub const LIFECYCLE: Part = Part {
+    root: "LifecycleConfiguration",
+    missing: ("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist"),
+};
+pub const CORS: Part =
+    Part { root: "CORSConfiguration", missing: ("NoSuchCORSConfiguration", "The CORS configuration does not exist") };
+pub const OBJECT_LOCK: Part = Part {
+    root: "ObjectLockConfiguration",
+    missing: ("ObjectLockConfigurationNotFoundError", "Object Lock configuration does not exist for this bucket"),
+};
 
 /// What a bucket has from the beginning, since 2023.
 pub fn first() -> BTreeMap<&'static str, Node> {

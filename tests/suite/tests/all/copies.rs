@@ -184,9 +184,12 @@ async fn a_copy_keeps_to_its_share_names_a_missing_permission_and_has_a_way_back
 
     // The service has moved: the old region is kept as the new one is.
     let back = ["copy", "table", TABLE, "--from", WEST, "--to", EAST, "--only-changes", "--share", "100"];
-    site.run(&back).await.expect(0);
+    site.run(&with(&back, &["--begin"])).await.expect(0);
     site.write(WEST, "item-1", Some("after the cutover"));
     site.write(WEST, "item-2", None);
+    let elsewhere = site.home().join("another-agent").display().to_string();
+    let lost = site.run(&with(&back, &["--state", &elsewhere])).await.expect(3);
+    assert!(lost.stderr.contains("no saved progress"), "{lost:?}");
     site.run(&back).await.expect(0);
     assert!(site.differing().is_empty(), "{:?}", site.differing());
 
@@ -228,7 +231,7 @@ async fn a_bucket_has_a_way_back_although_its_copies_have_other_etags() {
     site.run(&with(&COPY_BUCKET, &["--kms-key", "alias/west"])).await.expect(0);
     site.run(&["copy", "bucket", TO, FROM]).await.expect(3).says("another object of that name");
     let back = ["copy", "bucket", TO, FROM, "--only-changes"];
-    site.run(&back).await.expect(0).says("0 objects copied");
+    site.run(&with(&back, &["--begin"])).await.expect(0).says("0 objects copied");
     write_object(&site.double(), TO, "folder-0/object-0", Some("new"));
     write_object(&site.double(), TO, "folder-1/object-1", None);
     site.run(&back).await.expect(0);
@@ -237,8 +240,58 @@ async fn a_bucket_has_a_way_back_although_its_copies_have_other_etags() {
     // Without its notes, it does not take a change for what was there before.
     write_object(&site.double(), TO, "folder-0/object-0", Some("NEW"));
     let elsewhere = site.home().join("elsewhere").display().to_string();
-    site.run(&with(&back, &["--state", &elsewhere])).await.expect(3).says("folder-0/object-0");
+    let lost = site.run(&with(&back, &["--state", &elsewhere])).await.expect(3);
+    assert!(lost.stderr.contains("no saved progress"), "{lost:?}");
+    site.run(&with(&back, &["--state", &elsewhere, "--begin"])).await.expect(3).says("folder-0/object-0");
     site.run(&["copy", "verify", "bucket", TO, FROM]).await.expect(1).says("another content");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_that_is_emptied_at_once_or_in_parts_does_not_empty_the_target() {
+    for followed in [0, 12] {
+        let site = Site::raise(None, &json!({})).await;
+        let write = |keys: std::ops::Range<usize>, value| {
+            for key in keys.map(|at| format!("key-{at}")) {
+                site.write(EAST, &key, value);
+                write_object(&site.double(), FROM, &key, value);
+            }
+        };
+        let copy = async |more: &[&str]| {
+            let (table, bucket) = (with(&COPY_TABLE, more), with(&COPY_BUCKET, more));
+            <[_; 2]>::from(tokio::join!(site.run(&table), site.run(&bucket)))
+        };
+        write(0..30, Some("1"));
+        assert_eq!(copy(&[]).await.map(|said| said.code), [0, 0]);
+        write(0..followed, None);
+        assert_eq!(copy(&[]).await.map(|said| said.code), [0, 0]);
+        // In parts: 6 of 18 are less than half, but 18 of 30 are more.
+        let last = if followed == 0 { 30 } else { 18 };
+        write(followed..last, None);
+        for said in copy(&[]).await {
+            assert!(said.code == 3 && said.stderr.contains("--allow-deletions"), "{said:?}");
+        }
+        assert_eq!(site.differing().len(), 2 * (last - followed), "nothing more was deleted");
+        assert_eq!(copy(&["--allow-deletions"]).await.map(|said| said.code), [0, 0]);
+        assert!(site.differing().is_empty(), "{:?}", site.differing());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn equal_contents_with_other_settings_are_not_equal() {
+    let site = Site::raise(None, &json!({})).await;
+    site.double().world(|world| {
+        world.dynamodb.table_mut(EAST, TABLE).expect("it is there").expires_by = Some("expires".to_owned());
+        let rule = Node::map().with("Status", "Enabled").with("Expiration", Node::map().with("Days", "30"));
+        let bucket = world.s3.buckets.get_mut(TO).expect("it is there");
+        bucket.settings.insert("LifecycleConfiguration", Node::map().with("Rule", rule));
+    });
+    let table = ["copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST];
+    let bucket = ["copy", "verify", "bucket", FROM, TO];
+    for (verify, named) in [(&table[..], "time to live differs: attribute expires"), (&bucket[..], "Days(30)")] {
+        let said = site.run(verify).await.expect(1).says(named);
+        let partly = site.run(&with(verify, &["--ignore-settings"])).await.expect(0).says("not compared");
+        assert!(!said.stdout.contains("equal") && !partly.stdout.contains("equal"), "{said:?} {partly:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

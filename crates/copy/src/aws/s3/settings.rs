@@ -1,10 +1,40 @@
 //! How a bucket is configured, and single objects of a test.
 
 use super::{Answer, Bucket, CallError, Element, Headers, Outgoing, request, xml};
+use crate::plan::settings::Settings;
 
 const VERSION: &str = "x-amz-version-id";
+/// The settings that must be equal on both sides of a copy: permission, part, and the error code for "none".
+const COMPARED: [(&str, &str, Option<&str>); 6] = [
+    ("s3:GetBucketVersioning", "versioning", None),
+    ("s3:GetLifecycleConfiguration", "lifecycle", Some("NoSuchLifecycleConfiguration")),
+    ("s3:GetEncryptionConfiguration", "encryption", Some("ServerSideEncryptionConfigurationNotFoundError")),
+    ("s3:GetBucketPublicAccessBlock", "publicAccessBlock", Some("NoSuchPublicAccessBlockConfiguration")),
+    ("s3:GetBucketCORS", "cors", Some("NoSuchCORSConfiguration")),
+    ("s3:GetBucketObjectLockConfiguration", "object-lock", Some("ObjectLockConfigurationNotFoundError")),
+];
+/// Elements that are not compared: names of rules, a key that belongs to one region, and defaults of AWS that depend on
+/// a bucket's age.
+const IGNORED: [&str; 4] = ["ID", "KMSMasterKeyID", "BucketKeyEnabled", "BlockedEncryptionTypes"];
+
+/// The content of an element, whatever the order of its children: `Rule(Expiration(Days(30)) Status(Enabled))`.
+fn content(element: &Element) -> String {
+    let compared = element.children.iter().filter(|child| !IGNORED.contains(&child.name.as_str()));
+    let mut parts: Vec<String> = compared.map(|child| format!("{}({})", child.name, content(child))).collect();
+    parts.sort();
+    if element.children.is_empty() { element.text.trim().to_owned() } else { parts.join(" ") }
+}
 
 impl Bucket {
+    pub async fn compared_settings(&self) -> Result<Settings, CallError> {
+        let mut compared = Settings::new();
+        for (action, part, missing) in COMPARED {
+            let found = self.setting(action, part, missing).await?.as_ref().map(content);
+            compared.extend(found.filter(|found| !found.is_empty()).map(|found| (part.to_owned(), found)));
+        }
+        Ok(compared)
+    }
+
     /// A part of the configuration, such as `versioning`. None: it has none, which S3 says with the code `missing`, if at all.
     pub async fn setting(
         &self,
