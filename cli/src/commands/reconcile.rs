@@ -38,7 +38,7 @@ fn listed(entries: &[&LeftBehind], view: &View) -> String {
     for (id, service) in &view.services {
         for (region, _) in service.unclosed() {
             out.push_str(&format!(
-                "\n{region} may still accept writes of {id}: they are listed here once it is closed."
+                "\n{region} may still accept writes of {id}: their amount is known once it is closed."
             ));
         }
     }

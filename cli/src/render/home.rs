@@ -14,10 +14,15 @@ pub fn lines(services: &BTreeMap<ServiceId, Service>) -> String {
 pub fn line(id: &ServiceId, service: &Service) -> Option<String> {
     let home = service.manifest.primary().filter(|home| **home != service.active)?;
     let idle = service.current_run.is_none();
+    let loss = match service.unreconciled().next() {
+        Some(left) => format!(", but does not bring back lost writes (`meshctl reconcile {}`)", left.run),
+        None if service.closing.is_empty() => " without loss".to_owned(),
+        None => String::new(),
+    };
     idle.then(|| {
         format!(
             "{id} is not in {home}, its primary region: when {home} is healthy again, `meshctl failback {id}` moves it \
-             back without loss"
+             back{loss}"
         )
     })
 }

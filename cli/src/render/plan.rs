@@ -32,8 +32,12 @@ pub fn render(plan: &Plan, hash: &Hash32, expected: &Expected, verbose: bool, pa
     match &plan.loss {
         PredictedLoss::Nothing => {}
         loss if verbose => out.push_str(&format!("Expected loss: {}\n", text::loss(loss))),
-        PredictedLoss::Lag { .. } | PredictedLoss::Unknown => {
+        PredictedLoss::Lag { .. } => {
             out.push_str(&format!("Nothing is lost if {} still answers and can be fenced.\n", plan.from));
+        }
+        // Data that is only copied loses writes in any case.
+        PredictedLoss::Unknown => {
+            out.push_str(&format!("Replicated data is complete if {} still answers and can be fenced.\n", plan.from));
         }
     }
     out.push_str(&format!("{}\n", summary(plan, expected, paint)));
@@ -89,6 +93,10 @@ pub fn summary(plan: &Plan, expected: &Expected, paint: Paint) -> String {
         Expected::AsIn { run, took } => format!("{} (as in {run})", text::duration(rounded(*took))),
         Expected::AtMost(limit) => format!("at most {}", text::duration(*limit)),
     };
+    // A rebuild moves no writer. Its warnings describe the data that it replaces.
+    if matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) {
+        return format!("{counts} Expected time: {time}.");
+    }
     format!("{counts} Expected loss: {loss}. Expected time: {time}.")
 }
 

@@ -213,11 +213,8 @@ fn restraints(service: &Service, now: Timestamp) -> Vec<String> {
             service.shares, service.active
         ));
     }
-    for left in service.left_behind.iter().filter(|left| left.reconciled.is_none()) {
-        notes.push(format!(
-            "{} may have writes that {} lacks: meshctl reconcile {}",
-            left.region, service.active, left.run
-        ));
+    for left in service.unreconciled() {
+        notes.push(format!("writes that {} accepted may be missing: meshctl reconcile {}", left.region, left.run));
     }
     notes.extend(service.scheduled.as_ref().filter(|it| it.missed.is_none()).map(|scheduled| {
         format!(

@@ -144,7 +144,7 @@ pub fn lost(run: &Run) -> Option<String> {
         MeasuredLoss::After { through, closed: None, .. } => {
             format!("lost what the old region accepted after {}", text::time(*through))
         }
-        MeasuredLoss::Unknown { .. } => "lost an unknown part of its last writes".to_owned(),
+        MeasuredLoss::Unknown { .. } => "may have lost an unknown part of its last writes".to_owned(),
     })
 }
 

@@ -18,6 +18,7 @@ mod journals;
 mod keys;
 pub(crate) mod leases;
 mod level;
+mod lost_writes;
 mod manifests;
 mod notices;
 mod orders;

@@ -22,6 +22,12 @@ pub struct Findings {
     /// From a check: why the replica does not replicate although it has a source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication_broken: Option<String>,
+    /// From a check: the old primary has writers that its fence does not stop, so a catch-up proves nothing about them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unfenced_writers: bool,
+    /// From a PostgreSQL rejoin: the copies of the data directory that it kept, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept_directories: Vec<String>,
     /// From a fence: the snapshot of the closed region's data that the provider kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
@@ -68,6 +74,8 @@ impl Findings {
         Self {
             standalone: value("standalone") == Some("true"),
             replication_broken: text("replication_broken"),
+            unfenced_writers: value("unfenced_writers") == Some("true"),
+            kept_directories: value("kept_directories").map(texts).unwrap_or_default(),
             snapshot: text("snapshot"),
             timeline: timeline("timeline"),
             last_lsn: number("last_lsn"),
@@ -117,6 +125,22 @@ fn read_lag(point: &str) -> Option<(Timestamp, Duration)> {
 /// The keys of a JSON object, each with its value as it is written. The core depends on no JSON library.
 fn members(json: &str) -> Vec<(&str, &str)> {
     let Some(inner) = json.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else { return Vec::new() };
+    parts(inner).into_iter().filter_map(member).collect()
+}
+
+fn member(part: &str) -> Option<(&str, &str)> {
+    let (key, rest) = part.strip_prefix('"')?.split_once('"')?;
+    Some((key, rest.trim_start().strip_prefix(':')?.trim_start()))
+}
+
+/// The strings of a JSON array.
+fn texts(json: &str) -> Vec<String> {
+    let inner = json.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or_default();
+    parts(inner).into_iter().filter_map(unquoted).collect()
+}
+
+/// Splits the content of an object or an array at its own commas.
+fn parts(inner: &str) -> Vec<&str> {
     let (mut depth, mut in_text, mut escaped) = (0usize, false, false);
     let mut ends = Vec::new();
     for (at, byte) in inner.bytes().enumerate() {
@@ -133,11 +157,7 @@ fn members(json: &str) -> Vec<(&str, &str)> {
     }
     ends.push(inner.len());
     let starts = [0].into_iter().chain(ends.iter().map(|end| end + 1));
-    let member = |(start, end): (usize, &usize)| {
-        let (key, rest) = inner.get(start..*end)?.trim().strip_prefix('"')?.split_once('"')?;
-        Some((key, rest.trim_start().strip_prefix(':')?.trim_start()))
-    };
-    starts.zip(&ends).filter_map(member).collect()
+    starts.zip(&ends).filter_map(|(start, end)| Some(inner.get(start..*end)?.trim())).collect()
 }
 
 /// The text of a JSON string. Escaped control characters become spaces.

@@ -220,17 +220,19 @@ pub struct Closing {
 /// Writes that the old region accepted and that its successor does not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftBehind {
-    /// The failover that left them.
+    /// The failover that left them, or the rebuild that found them.
     pub run: RunId,
     pub region: RegionId,
     /// The successor has all writes up to this time. `None` if that was never measured.
     pub through: Option<Timestamp>,
-    /// The old region accepted nothing after this.
-    pub closed_at: Timestamp,
+    /// The old region accepted nothing after this. `None` without a proof.
+    pub closed_at: Option<Timestamp>,
     /// Bytes of the old PostgreSQL servers' logs that their successors lack. `None` if they cannot be counted.
     pub bytes: Option<u64>,
     /// Where the old data is kept, as text for people.
     pub copies: Vec<String>,
+    /// Copies of PostgreSQL data directories that a rejoin kept, on the servers' hosts in `region`.
+    pub data_directories: Vec<String>,
     pub reconciled: Option<Reconciled>,
 }
 

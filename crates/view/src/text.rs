@@ -106,13 +106,15 @@ pub fn measured(measured: &MeasuredLoss) -> String {
 /// Writes that only the old region has.
 pub fn left_behind(left: &LeftBehind) -> String {
     let region = &left.region;
-    let period = match left.through {
-        Some(through) => format!("between {} and {}", time(through), time(left.closed_at)),
-        None => format!("before {}", time(left.closed_at)),
+    let period = match (left.through, left.closed_at) {
+        (Some(through), Some(closed)) => format!(" between {} and {}", time(through), time(closed)),
+        (Some(through), None) => format!(" after {}", time(through)),
+        (None, Some(closed)) => format!(" before {}", time(closed)),
+        (None, None) => String::new(),
     };
     match left.bytes {
-        Some(bytes) => format!("{region} wrote {bytes} bytes of log {period} that the new region lacks"),
-        None => format!("{region} may have accepted writes {period} that the new region lacks"),
+        Some(bytes) => format!("{region} wrote {bytes} bytes of log{period} that the new region lacks"),
+        None => format!("{region} may have accepted writes{period} that the new region lacks"),
     }
 }
 
@@ -121,6 +123,15 @@ pub fn left_behind_in_full(left: &LeftBehind) -> String {
     let mut out = format!("{}: {}\n", left.run, left_behind(left));
     for copy in &left.copies {
         out.push_str(&format!("  {copy}\n"));
+    }
+    for directory in &left.data_directories {
+        out.push_str(&format!(
+            "  copy of the data directory on the server's host in {}: {directory} (docs/postgresql.md, \"Read lost writes\")\n",
+            left.region
+        ));
+    }
+    if left.copies.is_empty() && left.data_directories.is_empty() {
+        out.push_str(&format!("  no copy is recorded: look for the writes in the databases of {}\n", left.region));
     }
     match &left.reconciled {
         Some(done) => out.push_str(&format!(

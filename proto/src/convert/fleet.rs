@@ -66,7 +66,7 @@ messages! {
     SpentApprovals => SpentApprovals { approvals: HISTORY, last_membership };
     SpentApproval => SpentApproval { key, subject: COMPOSED, expires_at };
     NewerHeard => NewerHeard { agent, generation, known };
-    LeftBehind => LeftBehind { run, region, through, closed_at, bytes, copies, reconciled };
+    LeftBehind => LeftBehind { run, region, through, closed_at, bytes, copies, data_directories, reconciled };
     Reconciled => Reconciled { by, at, note };
     OpenCall => OpenCall { resource: COMPOSED, generation, until };
     AgentRecord => AgentEntity { region, registered_at, address, journal: JOURNAL_OR_EMPTY } wire_only(retired);

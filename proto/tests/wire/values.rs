@@ -1093,9 +1093,10 @@ fn left_behind(note: Option<&str>) -> LeftBehind {
         run: id("maip-g6"),
         region: region("us-east-1"),
         through: note.map(|_| at(3_001)),
-        closed_at: at(3_002),
+        closed_at: Some(at(3_002)),
         bytes: note.map(|_| 3_003),
         copies: vec!["snapshot maip-left-at-g6 in us-east-1".to_owned()],
+        data_directories: Vec::new(),
         reconciled: note.map(|note| Reconciled { by: "ada".to_owned(), at: at(3_004), note: note.to_owned() }),
     }
 }

@@ -135,6 +135,7 @@ impl Fleet {
         let heard = service.newer.as_ref().map_or(service.generation, |newer| newer.generation);
         service.generation = service.generation.max(heard).next();
         if service.active != *writer {
+            service.record_unseen_move();
             service.activate(writer, service.manifest.copies_data(), self.now);
         }
         let text = match service.manifest.writer {

@@ -5,14 +5,13 @@
 //! or the end of the first run does not stop it. It ends only when the providers show the region closed, or two people
 //! state that a database is gone.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::orders::{make_room, prepare_undo};
 use super::runs::note;
 use super::steps::{blocking_call, calls_left_open};
-use super::{Change, Outcome, invalid, not_found, precondition};
-use crate::fleet::{AuthorityState, Closing, Entity, Fleet, LeftBehind, Reconciled, Refusal, Reply, Service};
+use super::{Change, Outcome, not_found, precondition};
+use crate::fleet::{AuthorityState, Closing, Entity, Fleet, Refusal, Reply, Service};
 use crate::ids::{Generation, Hash32, RegionId, RunId, StepId};
 use crate::lease::Proof;
 use crate::plan::{Plan, PlanKind, Step};
@@ -23,10 +22,6 @@ use crate::time::Timestamp;
 
 /// Longest pause after an attempt that failed at once: a refusal that lasts for days must not fill the log.
 const AGAIN_MAX: Duration = Duration::from_secs(60);
-/// Longest note on what was done with writes that were left behind.
-const NOTE_MAX: usize = 1024;
-/// The most entries of writes left behind that one service keeps. The audit chain has the older ones.
-const LEFT_BEHIND_MAX: usize = 16;
 
 impl Fleet {
     /// Call it when the grant of `failover` is applied.
@@ -79,14 +74,13 @@ impl Fleet {
         self.keep_open_calls(&service, open);
         if let Some(known) = self.services.get_mut(&service) {
             known.closing.insert(region, Closing { run: id.clone(), since: now });
-            known.left_behind.retain(|left| left.run != *failover);
         }
         let mut touched = self.settle(&id);
         touched.push(Entity::Service(service));
         touched
     }
 
-    /// If the fence shows that the region is closed, records that, and the writes that only this region has.
+    /// If the fence shows that the region is closed, records that.
     pub(super) fn note_closed(&mut self, id: &RunId) {
         let now = self.now;
         let Some(run) = self.runs.get_mut(id) else { return };
@@ -101,12 +95,6 @@ impl Fleet {
             authority.state = AuthorityState::Closed { run: id.clone() };
         }
         note(run, now, None, format!("{region} is closed: the provider shows its fence"));
-        let left = left_behind(&self.runs, id, now);
-        if let Some((service, left)) = self.runs.get(id).map(|run| run.plan.service.clone()).zip(left)
-            && let Some(service) = self.services.get_mut(&service)
-        {
-            keep(service, left);
-        }
     }
 
     /// Records the proof that the leases of a region with a dead-man fence have ended. Its closing run has no step.
@@ -162,47 +150,16 @@ impl Fleet {
         };
         Err(precondition(format!("{why}: try again when run {} is done (`meshctl watch {}`)", run.id, run.id)))
     }
-
-    pub(super) fn reconcile(&mut self, id: &RunId, text: &str, by: &str) -> Outcome {
-        let now = self.now;
-        if text.len() > NOTE_MAX {
-            return Err(invalid(format!("a note has at most {NOTE_MAX} bytes")));
-        }
-        let mut entries = self
-            .services
-            .iter_mut()
-            .flat_map(|(service, known)| known.left_behind.iter_mut().map(|left| (service.clone(), left)));
-        let Some((service, left)) = entries.find(|(_, left)| left.run == *id) else {
-            return Err(not_found(format!("run {id} left no writes behind: see `meshctl reconcile`")));
-        };
-        if let Some(known) = &left.reconciled {
-            return Err(precondition(format!("{} already closed this entry at {}", known.by, known.at)));
-        }
-        left.reconciled = Some(Reconciled { by: by.to_owned(), at: now, note: text.to_owned() });
-        let text = format!("what {id} left behind in {} was dealt with: {text}", left.region);
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(service)], text })
-    }
-
-    /// Adds the snapshots, or the reason why none exists, to the record of the writes left behind.
-    pub(super) fn note_copies(&mut self, id: &RunId) {
-        let Some(run) = self.runs.get(id) else { return };
-        let copies = copies(run);
-        let Some(failover) = begun_by(id) else { return };
-        let Some(service) = self.services.get_mut(&run.plan.service) else { return };
-        if let Some(left) = service.left_behind.iter_mut().find(|left| left.run == failover) {
-            left.copies = copies;
-        }
-    }
 }
 
 /// Whether all steps that close the region are done, and at least one is a proof. A throttle alone proves nothing.
-fn shows_closed(run: &Run) -> bool {
+pub(super) fn shows_closed(run: &Run) -> bool {
     let mut closing = run.plan.steps.iter().filter(|step| leaves_old_region(&run.plan, step));
     let done = |step: &Step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done);
     closing_steps(&run.plan).next().is_some() && closing.all(done)
 }
 
-fn closing_id(failover: &RunId) -> Option<RunId> {
+pub(super) fn closing_id(failover: &RunId) -> Option<RunId> {
     RunId::new(format!("{failover}-fence")).ok()
 }
 
@@ -241,51 +198,4 @@ pub(super) fn forget_attempts(run: &mut Run, step: &StepId, now: Timestamp) {
     if let Some(work) = run.steps.get_mut(step) {
         make_room(&mut work.forward, now);
     }
-}
-
-/// Bytes that the old server wrote after the point at which its successor left the common history.
-fn left_behind(runs: &BTreeMap<RunId, Run>, id: &RunId, now: Timestamp) -> Option<LeftBehind> {
-    let closing = runs.get(id)?;
-    let failover = runs.get(&begun_by(id)?)?;
-    let (bytes, copies) = (crate::progress::measured::bytes_beyond(closing, failover), copies(closing));
-    if bytes == Some(0) && copies.is_empty() {
-        return None;
-    }
-    let through = match &failover.measured {
-        Some(crate::run::MeasuredLoss::After { through, .. }) => Some(*through),
-        Some(_) | None => failover.loss.through(),
-    };
-    Some(LeftBehind {
-        run: failover.id.clone(),
-        region: closing.plan.from.clone(),
-        through,
-        closed_at: now,
-        bytes,
-        copies,
-        reconciled: None,
-    })
-}
-
-fn copies(run: &Run) -> Vec<String> {
-    let of = |step: &Step| match step.action.snapshot() {
-        Some(snapshot) => match &run.steps.get(&step.id)?.forward.state {
-            WorkState::Done => Some(format!("snapshot {snapshot} in {}", step.region)),
-            WorkState::Skipped { reason } => Some(reason.clone()),
-            WorkState::Waiting | WorkState::Open | WorkState::Backoff { .. } | WorkState::Failed { .. } => {
-                Some(format!("snapshot {snapshot} in {}, not yet available", step.region))
-            }
-        },
-        // A snapshot that the provider took automatically, as named in the fence's read-back.
-        None => crate::progress::measured::kept(run, step).map(|kept| format!("snapshot {kept} in {}", step.region)),
-    };
-    run.plan.steps.iter().filter_map(of).collect()
-}
-
-/// Adds an entry. If the list is full, drops the oldest reconciled entry, or else the oldest; the audit chain has it.
-fn keep(service: &mut Service, left: LeftBehind) {
-    if service.left_behind.len() >= LEFT_BEHIND_MAX {
-        let looked_at = service.left_behind.iter().position(|old| old.reconciled.is_some()).unwrap_or_default();
-        service.left_behind.remove(looked_at);
-    }
-    service.left_behind.push(left);
 }

@@ -209,9 +209,9 @@ impl Fleet {
         }
         self.ask_to_discard(id);
         if self.runs.get(id).is_some_and(|run| run.plan.kind == PlanKind::Fence) {
-            self.note_copies(id);
             touched.extend(self.runs.get(id).map(|run| Entity::Service(run.plan.service.clone())));
         }
+        touched.extend(self.record_lost_writes(id));
         touched
     }
 

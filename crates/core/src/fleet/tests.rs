@@ -27,6 +27,7 @@ mod history;
 mod identities;
 mod journals;
 mod leases;
+mod lost_writes;
 mod migrations;
 mod names;
 mod notices;

@@ -44,7 +44,10 @@ pub(super) fn removable(fleet: &Fleet, service: &Service, run: &Run, region: &Re
         };
     let lost = service.unreconciled().find(|lost| lost.region == *region);
     let kept = match (copied(service, region), lost) {
-        (Decision::Allow, Some(lost)) => only_copy(service, region, lost.closed_at),
+        (Decision::Allow, Some(lost)) => {
+            let began = fleet.runs.get(&lost.run).map(|failover| failover.started_at);
+            only_copy(service, region, lost.closed_at.or(began).unwrap_or(service.applied_at))
+        }
         (decision, _) => decision,
     };
     let arrived = if *region == run.plan.from { in_target(service, run) } else { Decision::Allow };

@@ -28,8 +28,8 @@ pub fn plan_protect(service: &Service, region: Option<&RegionId>) -> Result<Plan
         });
     }
     let mut builder = Builder { manifest, from: &service.active, to: region, target_is_new: false, steps: Vec::new() };
-    let mut kept = Vec::new();
-    let past = Past { has_written: service.authority.contains_key(region), left_at: left_at(service) };
+    let mut kept = lost_writes(service, region);
+    let past = past(service, region);
     for writer in writers(manifest, &service.active, region).flatten() {
         let protection = writer.protect(manifest, past);
         builder.rebuild(&*writer, protection.steps)?;
@@ -48,14 +48,34 @@ pub fn plan_rejoin(service: &Service, region: &RegionId) -> Result<Plan, PlanErr
     check_not_writing(service, region)?;
     let manifest = &service.manifest;
     let mut builder = Builder { manifest, from: &service.active, to: region, target_is_new: false, steps: Vec::new() };
+    let mut kept = lost_writes(service, region);
     for writer in writers(manifest, &service.active, region).flatten() {
-        builder.rebuild(&*writer, writer.rejoin(manifest))?;
+        let Some(rejoin) = writer.rejoin(manifest) else { continue };
+        builder.rebuild(&*writer, Some(rejoin))?;
+        kept.extend(writer.protect(manifest, past(service, region)).warning);
     }
     if builder.steps.is_empty() {
         let reason = format!("{} has no postgresql in {region}: there is nothing to rejoin", manifest.service);
         return Err(PlanError::Unfit { reason });
     }
-    finish(service, PlanKind::Rejoin, region, builder.steps, Vec::new(), PredictedLoss::Nothing)
+    finish(service, PlanKind::Rejoin, region, builder.steps, kept, PredictedLoss::Nothing)
+}
+
+/// A warning for each open entry of writes that only `region` has. No plan brings them back.
+pub(super) fn lost_writes(service: &Service, region: &RegionId) -> Vec<String> {
+    let open = service.unreconciled().filter(|left| left.region == *region);
+    open.map(|left| {
+        format!(
+            "{region} may have accepted writes that {} lacks, and this plan does not bring them back: `meshctl \
+             reconcile {}` shows where they are",
+            service.active, left.run
+        )
+    })
+    .collect()
+}
+
+fn past(service: &Service, region: &RegionId) -> Past {
+    Past { has_written: service.authority.contains_key(region), left_at: left_at(service) }
 }
 
 /// Nothing is rebuilt in a region that writes.

@@ -50,6 +50,7 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
     let mut warnings = warnings(&service.manifest, from, to, !service.manifest.traffic.is_empty());
     warnings.extend(super::shift::overridden(service));
     warnings.extend(stay_connected(&service.manifest, from));
+    warnings.extend(super::protect::lost_writes(service, to));
     let kept = ttl(&service.manifest);
     if kept > TTL_MAX {
         warnings.push(format!(

@@ -7,20 +7,39 @@ use std::time::Duration;
 use crate::findings::Findings;
 use crate::fleet::Service;
 use crate::loss;
-use crate::plan::{Action, PostgresStep, PredictedLoss, Role, Step, System};
+use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, Role, Step, System};
 use crate::progress::consent::consented;
 use crate::progress::fence::closes_old_region;
 use crate::run::{Cause, MeasuredLoss, OutcomeResult, Run, WorkState};
 use crate::time::Timestamp;
 
-/// Once every promotion is done.
+/// Once every promotion is done. If data is only copied: once the target has the authority to write.
 pub(crate) fn measure(run: &mut Run, service: Option<&Service>, now: Timestamp) {
     let promotions: Vec<&Step> = run.plan.steps.iter().filter(|step| step.action.is_promotion()).collect();
-    if run.measured.is_some() || promotions.is_empty() || !promotions.iter().all(|step| is_done(run, step)) {
+    if run.measured.is_some() || !promotions.iter().all(|step| is_done(run, step)) {
         return;
     }
-    let counted = promotions.iter().filter_map(|step| counted_by(run, step)).max_by_key(|(size, _)| *size);
+    if run.plan.kind == PlanKind::Failover && service.is_some_and(|service| service.manifest.copies_data()) {
+        let is_granted = run.plan.steps.iter().all(|step| step.action != Action::Grant || is_done(run, step));
+        let Plan { from, to, .. } = &run.plan;
+        let reason =
+            format!("`migration.data` is copied, not replicated: {to} lacks what {from} accepted after the last copy");
+        run.measured = is_granted.then_some(MeasuredLoss::Unknown { reason });
+        return;
+    }
+    if promotions.is_empty() {
+        return;
+    }
+    // A count for one database is no bound for another one.
+    let counted: Option<Vec<_>> = promotions.iter().map(|step| counted_by(run, step)).collect();
+    let counted = counted.and_then(|all| all.into_iter().max_by_key(|(size, _)| *size));
     let measured = match (had_caught_up(run), counted) {
+        (true, _) | (false, Some((0, _))) if has_unfenced_writers(run) => MeasuredLoss::Unknown {
+            reason: "the target had every write up to the fence, but the old primary had a superuser's session or a \
+                     subscription, which the fence does not stop. A rejoin keeps their later writes, and `meshctl \
+                     reconcile` lists them then"
+                .to_owned(),
+        },
         (true, _) => MeasuredLoss::Nothing {
             because: "the target had every write of the fenced primary before it was promoted".to_owned(),
         },
@@ -28,6 +47,11 @@ pub(crate) fn measure(run: &mut Run, service: Option<&Service>, now: Timestamp) 
         (false, None) => after(run, &promotions, service, now),
     };
     run.measured = Some(measured);
+}
+
+fn has_unfenced_writers(run: &Run) -> bool {
+    let checks = run.plan.steps.iter().filter(|step| step.action.role() == Role::LookAtTarget);
+    checks.filter_map(|step| findings(run, step)).any(|found| found.unfenced_writers)
 }
 
 fn is_done(run: &Run, step: &Step) -> bool {
@@ -145,6 +169,11 @@ pub(crate) fn bytes_beyond(closing: &Run, failover: &Run) -> Option<u64> {
 /// The copy that the provider kept of what a closed region had.
 pub(crate) fn kept(run: &Run, step: &Step) -> Option<String> {
     findings(run, step)?.snapshot
+}
+
+/// The copies of PostgreSQL data directories that the steps of a rebuild kept.
+pub(crate) fn kept_directories(run: &Run) -> Vec<String> {
+    run.plan.steps.iter().filter_map(|step| findings(run, step)).flat_map(|found| found.kept_directories).collect()
 }
 
 fn findings(run: &Run, step: &Step) -> Option<Findings> {

@@ -1,9 +1,9 @@
 //! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, as soon as it is
 //! back and closed.
 //!
-//! It is the run of `meshctl protect`, once after each move: if it fails or is aborted, people take over. Nor does the
-//! mesh give up writes that only the left region has. An RDS instance is kept with them under another name; a
-//! PostgreSQL server is rebuilt in its place.
+//! It is the run of `meshctl protect`, once after each move: if it fails or is aborted, people take over. An RDS
+//! instance is kept under another name. A PostgreSQL server is rebuilt in its place, so one that is known to have writes
+//! of its own waits for a person: afterwards they are only in a copy of its data directory.
 
 use crate::fleet::{Authority, Command, Fleet, Service, WAVE_SIZE, has_databases};
 use crate::ids::{RegionId, ServiceId};
@@ -51,8 +51,8 @@ pub fn again(fleet: &Fleet, id: &ServiceId, looks: &Looks, now: Timestamp) -> Op
     Some(match has_writes_of_its_own(service, region, moved) {
         true => Again::Asks {
             why: format!(
-                "{region} may have writes that {active} lacks, and a rebuild removes them. When nobody needs them: \
-                 `meshctl protect {id}`",
+                "{region} may have writes that {active} lacks, which `meshctl reconcile` lists. `meshctl protect {id}` \
+                 keeps a copy of its data directory, and makes it a standby",
                 active = service.active
             ),
         },
@@ -119,7 +119,7 @@ fn was_tried(fleet: &Fleet, service: &Service, region: &RegionId, moved: Option<
     since.any(|run| run.state == RunState::Done || run.unwind.is_some())
 }
 
-/// Could a rebuild destroy writes that nobody else has, and that nobody has dealt with?
+/// Could the server have writes that nobody else has, and that nobody has dealt with?
 fn has_writes_of_its_own(service: &Service, region: &RegionId, moved: Option<&Run>) -> bool {
     if service.manifest.postgres().next().is_none() {
         return false;

@@ -63,5 +63,5 @@ impl World {
 }
 
 fn closed_before(service: &Service) -> bool {
-    !service.left_behind.is_empty()
+    service.left_behind.iter().any(|left| !left.copies.is_empty() || left.closed_at.is_some())
 }

@@ -46,7 +46,7 @@ fn asks(text: &str, by: &str) -> Does {
     Does::Approve(Question { by: [by.to_owned()].into(), ..Question::new(text) })
 }
 
-fn migration() -> Migration {
+pub(super) fn migration() -> Migration {
     let step = |name: &str, does| ProcedureStep { name: name.to_owned(), does };
     let copied = Copied {
         name: "files".to_owned(),

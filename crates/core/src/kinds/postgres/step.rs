@@ -31,7 +31,8 @@ pub enum PostgresStep {
     /// Calls pg_promote on the timeline that the check saw, and waits until the server is writable on a newer one.
     #[serde(rename = "postgres-promote")]
     Promote { instance: PostgresInstance },
-    /// Makes a former primary a replica of `source`, by pg_rewind or a base backup, on its own host.
+    /// Makes a former primary a replica of `source`, by pg_rewind or a base backup, on its own host. If it has writes that
+    /// `source` lacks, a copy of its data directory is kept.
     #[serde(rename = "postgres-rejoin")]
     Rejoin { instance: PostgresInstance, source: PostgresInstance },
     /// Waits until no client is at `source`, and `percent` of the sessions that its fence ended belong to applications that are
@@ -44,6 +45,8 @@ impl PostgresStep {
     // Names of the steps whose read-backs later steps need.
     pub const CHECK_REPLICA: &str = "postgres-check-replica";
     pub const FENCE: &str = "postgres-fence";
+    /// A rejoin keeps a diverged data directory under its path, this suffix and the source's timeline.
+    pub const KEPT_SUFFIX: &str = ".before-rejoin-t";
 
     pub const fn name(&self) -> &'static str {
         match self {
@@ -118,7 +121,7 @@ impl PostgresStep {
                 format!("promote {} to a newer timeline and admit sessions there", instance.address())
             }
             Self::Rejoin { instance, source } => format!(
-                "make {} a replica of {}, by pg_rewind or else by a base backup",
+                "make {} a replica of {}, by pg_rewind or else by a base backup; diverged data is copied first",
                 instance.address(),
                 source.address()
             ),
@@ -137,7 +140,8 @@ impl PostgresStep {
                 "the server is in recovery on the timeline that the look saw, or was promoted from it"
             }
             Self::Rejoin { .. } => {
-                "the agent runs on the server's host and may rebuild the data directory; the source is a primary"
+                "the agent runs on the server's host and may rebuild the data directory; the source is a primary of the \
+                 same cluster on a newer timeline"
             }
             Self::Clients { .. } => "none",
         }

@@ -71,7 +71,16 @@ impl Writer for Servers<'_> {
     }
 
     fn protect(&self, manifest: &Manifest, _: Past) -> Protection {
-        Protection { steps: self.rejoin(manifest).into_iter().collect(), warning: None }
+        let warning = self.new.data_directory.as_ref().map(|directory| {
+            format!(
+                "if {} has writes that {} lacks, its data directory is first copied to {directory}{}N on its \
+                 host (N is the new timeline). Without room for that copy, the rejoin is refused",
+                self.new.address(),
+                self.old.address(),
+                PostgresStep::KEPT_SUFFIX
+            )
+        });
+        Protection { steps: self.rejoin(manifest).into_iter().collect(), warning }
     }
 
     fn rejoin(&self, manifest: &Manifest) -> Option<Rebuild> {
