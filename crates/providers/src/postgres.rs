@@ -41,6 +41,7 @@ mod synchronous;
 mod tests;
 mod tls;
 mod unfence;
+mod unfenced;
 
 use connect::ConnectError;
 pub(crate) use connect::{Session, Sessions};
@@ -54,7 +55,7 @@ const LOOK_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PostgresConfig {
-    /// The directory of pg_rewind, pg_basebackup and pg_ctl. Setting it and `data_directories` enables rejoining.
+    /// The directory of pg_ctl, pg_rewind and PostgreSQL's other programs. Setting it and `data_directories` enables rejoining.
     pub bin_dir: Option<PathBuf>,
     /// The directories that may be rebuilt. A manifest's `data-directory` that is not listed here is refused.
     pub data_directories: Vec<PathBuf>,
@@ -119,7 +120,10 @@ impl Servers {
                 Ok(caught_up::observe(&state, left, evidence(job, PostgresStep::FENCE).as_ref()))
             }
             PostgresStep::AwaitLag { instance, source, lag_max } => {
-                Ok(near(self.behind(instance, Some(source), LOOK_WITHIN).await, *lag_max))
+                let behind = self.behind(instance, Some(source), LOOK_WITHIN).await;
+                // Only a switchover has this step, and it promises that nothing is lost.
+                let refusal = self.positions.origin(instance).and_then(|origin| origin.unfenced.subscriptions());
+                Ok(refusal.map_or_else(|| near(behind, *lag_max), |reason| Observation::Blocked { reason }))
             }
             PostgresStep::Promote { instance } => {
                 let session = self.sessions.open(instance).await?;
@@ -147,8 +151,8 @@ impl Servers {
                 Ok(clients::observe(&seen, &source.address(), &instance.address(), *percent))
             }
             PostgresStep::Rejoin { instance, source } => {
-                let (here, source) = (self.state(instance).await, self.state(source).await?);
-                Ok(self.rejoins.observe(instance, here, &source))
+                let (here, there) = (self.state(instance).await.ok(), self.state(source).await?);
+                Ok(self.rejoins.observe(&self.sessions, (instance, here), (source, there), accepted.is_some()).await)
             }
         }
     }

@@ -27,6 +27,8 @@ mod tests {
         let all = Findings {
             standalone: true,
             replication_broken: Some(r#"error: slot "a\b", {lost}"#.to_owned()),
+            unfenced_writers: true,
+            kept_directories: vec![r#"/a, "b"]"#.to_owned(), "/c".to_owned()],
             snapshot: Some("kept".to_owned()),
             timeline: Some(1),
             last_lsn: Some(u64::MAX),

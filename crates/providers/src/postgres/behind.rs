@@ -12,6 +12,7 @@ use super::logins::LOGINS;
 use super::origin::{Origin, SETTINGS, SLOTS};
 use super::positions::Position;
 use super::state::State;
+use super::unfenced::UNFENCED;
 use crate::clock::unix_now;
 
 /// The primary may be dead, so the wait is limited. Connecting to a distant primary takes seven round trips.
@@ -25,6 +26,7 @@ const FLUSHED: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'null' ELSE jso
   'settings', $SETTINGS$,
   'logical_slots', $SLOTS$,
   'logins', $LOGINS$,
+  'unfenced', $UNFENCED$,
   'flushed', pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::text END";
 
 #[derive(Deserialize)]
@@ -72,7 +74,7 @@ impl Servers {
 
     pub(super) async fn ask_primary(&self, replica: &PostgresInstance, primary: &PostgresInstance) {
         let (asked, asked_at) = (Instant::now(), unix_now());
-        let parts = [("$SETTINGS$", SETTINGS), ("$SLOTS$", SLOTS), ("$LOGINS$", LOGINS)];
+        let parts = [("$SETTINGS$", SETTINGS), ("$SLOTS$", SLOTS), ("$LOGINS$", LOGINS), ("$UNFENCED$", UNFENCED)];
         let question = parts.iter().fold(FLUSHED.to_owned(), |text, (name, part)| text.replace(name, part));
         let answer = tokio::time::timeout(PRIMARY_WITHIN, async {
             self.sessions.open(primary).await?.json::<Option<Flushed>>(&question).await

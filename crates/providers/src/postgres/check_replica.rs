@@ -83,7 +83,10 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
         };
     }
     let slow = found.in_recovery && found.retry_interval_ms > RETRY_INTERVAL_MS_MAX;
-    let findings = Findings { standalone: !found.in_recovery, ..Findings::default() };
+    let unfenced = origin.as_ref().map(|origin| origin.unfenced.warnings()).unwrap_or_default();
+    let findings =
+        Findings { standalone: !found.in_recovery, unfenced_writers: !unfenced.is_empty(), ..Findings::default() };
+    let warnings = [unfenced, prospect.warnings(found.in_recovery, origin.as_ref())].concat();
     let read_back = json!({
         "in_recovery": found.in_recovery,
         "timeline": found.timeline,
@@ -93,7 +96,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
         "replay_lsn": found.replay_lsn.map(lsn),
         "lag_ms": found.lag_ms(),
         "lag_bytes": found.lag_bytes(),
-        WARNINGS: prospect.warnings(found.in_recovery, origin.as_ref()),
+        WARNINGS: warnings,
         "note": slow.then(|| format!(
             "wal_retrieve_retry_interval is {} ms: a promotion may take that long to begin; 100ms is better",
             found.retry_interval_ms

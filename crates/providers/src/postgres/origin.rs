@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::Servers;
 use super::logins::Login;
 use super::prospect::Follows;
+use super::unfenced::Unfenced;
 
 /// The primary may be dead: after this time its last answer is used. A primary that never answered gets the full query
 /// timeout.
@@ -31,6 +32,7 @@ pub(super) struct Origin {
     pub settings: BTreeMap<String, i64>,
     pub logical_slots: BTreeSet<String>,
     pub logins: BTreeSet<Login>,
+    pub unfenced: Unfenced,
 }
 
 impl Servers {

@@ -1,24 +1,29 @@
 //! A former primary becomes a replica again: by pg_rewind, or by a base backup where that is refused.
 //!
 //! It runs on the server's own host, in the background: a call only begins it. Programs are started by their path with
-//! their arguments, never by a shell. What a base backup would replace is moved aside, not deleted.
+//! their arguments, never by a shell. A directory with writes that the source lacks is copied first.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mesh_core::execute::{CallResult, Observation};
+use mesh_core::execute::{CallResult, Observation, WARNINGS};
+use mesh_core::findings::Findings;
 use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
 use serde_json::json;
 
-use super::connect::{ConnectError, Sessions};
+use super::connect::Sessions;
 use super::state::State;
 use super::{PostgresConfig, lsn};
 use crate::permit;
 
+mod control;
+mod divergence;
+mod kept;
 mod work;
 
+use kept::Copies;
 use work::Rebuild;
 
 pub(super) struct Rejoins {
@@ -46,18 +51,33 @@ impl Rejoins {
         Self { bin_dir: config.bin_dir.clone(), allowed: config.data_directories.clone(), known: Arc::default() }
     }
 
-    pub(super) fn observe(
+    /// `is_called`: this intent has begun the rebuild, which repeats the checks itself.
+    pub(super) async fn observe(
         &self,
-        instance: &PostgresInstance,
-        here: Result<State, ConnectError>,
-        source: &State,
+        sessions: &Sessions,
+        (instance, here): (&PostgresInstance, Option<State>),
+        (source, there): (&PostgresInstance, State),
+        is_called: bool,
     ) -> Observation {
-        let directory = match self.directory(instance) {
-            Ok((_, directory)) => directory,
+        let (bin_dir, directory) = match self.directory(instance) {
+            Ok(found) => found,
             Err(reason) => return Observation::Blocked { reason },
         };
         let progress = self.known().get(&directory).cloned();
-        observe(here.ok().as_ref(), source, progress.as_ref())
+        let observed = observe(here.as_ref(), &there, progress.as_ref());
+        if let Observation::Satisfied { read_back } = &observed {
+            let copies = Copies { directory, timeline: there.timeline };
+            return Observation::Satisfied { read_back: with_copies(read_back, &copies) };
+        }
+        if is_called || !matches!(observed, Observation::Ready { .. }) {
+            return observed;
+        }
+        let (sessions, source) = (sessions.clone(), source.clone());
+        let rebuild = Rebuild { bin_dir, directory, source, sessions, password: None, authorities: None };
+        match rebuild.preflight(&there, here.and_then(|here| here.flush_lsn)).await {
+            Ok(()) => observed,
+            Err(reason) => Observation::Blocked { reason },
+        }
     }
 
     pub(super) async fn call(
@@ -120,6 +140,22 @@ impl Rejoins {
     fn known(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Progress>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Adds the copies as the disk has them, so that they are reported also after a restart of the agent.
+fn with_copies(read_back: &str, copies: &Copies) -> String {
+    let shown = |paths: Vec<PathBuf>| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
+    let (kept, replaced) = (shown(copies.kept()), shown(copies.replaced()));
+    let of_kept = kept.iter().map(|path| {
+        format!(
+            "the server may have had writes that the source lacks: they are kept in {path}; see `meshctl reconcile`"
+        )
+    });
+    let of_replaced =
+        replaced.iter().map(|path| format!("a base backup replaced the data directory: delete the old one, {path}"));
+    let mut read_back: serde_json::Map<_, _> = serde_json::from_str(read_back).unwrap_or_default();
+    read_back.insert(WARNINGS.to_owned(), of_kept.chain(of_replaced).collect());
+    crate::read_back::with(&Findings { kept_directories: kept, ..Findings::default() }, read_back.into())
 }
 
 /// `here` is `None` while the server does not answer.

@@ -138,6 +138,7 @@ fn origin() -> Origin {
         settings: [("max_connections".to_owned(), 200)].into(),
         logical_slots: ["cdc".to_owned()].into(),
         logins: Default::default(),
+        unfenced: Default::default(),
     }
 }
 

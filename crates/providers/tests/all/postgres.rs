@@ -6,6 +6,7 @@ mod failover;
 mod far;
 mod fence;
 mod items;
+mod kept;
 mod lag;
 mod lost_replies;
 mod rejoin;

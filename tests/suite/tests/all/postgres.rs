@@ -130,7 +130,15 @@ async fn come_home(orders: &Orders, kept: Written) {
     orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
     assert_eq!(home.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
 
+    let entries = async || {
+        let known = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
+        known.unreconciled().cloned().collect::<Vec<_>>()
+    };
+    assert_eq!(entries().await.len(), 1, "an automatic failover by lease records its lost writes");
+
     orders.ctl(&["failback", SERVICE, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
+    let copies: Vec<String> = entries().await.into_iter().flat_map(|left| left.data_directories).collect();
+    assert_eq!(copies, [format!("{}.before-rejoin-t2", orders.pair.primary.data.display())]);
     home.until(|written| written.len() >= left.0.len() + WRITES).await;
     assert_eq!(writers(orders), [PRIMARY, STANDBY, PRIMARY], "OneWriter: the regions took writes in turns");
     let mut all = kept;

@@ -7,7 +7,7 @@ use mesh_providers::PostgresConfig;
 use mesh_support::postgres::{Pair, bin_dir, wrappers};
 
 /// Of an agent on the old primary's host.
-async fn allowed(rig: &Rig) -> PostgresConfig {
+pub async fn allowed(rig: &Rig) -> PostgresConfig {
     let installed = bin_dir().expect("it is installed, or the pair had not started");
     PostgresConfig {
         bin_dir: Some(wrappers(&installed, rig.pair.directory.path()).expect("scripts")),
@@ -67,17 +67,18 @@ async fn a_rejoined_primary_keeps_no_slot_that_nobody_reads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_rewound_is_made_anew_and_the_old_data_kept_aside() {
-    let Some(mut rig) = Rig::start().await else { return };
+    let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
     run.switch_over().await;
-    rig.pair.primary.stop();
-    let control = rig.pair.primary.data.join("global/pg_control");
-    std::fs::write(&control, b"damaged").expect("damaged");
-    run.providers = providers(&rig.credentials, allowed(&rig).await).await;
+    let config = allowed(&rig).await;
+    let rewind = config.bin_dir.as_ref().expect("it is named").join("pg_rewind");
+    std::fs::write(rewind, "#!/bin/sh\nexit 1\n").expect("a script");
+    run.providers = providers(&rig.credentials, config).await;
     let rejoined = run.rejoin().await;
     assert_eq!(rejoined["how"].as_str(), Some("base backup"));
-    let aside = format!("{}.before-rejoin", rig.pair.primary.data.display());
-    assert!(std::path::Path::new(&aside).exists(), "nothing is deleted");
+    let aside = format!("{}.replaced-t2", rig.pair.primary.data.display());
+    assert!(std::path::Path::new(&aside).join("base").exists(), "nothing is deleted");
+    assert!(rejoined["warnings"].to_string().contains(&aside), "{rejoined}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
