@@ -1,6 +1,6 @@
 //! This node's observations of the outside world, in the form in which the core judges them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::decide::{self, Judgement};
 use mesh_core::detect::{self, Evidence, Observer, Observers, Sight};
@@ -56,15 +56,25 @@ fn observers(node: &Node, fleet: &Fleet, now: Timestamp, instant: Instant) -> BT
 
 /// Judges the service, optionally for a target that a person asks about. Returns `None` if there is no such service.
 pub fn judge(node: &Node, seen: &Snapshot, service: &ServiceId, to: Option<&RegionId>) -> Option<Judgement> {
-    node.replica.with_fleet(|fleet| {
-        let stored = fleet.services.get(service)?;
-        let evidence = seen.evidence(node, with_needed(stored));
-        let verdicts = detect::assess(stored, &evidence);
-        Some(decide::judge_to(fleet, service, to, &verdicts, &evidence))
-    })
+    node.replica.with_fleet(|fleet| Some(judge_in(node, seen, fleet, fleet.services.get(service)?, to).0))
 }
 
-/// The service and its dependencies. One rule checks whether the dependencies have moved.
-pub(crate) fn with_needed(service: &Service) -> impl Iterator<Item = &ServiceId> {
-    std::iter::once(&service.manifest.service).chain(&service.manifest.depends_on)
+/// The judgement of a service of `fleet`, and the evidence for it.
+pub fn judge_in(
+    node: &Node,
+    seen: &Snapshot,
+    fleet: &Fleet,
+    service: &Service,
+    to: Option<&RegionId>,
+) -> (Judgement, Evidence) {
+    let evidence = seen.evidence(node, &with_needed(fleet, service));
+    let verdicts = detect::assess(service, &evidence);
+    (decide::judge_to(fleet, &service.manifest.service, to, &verdicts, &evidence), evidence)
+}
+
+/// The service, and its direct and indirect dependencies in the same region. One rule checks their health.
+pub(crate) fn with_needed(fleet: &Fleet, service: &Service) -> BTreeSet<ServiceId> {
+    let mut needed = decide::order::dependencies_in(fleet, service, &service.active);
+    needed.insert(service.manifest.service.clone());
+    needed
 }

@@ -102,6 +102,9 @@ fn subject(command: &Command) -> Option<String> {
         | Command::StartDrill { .. }
         | Command::EndDrill { .. }
         | Command::NoteOverdueDrill { .. }
+        | Command::RecordDrillChecks { .. }
+        | Command::RecordGates { .. }
+        | Command::RaiseAlert { .. }
         | Command::TestNotices { .. }
         | Command::AcknowledgeNotices { .. }
         | Command::NoteAwsEvent { .. }

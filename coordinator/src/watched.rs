@@ -106,6 +106,12 @@ fn of_services(meter: &Meter, coordinator: &Arc<Coordinator>) {
             services.map(|(id, service)| (u64::from(frozen(&service.freeze)), vec![label("service", id)])).collect()
         })
     });
+    led("mesh.service.outage", "1 while an alert reports that clients fail in a region that serves.", |it| {
+        it.node.replica.with_fleet(|fleet| {
+            let services = fleet.services.iter();
+            services.map(|(id, service)| (u64::from(service.has_outage()), vec![label("service", id)])).collect()
+        })
+    });
     led("mesh.service.unclosed", "1 for a region that was left and may still accept writes.", |it| {
         it.node.replica.with_fleet(|fleet| {
             let unclosed = fleet.services.iter().flat_map(|(id, service)| {

@@ -51,6 +51,13 @@ groups:
           summary: "{{ $labels.region }} has fewer connected agents than the mesh counts on"
           description: "`meshctl status` names them. One that is gone for good: `meshctl agents retire AGENT`."
 
+      - alert: MeshServiceOutage
+        expr: max by (mesh, service) (mesh_service_outage) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Clients of {{ $labels.service }} fail in a region that serves"
+          description: "`meshctl status` names the region and the commands that help; `meshctl why-not {{ $labels.service }}` shows each check."
+
       - alert: MeshRegionNotClosed
         expr: max by (mesh, service, region) (mesh_service_unclosed) == 1
         labels: { severity: critical }

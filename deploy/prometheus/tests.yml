@@ -13,6 +13,7 @@ tests:
       - { series: 'mesh_agents_registered{mesh="prod", region="us-east-1"}', values: '2x200' }
       - { series: 'mesh_agents_connected{mesh="prod", region="us-east-1"}', values: '2x200' }
       - { series: 'mesh_agent_connected{mesh="prod", agent="use1-a"}', values: '1x200' }
+      - { series: 'mesh_service_outage{mesh="prod", service="shop"}', values: '0x200' }
       - { series: 'mesh_service_armed{mesh="prod", service="shop"}', values: '1x200' }
       - { series: 'mesh_certificate_expiry_timestamp_seconds{mesh="prod", certificate="own"}', values: '80000x200' }
       - { series: 'mesh_certificate_expiry_timestamp_seconds{mesh="prod", certificate="authority"}', values: '9000000x200' }
@@ -31,6 +32,7 @@ tests:
       - { series: 'mesh_agents_registered{mesh="prod", region="us-east-1"}', values: '2x200' }
       - { series: 'mesh_agents_connected{mesh="prod", region="us-east-1"}', values: '0x200' }
       - { series: 'mesh_agent_connected{mesh="prod", agent="use1-a"}', values: '0x200' }
+      - { series: 'mesh_service_outage{mesh="prod", service="shop"}', values: '1x200' }
       - { series: 'mesh_service_unclosed{mesh="prod", service="shop", region="us-east-1"}', values: '1x200' }
       - { series: 'mesh_service_attention{mesh="prod", service="shop", kind="decision"}', values: '1x200' }
       - { series: 'mesh_service_armed{mesh="prod", service="shop"}', values: '0x200' }
@@ -46,6 +48,7 @@ tests:
           - { labels: '{alertname="MeshCoordinatorNotReady"}', value: 1 }
           - { labels: '{alertname="MeshAgentWithoutSession"}', value: 1 }
           - { labels: '{alertname="MeshAgentsMissing"}', value: 1 }
+          - { labels: '{alertname="MeshServiceOutage"}', value: 1 }
           - { labels: '{alertname="MeshRegionNotClosed"}', value: 1 }
           - { labels: '{alertname="MeshNeedsAPerson"}', value: 1 }
           - { labels: '{alertname="MeshServiceNotArmed"}', value: 1 }

@@ -25,6 +25,7 @@ mod reply;
 mod resource;
 mod rollout;
 mod run;
+mod soak;
 mod steps;
 mod survey;
 mod traffic;

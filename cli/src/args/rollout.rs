@@ -21,7 +21,7 @@ pub struct Rollout {
 pub enum RolloutCommand {
     /// Show the current step, what the rollout waits for, and the state of its gates.
     Status { service: ServiceId },
-    /// Pause the rollout: traffic stays as it is, even if a check fails. The soak time continues.
+    /// Pause the rollout: traffic stays as it is, even if a check fails. The soak time continues while the gates pass.
     Pause { service: ServiceId },
     /// Continue a paused rollout.
     Resume { service: ServiceId },

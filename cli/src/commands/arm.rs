@@ -158,9 +158,10 @@ async fn not_armed_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Failur
 /// A service that could not fail over is not armed: people would rely on a failover that does not work.
 fn not_ready(id: &ServiceId, stopping: &[&Finding]) -> Failure {
     let lines = stopping.iter().map(|finding| findings::line(finding, Paint::PLAIN).trim().to_owned());
-    Failure::refused(format!("{id} was not armed: a failover would be stopped"))
-        .details(lines.collect())
-        .hint(format!("fix this first, or arm it anyway: `meshctl arm {id} --despite-problems`"))
+    Failure::refused(format!("{id} was not armed: a failover would be stopped")).details(lines.collect()).hint(format!(
+        "fix this first, or arm it anyway: `meshctl arm {id} --despite-problems`. If the fix is `meshctl protect` or \
+             `meshctl rejoin`, arm it first: they need an armed service"
+    ))
 }
 
 pub async fn disarm(context: &Context, args: &Disarm) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::drill::{Drill, Kind, Outcome as Ended};
+use mesh_core::drill::{Drill, Kind, Outcome as Ended, Stage};
 use mesh_core::fleet::Service;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::plan::PlanKind;
@@ -79,7 +79,7 @@ fn only_other(service: &Service) -> Result<&RegionId, Failure> {
 
 /// Follows each run of the drill.
 async fn until_ended(context: &Context, mesh: &Mesh, id: &ServiceId) -> Outcome {
-    let mut seen = 0;
+    let (mut seen, mut announced) = (0, false);
     loop {
         let service = find(mesh, id).await?;
         let Some(drill) = service.drills.last() else {
@@ -100,6 +100,9 @@ async fn until_ended(context: &Context, mesh: &Mesh, id: &ServiceId) -> Outcome 
             context.output.either(&shape(id, drill), || render::result(id, drill))?;
             return Ok(if ended.result == Ended::Passed { Exit::Ok } else { Exit::Failed });
         } else {
+            if drill.stage == Stage::Stay && !std::mem::replace(&mut announced, true) {
+                context.output.note(&format!("{id}: {}", render::stage(drill)));
+            }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }

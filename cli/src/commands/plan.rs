@@ -137,13 +137,19 @@ pub(super) async fn rehearse(context: &Context, mesh: &Mesh, plans: &Plans, verb
             "plan_hash": planned.hash,
             "would_stop": forecast == Forecast::Stops,
             "leaves_silent_region": forecast == Forecast::LeavesSilent,
+            "not_checked": rehearsal::unchecked(&planned.plan),
             "steps": checks.iter().map(|check| json!({
                 "step": check.step, "verdict": rehearsal::verdict_name(check.verdict), "detail": check.detail, "agent": check.agent,
             })).collect::<Vec<_>>(),
         }));
     }
+    let unchecked: Vec<&str> = plans.planned.iter().flat_map(|planned| rehearsal::unchecked(&planned.plan)).collect();
     text.push_str(&match worst {
-        Forecast::Goes => format!("\nNothing would stop this {what} now.\n"),
+        Forecast::Goes if unchecked.is_empty() => format!("\nNothing would stop this {what} now.\n"),
+        Forecast::Goes => format!(
+            "\nNo check found anything that would stop this {what} now. Not checked: {}.\n",
+            unchecked.join(", ")
+        ),
         Forecast::LeavesSilent => {
             "\nThe old region does not answer. That does not stop the failover: it closes the region by its lease, or \
              asks two people to accept the loss of its last writes.\n"

@@ -1,6 +1,6 @@
 //! Renders drills: the plan of a new one, its progress, and the results of earlier ones.
 
-use mesh_core::drill::{Drill, Outcome, Stage, days};
+use mesh_core::drill::{Drill, Stage, days, stay_time};
 use mesh_core::fleet::{Service, has_databases};
 use mesh_core::ids::{RegionId, RunId, ServiceId};
 use mesh_core::time::Timestamp;
@@ -12,14 +12,16 @@ use crate::render::text;
 /// Describes what the drill does after the plan that was just shown.
 pub fn way(service: &Service, to: &RegionId) -> String {
     let (id, home) = (&service.manifest.service, &service.active);
-    match has_databases(service) {
+    let stay = text::duration(stay_time(&service.manifest));
+    let runs = match has_databases(service) {
         true => format!(
             "After that {home} gets new replicas, {id} switches back to {home} without asking again, and {to} gets new \
              replicas as before. While a replica is created, no other region can take over. RDS instances that are \
              replaced are kept under another name, and cost money until you delete them."
         ),
         false => format!("After that {id} switches back to {home} without asking again."),
-    }
+    };
+    format!("{runs} Before it switches back, its checks must pass in {to} for {stay}: the TTL and `drills.stay`.")
 }
 
 pub fn stage(drill: &Drill) -> String {
@@ -28,6 +30,7 @@ pub fn stage(drill: &Drill) -> String {
         Stage::Look => format!("agents check whether a failover to {away} could run"),
         Stage::Out => format!("out to {away}"),
         Stage::FollowAway => format!("the databases of {home} are made to follow {away}"),
+        Stage::Stay => format!("it stays in {away} until its checks have passed there for the TTL and `drills.stay`"),
         Stage::Home => format!("back home to {home}"),
         Stage::FollowHome => format!("the databases of {away} are made to follow {home} again"),
     }
@@ -68,7 +71,7 @@ pub fn result(id: &ServiceId, drill: &Drill) -> String {
     format!("{id}: the drill {} after {took}{because}{left}", ended.result.name())
 }
 
-/// The newest first, and below the table why some did not pass.
+/// The newest first, and below the table why some did not pass, or what they could not confirm.
 pub fn table(drills: &[(&ServiceId, &Drill)], now: Timestamp, paint: Paint) -> String {
     if drills.is_empty() {
         return "no drills yet: `meshctl drill SERVICE --rehearse` changes nothing".to_owned();
@@ -86,7 +89,7 @@ pub fn table(drills: &[(&ServiceId, &Drill)], now: Timestamp, paint: Paint) -> S
             text::minute(drill.started_at),
             text::person(&drill.by),
         ]);
-        if let Some(ended) = drill.ended.as_ref().filter(|ended| ended.result != Outcome::Passed) {
+        if let Some(ended) = drill.ended.as_ref().filter(|ended| !ended.reason.is_empty()) {
             reasons.push(format!("\n{id}, {}: {}\n", text::minute(drill.started_at), ended.reason));
         }
     }

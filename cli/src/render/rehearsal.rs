@@ -56,6 +56,17 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
     worst.max().unwrap_or(Forecast::Goes)
 }
 
+/// The steps that could stop the run, and cannot be checked in advance.
+pub fn unchecked(of: &Plan) -> Vec<&str> {
+    of.steps.iter().filter(|step| is_unchecked(step)).map(|step| step.id.as_str()).collect()
+}
+
+/// A run that a step starts is planned only when it is due, and gates are evaluated only during their wait.
+fn is_unchecked(step: &Step) -> bool {
+    matches!(&step.action, Action::OtherRun { .. })
+        || matches!(&step.action, Action::Wait { gates, .. } if !gates.is_empty())
+}
+
 /// Whether the step queries resolvers, which it also does in regions that the move does not need.
 const fn asks_resolvers(step: &Step) -> bool {
     matches!(step.action, Action::ResolversAnswer { .. })
@@ -83,6 +94,7 @@ pub fn render(of: &Plan, checks: &[StepCheck], verbose: bool, paint: Paint) -> S
         let unheard = stops(check.verdict) && step.is_some_and(is_notice);
         let mark = match check.verdict {
             _ if unheard => paint.yellow("!"),
+            _ if step.is_some_and(is_unchecked) => paint.yellow("?"),
             CheckVerdict::Ready => paint.green("✓"),
             CheckVerdict::Satisfied => paint.dim("="),
             CheckVerdict::Blocked | CheckVerdict::Denied => paint.red("✗"),

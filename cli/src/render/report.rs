@@ -173,8 +173,8 @@ fn heading(run: &Run, paint: Paint) -> String {
     out.push_str(&format!("  asked by        {} at {}\n", text::person(&run.requested_by), text::time(run.started_at)));
     out.push_str(&format!("  plan            {}, generation {}\n", run.plan_hash.short(), run.generation()));
     out.push_str(&format!("  predicted loss  {}\n", text::loss(&run.plan.loss)));
-    if run.loss != run.plan.loss {
-        out.push_str(&format!("  expected since  {}\n", text::loss(&run.loss)));
+    if text::loss(&run.loss) != text::loss(&run.plan.loss) {
+        out.push_str(&format!("  later estimate  {}\n", text::loss(&run.loss)));
     }
     if let Some(measured) = &run.measured {
         out.push_str(&format!("  measured loss   {}\n", text::measured(measured)));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::decide::{Conclusion, JudgementRecord};
+use mesh_core::detect::Verdict;
 use mesh_core::fleet::{AuthorityState, Freeze, Service};
 use mesh_core::ids::ServiceId;
 use mesh_core::manifest::{RegionRole, WriterMode};
@@ -142,7 +143,7 @@ fn automatic_failover(view: &View, paint: Paint) -> String {
                 out.push_str(&format!("    {run} waits at {}: {}\n", wait.step, wait.sentence(run, view.now)));
             }
         }
-        let notes = restraints(service, view.now).into_iter().chain(astray(service, &view.signals_of(id)));
+        let notes = restraints(view, service).into_iter().chain(astray(service, &view.signals_of(id)));
         for note in notes.chain(view.aws_says(service, view.now)) {
             out.push_str(&format!("    {note}\n"));
         }
@@ -199,7 +200,8 @@ fn verdicts(judged: &JudgementRecord, paint: Paint) -> String {
 }
 
 /// The conditions that keep the service from moving.
-fn restraints(service: &Service, now: Timestamp) -> Vec<String> {
+fn restraints(view: &View, service: &Service) -> Vec<String> {
+    let now = view.now;
     let mut notes: Vec<String> =
         service.freeze.as_ref().filter(|freeze| freeze.until > now).map(frozen).into_iter().collect();
     let id = &service.manifest.service;
@@ -208,10 +210,14 @@ fn restraints(service: &Service, now: Timestamp) -> Vec<String> {
         let line = rollout::line(service, now);
         notes.push(format!("rollout {}: {line}{paused} (meshctl rollout status {id})", rollout.name));
     } else if !service.shares.is_empty() {
-        notes.push(format!(
-            "traffic is shifted: {} (meshctl shift {id} {}=100 ends it)",
-            service.shares, service.active
-        ));
+        // The command sends every client to the active region, and is refused during a run.
+        let health = view.judgements.get(id).and_then(|judged| judged.regions.get(&service.active));
+        let fails = health.is_some_and(|health| matches!(health.verdict, Verdict::Down | Verdict::Suspect));
+        let advice = match fails || service.current_run.is_some() {
+            true => String::new(),
+            false => format!(" (meshctl shift {id} {}=100 ends it)", service.active),
+        };
+        notes.push(format!("traffic is shifted: {}{advice}", service.shares));
     }
     for left in service.unreconciled() {
         notes.push(format!("writes that {} accepted may be missing: meshctl reconcile {}", left.region, left.run));
@@ -379,7 +385,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
         line("procedure", format!("{run}  (meshctl watch {run})"));
     }
     out.push_str(&format!("\nRegions\n{}", regions(service, paint)));
-    let notes = restraints(service, now).into_iter().chain(astray(service, &view.signals_of(id)));
+    let notes = restraints(view, service).into_iter().chain(astray(service, &view.signals_of(id)));
     for note in notes.chain(view.aws_says(service, now)) {
         out.push_str(&format!("\n{} {note}\n", paint.yellow("note:")));
     }

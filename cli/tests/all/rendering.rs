@@ -125,6 +125,7 @@ fn done(id: &StepId, seq: u64, start: u64, end: u64) -> StepRun {
         stall: None,
         retried_at: None,
         runs: Vec::new(),
+        soak: Default::default(),
     };
     StepRun { forward, undo: None }
 }
@@ -160,6 +161,7 @@ fn sample_run() -> Run {
         measured: None,
         released: None,
         overrides: BTreeSet::new(),
+        events_omitted: 0,
         former_targets: BTreeMap::new(),
     }
 }
@@ -614,6 +616,7 @@ fn a_rollback_that_waits_for_another_run_says_which_and_how_to_let_traffic_go_ba
         stage: 0,
         phase: Phase::RollingBack,
         since: at(0),
+        soak: Default::default(),
         paused: None,
         note: String::new(),
     });

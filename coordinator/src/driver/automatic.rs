@@ -15,12 +15,13 @@ use mesh_core::decide::{self, Judgement};
 use mesh_core::engine::procedures;
 use mesh_core::fleet::Command;
 use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::rollout;
+use mesh_core::outage::Monitor;
 use mesh_core::time::Timestamp;
+use mesh_core::{drill, rollout};
 use tokio::time::{Instant, sleep};
 
 use super::proposals::Proposals;
-use crate::evidence::{Snapshot, judge, with_needed};
+use crate::evidence::{Snapshot, judge_in, with_needed};
 use crate::node::Node;
 use crate::sessions::signals::ripening::Wait;
 
@@ -53,13 +54,14 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     node.judgements.begin(led_since);
     let (mut applied, mut news) = (node.replica.applied(), node.signals.changes());
     let (mut editions, mut proposals, mut rest) = (Editions::default(), Proposals::default(), Rest::default());
+    let mut monitor = Monitor::default();
     loop {
         applied.mark_unchanged();
         news.mark_unchanged();
         let began = Instant::now();
-        pass(&node, led_since, &mut editions).await;
+        let monitored = pass(&node, led_since, &mut editions, &mut monitor).await;
         let due = due(&node, led_since).into_iter().chain(rolling(&node, led_since)).chain(gated(&node, led_since));
-        for command in due {
+        for command in due.chain(monitored) {
             proposals.propose_ahead(&node, command);
         }
         let took = began.elapsed();
@@ -86,17 +88,25 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     }
 }
 
-/// Judges every service whose turn it is.
-async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions) {
+/// Judges every service whose turn it is. Returns the commands for its alerts and its drill, which need the same evidence.
+async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions, monitor: &mut Monitor) -> Vec<Command> {
+    let mut commands = Vec::new();
     let mut services: BTreeSet<ServiceId> = node.signals.take_changed();
     services.extend(node.judgements.due(node.now(), JUDGE_AT_LEAST_EVERY));
     node.replica.with_fleet(|fleet| services.extend(editions.take_changed(fleet)));
     if services.is_empty() {
-        return;
+        return commands;
     }
     let seen = Snapshot::take(node, led_since);
     for (nth, service) in (1..).zip(services) {
-        match judge(node, &seen, &service, None) {
+        let judgement = node.replica.with_fleet(|fleet| {
+            let stored = fleet.services.get(&service)?;
+            let (judgement, evidence) = judge_in(node, &seen, fleet, stored, None);
+            commands.extend(monitor.due(fleet, &judgement, &evidence, &|plan| mesh_proto::plan_hash(plan)));
+            commands.extend(drill::stay(stored, &evidence));
+            Some(judgement)
+        });
+        match judgement {
             Some(judgement) => {
                 expect(node, &judgement);
                 telling::log_changes(node.judgements.keep(judgement).as_deref(), node, &service);
@@ -104,12 +114,14 @@ async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions) {
             None => {
                 node.signals.ripening.expect(&service, BTreeMap::new());
                 node.judgements.forget(&service);
+                monitor.forget(&service);
             }
         }
         if nth % AT_A_TIME == 0 {
             tokio::task::yield_now().await;
         }
     }
+    commands
 }
 
 /// Registers how many more observers' reports this service needs for a quorum, for each failing region.
@@ -162,9 +174,9 @@ fn due(node: &Node, led_since: Timestamp) -> Vec<Command> {
     let mut in_the_way = Vec::new();
     let commands = node.replica.with_fleet(|fleet| {
         let services = judged.iter().filter_map(|judgement| fleet.services.get(&judgement.service));
-        let wanted: BTreeSet<&ServiceId> = services.flat_map(with_needed).collect();
+        let wanted: BTreeSet<ServiceId> = services.flat_map(|service| with_needed(fleet, service)).collect();
         let mut due =
-            decide::commands(fleet, &judged, &seen.evidence(node, wanted), &|plan| mesh_proto::plan_hash(plan));
+            decide::commands(fleet, &judged, &seen.evidence(node, &wanted), &|plan| mesh_proto::plan_hash(plan));
         due.retain(|command| {
             let calls = ahead::in_the_way(fleet, command);
             let is_free = calls.is_empty();

@@ -108,8 +108,18 @@ async fn rehearse(node: &Node, id: &ServiceId, to: &RegionId) -> Result<(Outcome
     let checks = check::look_at(node, &plan, &service).await;
     Ok(match checks.iter().find(|check| stops(&plan, check)) {
         Some(check) => (Outcome::Failed, format!("{}: {}", check.step, in_words(&check.detail))),
-        None => (Outcome::Passed, String::new()),
+        None => (Outcome::Passed, unconfirmed(&checks)),
     })
+}
+
+/// Names the steps that a failover does not need, and whose checks did not pass.
+fn unconfirmed(checks: &[StepCheck]) -> String {
+    let open = checks.iter().filter(|check| !matches!(check.verdict(), CheckVerdict::Ready | CheckVerdict::Satisfied));
+    let steps: Vec<&str> = open.map(|check| check.step.as_str()).collect();
+    match steps.is_empty() {
+        true => String::new(),
+        false => format!("except for {}, which could not be confirmed and would not stop a failover", steps.join(", ")),
+    }
 }
 
 /// Whether this check fails the rehearsal. An unknown result does, because it proves nothing. Notices and resolver

@@ -32,9 +32,12 @@ use crate::operator::{check, plans};
 mod seen;
 
 /// New services, and the end of a run, are noticed within this time.
-const LOOK_AROUND: Duration = Duration::from_secs(5);
+const LOOK_AROUND: Duration = Duration::from_secs(1);
 /// The first check of a term, and the first after a change, come after the usual interval divided by this.
 const SOON: u32 = 5;
+/// After a run, or if the standby that protects the service fails, the last result is known to be obsolete. The next two
+/// checks then come after the usual interval divided by this.
+const AT_ONCE: u32 = 100;
 /// The pause after checking a name. A check uses up to four of the five requests per second that Route 53 allows an
 /// account.
 const NAME_REST: Duration = Duration::from_secs(2);
@@ -45,6 +48,12 @@ struct Turn {
     /// The last check found no usable standby.
     bad: bool,
     of: (u64, Generation, RegionId),
+    /// A run of the service is in progress, and no check is due until it ends.
+    waits: bool,
+    /// Divides the usual interval for the check that confirms a bad result.
+    haste: u32,
+    /// The standby that protected the service was healthy at its last check.
+    healthy_standby: Option<RegionId>,
 }
 
 /// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
@@ -54,7 +63,13 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     let mut turns: BTreeMap<ServiceId, Turn> = BTreeMap::new();
     loop {
         let now = Instant::now();
-        let mut soon = || now + jittered(every / SOON, &mut rng);
+        let mut soon = |haste: u32| now + jittered(every / haste, &mut rng);
+        for (id, turn) in &mut turns {
+            if turn.healthy_standby.take_if(|standby| !is_healthy(&node, id, standby)).is_some() {
+                (turn.at, turn.haste) = (soon(AT_ONCE), AT_ONCE);
+                node.judgements.forget_protection(id);
+            }
+        }
         for changed in node.replica.with_fleet(|fleet| take_turns(fleet, &mut turns, &mut soon)) {
             node.judgements.forget_protection(&changed);
         }
@@ -62,7 +77,11 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
         for late in node.replica.with_fleet(|fleet| standby::overdue(fleet, mesh_now)) {
             commit(&node, late).await;
         }
-        let next = turns.iter().min_by_key(|(_, turn)| turn.at).map(|(id, turn)| (id.clone(), turn.at));
+        let next = turns
+            .iter()
+            .filter(|(_, turn)| !turn.waits)
+            .min_by_key(|(_, turn)| turn.at)
+            .map(|(id, turn)| (id.clone(), turn.at));
         let Some((id, at)) = next.filter(|(_, at)| *at <= now + LOOK_AROUND) else {
             sleep(LOOK_AROUND).await;
             continue;
@@ -74,6 +93,10 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
         }
         let found = look(&node, led_since, &id).await;
         let bad = matches!(found, Some(Protection::Unprotected { .. }));
+        let healthy_standby = match &found {
+            Some(Protection::Protected { by }) => is_healthy(&node, &id, by).then(|| by.clone()),
+            Some(Protection::Unprotected { .. } | Protection::Unknown { .. }) | None => None,
+        };
         if let Some(found) = found {
             let mesh_now = node.now();
             let again = node
@@ -87,8 +110,9 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
         }
         if let Some(turn) = turns.get_mut(&id) {
             // A bad result needs a second check to confirm it, so schedule that check soon.
-            let pause = if bad && !turn.bad { every / SOON } else { every };
+            let pause = if bad && !turn.bad { every / turn.haste } else { every };
             (turn.at, turn.bad) = (Instant::now() + jittered(pause, &mut rng), bad);
+            (turn.haste, turn.healthy_standby) = (SOON, healthy_standby);
         }
     }
 }
@@ -98,20 +122,28 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
 fn take_turns(
     fleet: &Fleet,
     turns: &mut BTreeMap<ServiceId, Turn>,
-    soon: &mut impl FnMut() -> Instant,
+    soon: &mut impl FnMut(u32) -> Instant,
 ) -> Vec<ServiceId> {
-    let is_looked_at = |service: &Service| service.armed && service.current_run.is_none();
-    let gone = |id: &ServiceId| !fleet.services.get(id).is_some_and(is_looked_at);
+    let gone = |id: &ServiceId| !fleet.services.get(id).is_some_and(|service| service.armed);
     let mut changed: Vec<ServiceId> = turns.keys().filter(|id| gone(id)).cloned().collect();
     turns.retain(|id, _| !gone(id));
-    for (id, service) in fleet.services.iter().filter(|(_, service)| is_looked_at(service)) {
-        let of = (service.version, service.generation, service.active.clone());
-        if turns.get(id).is_none_or(|turn| turn.of != of) {
-            turns.insert(id.clone(), Turn { at: soon(), bad: false, of });
-            changed.push(id.clone());
-        }
+    for (id, service) in fleet.services.iter().filter(|(_, service)| service.armed) {
+        let (of, waits) =
+            ((service.version, service.generation, service.active.clone()), service.current_run.is_some());
+        let haste = match turns.get(id) {
+            Some(turn) if (&turn.of, turn.waits) == (&of, waits) => continue,
+            Some(turn) if turn.waits || turn.of.1 != service.generation => AT_ONCE,
+            Some(_) | None => SOON,
+        };
+        turns.insert(id.clone(), Turn { at: soon(haste), bad: false, of, waits, haste, healthy_standby: None });
+        changed.push(id.clone());
     }
     changed
+}
+
+fn is_healthy(node: &Node, id: &ServiceId, region: &RegionId) -> bool {
+    let judged = node.judgements.for_service(id);
+    judged.is_some_and(|judged| judged.regions.get(region).is_some_and(|health| health.verdict == Verdict::Healthy))
 }
 
 /// Whether a run that needs the providers is in progress. A run that waits for a person or only watches clients does

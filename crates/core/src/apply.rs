@@ -8,6 +8,7 @@ use crate::fleet::{Applied, Command, Entity, Fleet, Refusal, RefusalCode, Reply}
 use crate::ids::{RunId, ServiceId};
 use crate::time::Timestamp;
 
+mod alerts;
 mod aws_events;
 mod certificate;
 mod drills;
@@ -193,6 +194,11 @@ impl Fleet {
             Command::StartDrill { service, kind, to, until, by } => self.start_drill(service, *kind, to, *until, by),
             Command::EndDrill { service, result, reason, by: _ } => self.end_drill(service, *result, reason),
             Command::NoteOverdueDrill { service } => self.note_overdue_drill(service),
+            Command::RecordDrillChecks { service, result } => self.record_drill_checks(service, *result),
+            Command::RecordGates { run, step, result } => self.record_gates(run, step, *result),
+            Command::RaiseAlert { service, kind, subjects, to, text } => {
+                self.raise_alert(service, *kind, subjects, to, text)
+            }
             Command::NoteAutomatic { service, to, text } => self.note_automatic(service, to, text),
             Command::NoteUnprotected { service, to, since, cause, text } => {
                 self.note_unprotected(service, to, *since, *cause, text)
@@ -275,6 +281,9 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::StartDrill { service, by, .. } => (by.clone(), "start-drill", Some(service.clone()), None),
         Command::EndDrill { service, by, .. } => (by.clone(), "end-drill", Some(service.clone()), None),
         Command::NoteOverdueDrill { service } => (mesh(), "note-overdue-drill", Some(service.clone()), None),
+        Command::RecordDrillChecks { service, .. } => (mesh(), "record-drill-checks", Some(service.clone()), None),
+        Command::RecordGates { run, .. } => (mesh(), "record-gates", None, Some(run.clone())),
+        Command::RaiseAlert { service, .. } => (mesh(), "raise-alert", Some(service.clone()), None),
         Command::NoteAutomatic { service, .. } => (mesh(), "note-automatic", Some(service.clone()), None),
         Command::NoteUnprotected { service, .. } => (mesh(), "note-unprotected", Some(service.clone()), None),
         Command::EndEpisode { service, .. } => (mesh(), "end-episode", Some(service.clone()), None),

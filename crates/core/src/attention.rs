@@ -8,6 +8,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::episode::Episode;
+use crate::fitness::RECHECK;
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, RunId, ServiceId};
 use crate::run::Run;
@@ -17,6 +18,7 @@ pub mod aws_events;
 pub mod drills;
 mod held;
 mod missed;
+mod outage;
 pub mod stall;
 #[cfg(test)]
 mod tests;
@@ -81,7 +83,7 @@ pub fn of_service(fleet: &Fleet, id: &ServiceId, now: Timestamp) -> Vec<Item> {
     let Some(service) = fleet.services.get(id) else { return Vec::new() };
     let mut items = derived(fleet, service, now);
     for (kind, episode) in &service.episodes {
-        if !kind.is_derived() && kind.needs_a_person() && episode.ended.is_none() {
+        if !kind.is_derived() && kind.needs_a_person() && episode.ended.is_none() && !episode.is_about(RECHECK) {
             items.push(Item {
                 kind: *kind,
                 service: id.clone(),
@@ -89,7 +91,7 @@ pub fn of_service(fleet: &Fleet, id: &ServiceId, now: Timestamp) -> Vec<Item> {
                 to: episode.to.clone(),
                 since: episode.at,
                 text: episode.text.clone(),
-                remedies: noted_remedies(*kind, id, episode),
+                remedies: noted_remedies(*kind, service, episode),
             });
         }
     }
@@ -120,11 +122,17 @@ pub(crate) fn derived(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<I
 }
 
 /// The remedies for the kinds of episode that are committed with their text.
-pub(crate) fn noted_remedies(kind: Kind, service: &ServiceId, episode: &Episode) -> Vec<Remedy> {
-    let to = &episode.to;
+pub(crate) fn noted_remedies(kind: Kind, state: &Service, episode: &Episode) -> Vec<Remedy> {
+    let (service, to) = (&state.manifest.service, &episode.to);
     let why = || Remedy::new("See which rule blocks it", format!("meshctl why-not {service}"));
     let go = || Remedy::new(format!("Move it to {to}"), format!("meshctl failover {service} --to {to}"));
     match kind {
+        Kind::Outage => outage::remedies(state, episode),
+        Kind::RollbackBlocked => outage::of_blocked_rollback(state),
+        Kind::Unobserved => vec![Remedy::new("Check the agents and their probes", format!("meshctl doctor {service}"))],
+        Kind::TrafficReverted | Kind::Shifted => {
+            vec![Remedy::new("See where the traffic goes", format!("meshctl shift {service}"))]
+        }
         Kind::Blocked => vec![why(), go()],
         Kind::ShouldMove | Kind::Down => vec![go(), why()],
         Kind::Replica => vec![Remedy::new("See which coordinators differ, and how to fix it", "meshctl doctor")],

@@ -113,7 +113,7 @@ impl<'a> Case<'a> {
         rules.extend(rules::replicated(self.fleet, self.service, now));
         rules.push(rules::fitness(self.fleet, self.service, self.to.as_ref(), self.verdicts, self.evidence));
         rules.push(rules::rpo(self.service, &self.loss, self.onset, now));
-        rules.push(rules::dependencies(self.fleet, self.service, self.evidence));
+        rules.push(rules::dependencies(self.fleet, self.service, self.active, self.evidence));
         rules.extend(self.to.as_ref().map(|to| rules::plan(self.fleet, self.service, to)));
         if let Some(to) = &self.to {
             let safety =

@@ -26,6 +26,7 @@ mod checks;
 pub mod doubt;
 pub mod held;
 pub mod hysteresis;
+mod impact;
 mod missing;
 mod region;
 pub mod roll;
@@ -35,8 +36,9 @@ mod tests;
 mod votes;
 
 pub use crate::verdict::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
-pub use checks::fresh_for;
+pub use checks::{decisive, failure_reported_within, fresh_for};
 pub use doubt::{Doubt, Isolation, SelfReport};
+pub use impact::{Impact, impact};
 pub use votes::wanted_for;
 pub(crate) use votes::{Standing, Vote};
 

@@ -7,11 +7,19 @@
 use std::time::Duration;
 
 use crate::attention::drills::item;
+use crate::clients;
+use crate::detect::{self, Evidence};
 use crate::episode::Kind as Attention;
-use crate::fleet::{Fleet, Service, WAVE_SIZE};
+use crate::fleet::{Command, Fleet, Service, WAVE_SIZE};
 use crate::ids::{RegionId, ServiceId};
+use crate::manifest::Manifest;
+use crate::manifest::drills::STAY_DEFAULT;
 use crate::plan::PlanKind;
+use crate::rollout::gate::{self, Verdict};
+use crate::run::BY_MESH;
+use crate::soak::GateResult;
 use crate::time::Timestamp;
+use crate::wording::words;
 
 pub use crate::fleet::drill::{DRILLS_KEPT, Drill, Ended, Outcome, Stage};
 pub use crate::manifest::drills::{DrillPolicy, Kind};
@@ -53,13 +61,45 @@ fn next(service: &Service, drill: &Drill, now: Timestamp) -> Option<Due> {
     let is_going = service.current_run.is_some() && service.current_run.as_ref() == drill.runs.last();
     let is_late = if drill.stage.is_first() { now > drill.until } else { now.since(drill.since) > STAGE_WAIT_MAX };
     match drill.wanted() {
-        _ if is_going => None,
+        _ if is_going || drill.stage == Stage::Stay => None,
         _ if is_late => Some(Due::GiveUp),
         // Another run of the service is in progress.
         _ if service.current_run.is_some() => None,
         Some((kind, to)) => Some(Due::Start { kind, to: to.clone() }),
         None => Some(Due::Look { to: drill.away.clone() }),
     }
+}
+
+/// For how long the checks must pass in the other region: resolvers keep the old answer for the TTL.
+pub fn stay_time(manifest: &Manifest) -> Duration {
+    let stay = manifest.drills.as_ref().and_then(|policy| policy.stay);
+    clients::ttl(manifest).saturating_add(stay.unwrap_or(STAY_DEFAULT))
+}
+
+/// The command that is due while the service's drill stays in the other region. Call it at least once a second.
+pub fn stay(service: &Service, evidence: &Evidence) -> Option<Command> {
+    let (now, observed_since) = (evidence.now, gate::observed_since(evidence));
+    let drill = service.drill().filter(|drill| drill.stage == Stage::Stay && now >= observed_since)?;
+    let (id, required) = (service.manifest.service.clone(), stay_time(&service.manifest));
+    let checks: Vec<String> =
+        detect::decisive(&service.manifest, &drill.away).into_iter().map(|check| check.name.clone()).collect();
+    let verdict = match checks.is_empty() {
+        true => Verdict::Unknown("the manifest has no check for it".to_owned()),
+        false => gate::ask_about(service, Some(&drill.away), &checks, evidence),
+    };
+    if verdict == Verdict::Passes && drill.soak.is_complete(required, observed_since, now) {
+        return Some(Command::RecordDrillChecks { service: id, result: GateResult::Passing });
+    }
+    if now.since(drill.since) > required.saturating_add(STAGE_WAIT_MAX) {
+        let cause = match verdict {
+            Verdict::Fails(cause) | Verdict::Unknown(cause) => cause,
+            Verdict::Passes => "they were interrupted".to_owned(),
+        };
+        let reason = format!("the checks of {} did not pass for {}: {cause}", drill.away, words(required));
+        return Some(Command::EndDrill { service: id, result: Outcome::Failed, reason, by: BY_MESH.to_owned() });
+    }
+    let result = drill.soak.due(verdict.result(), required, observed_since, now)?;
+    Some(Command::RecordDrillChecks { service: id, result })
 }
 
 /// The services whose manifest wants a drill now, with its kind and the end of its window. The service whose last drill

@@ -358,8 +358,7 @@ fn due_step(
         |reason: String| Some(Command::FailStep { run: run.id.clone(), step: step.id.clone(), direction, reason });
     let may_act = |agent: &AgentId| !action.lets_write() || service.may_lease(agent);
     let is_deserted = |since: Timestamp| {
-        is_moot_without_agents(run, step, direction)
-            && !closes_automatically(service, run)
+        fails_without_agents(service, run, step, direction)
             && view.now.since(since.max(view.led_since)) >= view.agent_silence
     };
     // The step's timeout excludes the wait for calls of an older generation to expire, and the time of a freeze.
@@ -448,6 +447,11 @@ fn waited_out(service: &Service, action: &Action, region: &RegionId, generation:
     service.open_calls.iter().filter(bars).map(|call| call.until).max()
 }
 
+/// Whether the step fails as soon as its region is known to have no agent.
+pub(crate) fn fails_without_agents(service: &Service, run: &Run, step: &Step, direction: Direction) -> bool {
+    is_moot_without_agents(run, step, direction) && !closes_automatically(service, run)
+}
+
 /// Whether the old region's write authority is ending and its fences need no agent, so that waiting proves it closed.
 fn closes_automatically(service: &Service, run: &Run) -> bool {
     let authority = service.authority.get(&run.plan.from);
@@ -488,6 +492,15 @@ pub(crate) fn deadline(fleet: &Fleet, service: &Service, run: &Run, step: &Step,
     let ready = run.work(&step.id, direction).map(|work| ready_at(run, step, direction, work)).unwrap_or_default();
     let barred = barred_until(service, run, step, direction).unwrap_or_default();
     ready.max(barred).max(fleet.thawed_at(run).unwrap_or_default()).plus(step.timeout_in(direction))
+}
+
+/// When a wait step can end at the earliest. With gates, only time in which they pass counts.
+pub(crate) fn wait_ends_at(run: &Run, step: &Step, work: &Work, now: Timestamp) -> Option<Timestamp> {
+    let Action::Wait { lasting, gates } = &step.action else { return None };
+    Some(match gates.is_empty() {
+        true => ready_at(run, step, Direction::Forward, work).plus(*lasting),
+        false => now.plus(work.soak.left(*lasting, now)),
+    })
 }
 
 /// The time from which the step's timeout counts.

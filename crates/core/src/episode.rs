@@ -68,6 +68,12 @@ pub enum Kind {
     Decision,
     /// A region that lost its write authority without proof may still accept writes.
     Unclosed,
+    /// Clients fail in a region that serves, whatever its verdict.
+    Outage,
+    /// A rollout's rollback is due, and does not happen.
+    RollbackBlocked,
+    /// No agent has a result for a region that serves.
+    Unobserved,
     /// The service is down, and a rule keeps the mesh from moving it.
     Blocked,
     /// Mode `notify`: the service is down, and a person moves it.
@@ -88,6 +94,10 @@ pub enum Kind {
     Moved,
     /// A run was given up, and its reversible steps were undone. People are notified; nobody has to act.
     RolledBack,
+    /// Traffic is being moved back, by a rollout's rollback or out of a region that is down. Nobody has to act.
+    TrafficReverted,
+    /// The shares of the traffic have changed. People are notified; nobody has to act.
+    Shifted,
     /// A standby could take over again. People are notified; nobody has to act.
     ProtectedAgain,
     /// The service is healthy again in the region that was down, and was not moved. Nobody has to act.
@@ -105,12 +115,15 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 26] = [
         Self::Unconfirmed,
         Self::Consent,
         Self::Approval,
         Self::Decision,
         Self::Unclosed,
+        Self::Outage,
+        Self::RollbackBlocked,
+        Self::Unobserved,
         Self::Blocked,
         Self::ShouldMove,
         Self::Down,
@@ -121,6 +134,8 @@ impl Kind {
         Self::Began,
         Self::Moved,
         Self::RolledBack,
+        Self::TrafficReverted,
+        Self::Shifted,
         Self::ProtectedAgain,
         Self::Recovered,
         Self::Replica,
@@ -129,6 +144,9 @@ impl Kind {
         Self::Test,
     ];
 
+    /// The alerts about an active region whose verdict is "down", one for each `policy.automatic`.
+    pub const OF_VERDICT: [Self; 3] = [Self::Blocked, Self::ShouldMove, Self::Down];
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unconfirmed => "unconfirmed",
@@ -136,6 +154,9 @@ impl Kind {
             Self::Approval => "approval",
             Self::Decision => "decision",
             Self::Unclosed => "unclosed",
+            Self::Outage => "outage",
+            Self::RollbackBlocked => "rollback-blocked",
+            Self::Unobserved => "unobserved",
             Self::Blocked => "blocked",
             Self::ShouldMove => "should-move",
             Self::Down => "down",
@@ -146,6 +167,8 @@ impl Kind {
             Self::Began => "began",
             Self::Moved => "moved",
             Self::RolledBack => "rolled-back",
+            Self::TrafficReverted => "traffic-reverted",
+            Self::Shifted => "shifted",
             Self::ProtectedAgain => "protected-again",
             Self::Recovered => "recovered",
             Self::Replica => "replica",
@@ -167,6 +190,9 @@ impl Kind {
             | Self::Missed
             | Self::Drill => true,
             Self::Blocked
+            | Self::Outage
+            | Self::RollbackBlocked
+            | Self::Unobserved
             | Self::ShouldMove
             | Self::Down
             | Self::Overdue
@@ -174,6 +200,8 @@ impl Kind {
             | Self::Began
             | Self::Moved
             | Self::RolledBack
+            | Self::TrafficReverted
+            | Self::Shifted
             | Self::ProtectedAgain
             | Self::Recovered
             | Self::Replica
@@ -191,6 +219,9 @@ impl Kind {
             | Self::Decision
             | Self::Unclosed
             | Self::Blocked
+            | Self::Outage
+            | Self::RollbackBlocked
+            | Self::Unobserved
             | Self::ShouldMove
             | Self::Down
             | Self::Missed
@@ -200,6 +231,8 @@ impl Kind {
             Self::Began
             | Self::Moved
             | Self::RolledBack
+            | Self::TrafficReverted
+            | Self::Shifted
             | Self::ProtectedAgain
             | Self::Recovered
             | Self::Replica
@@ -240,6 +273,9 @@ pub struct Episode {
     pub ended: Option<Timestamp>,
     /// The person who acknowledged the episode, which stops the reminders.
     pub acknowledged: Option<String>,
+    /// It is a page although its kind needs no person: the mesh has acted automatically.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pages: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -283,7 +319,45 @@ impl Episode {
         let heard = manifest.notices.iter().filter(|notice| is_for(notice, kind));
         let told = heard.filter_map(Notice::step).map(|step| (step, Telling::Due)).collect();
         let (subject, text) = (subject.to_owned(), text.to_owned());
-        Self { at, subject, to: to.clone(), text, told, refused: BTreeSet::new(), ended: None, acknowledged: None }
+        Self {
+            at,
+            subject,
+            to: to.clone(),
+            text,
+            told,
+            refused: BTreeSet::new(),
+            ended: None,
+            acknowledged: None,
+            pages: false,
+        }
+    }
+
+    /// Something that has happened, and so has no duration.
+    pub(crate) fn event(
+        kind: Kind,
+        at: Timestamp,
+        subject: &str,
+        to: &RegionId,
+        text: &str,
+        manifest: &Manifest,
+    ) -> Self {
+        Self { ended: Some(at), ..Self::new(kind, at, subject, to, text, manifest) }
+    }
+
+    /// Also notifies the receivers that take only pages.
+    pub(crate) fn for_every_receiver(self, manifest: &Manifest, pages: bool) -> Self {
+        let told = manifest.notices.iter().filter_map(Notice::step).map(|step| (step, Telling::Due)).collect();
+        Self { told, pages, ..self }
+    }
+
+    /// The subject of an alert about several regions.
+    pub(crate) fn subject_of(subjects: &BTreeSet<String>) -> String {
+        subjects.iter().map(String::as_str).collect::<Vec<_>>().join(",")
+    }
+
+    /// The inverse of [`Self::subject_of`].
+    pub fn subjects(&self) -> impl Iterator<Item = &str> {
+        self.subject.split(',')
     }
 
     /// Removes the SNS notices. Used if a step of the run publishes the news, or nobody else needs it.

@@ -8,6 +8,9 @@ use crate::ids::RegionId;
 use crate::plan::Action;
 use crate::verdict::Verdict;
 
+/// The subject of a "not protected" alert after a run has made a standby, until a check has a result.
+pub const RECHECK: &str = "recheck";
+
 /// The kind of obstacle, which decides the recommended command. The variants are in reporting order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

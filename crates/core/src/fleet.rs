@@ -24,9 +24,11 @@ use crate::manifest::{Manifest, drills, promotes};
 use crate::plan::{Plan, PredictedLoss};
 use crate::run::{Approval, Cause, Direction, Outcome, Run, Stall};
 use crate::shift::Shares;
+use crate::soak::GateResult;
 use crate::time::Timestamp;
 use schedule::{Scheduled, Ttls};
 
+mod alerts;
 mod authority;
 pub mod drill;
 mod facts;
@@ -573,6 +575,27 @@ pub enum Command {
         result: drill::Outcome,
         reason: String,
         by: String,
+    },
+    /// Leader: the checks of the region in which a drill stays have this result.
+    RecordDrillChecks {
+        service: ServiceId,
+        result: GateResult,
+    },
+    /// Leader: the gates of a step that waits have this result.
+    RecordGates {
+        run: RunId,
+        step: StepId,
+        result: GateResult,
+    },
+    /// Leader: opens or updates an alert of [`crate::outage`]. [`Command::EndEpisode`] resolves it.
+    RaiseAlert {
+        service: ServiceId,
+        kind: Kind,
+        /// The affected regions, or the start time of the rollout.
+        subjects: BTreeSet<String>,
+        /// A healthy region to move to, or else the active one.
+        to: RegionId,
+        text: String,
     },
     /// Leader: no drill has passed in time, and people are to be notified.
     NoteOverdueDrill {

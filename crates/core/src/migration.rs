@@ -118,7 +118,10 @@ pub fn earliest(run: &Run, now: Timestamp) -> BTreeMap<StepId, Timestamp> {
         let begins = step.after.iter().filter_map(|id| ends.get(id)).copied().fold(run.started_at, Timestamp::max);
         let end = match (ended, lasting(step)) {
             (Some(work), _) => work.ended_at.unwrap_or(begins),
-            (None, Some(lasting)) => begins.plus(lasting).max(now),
+            (None, Some((lasting, false))) => begins.plus(lasting).max(now),
+            (None, Some((lasting, true))) => {
+                begins.max(now).plus(work.map_or(lasting, |work| work.soak.left(lasting, now)))
+            }
             (None, None) => begins.max(now),
         };
         ends.insert(step.id.clone(), end);
@@ -126,9 +129,10 @@ pub fn earliest(run: &Run, now: Timestamp) -> BTreeMap<StepId, Timestamp> {
     ends
 }
 
-fn lasting(step: &Step) -> Option<Duration> {
-    let Action::Wait { lasting, .. } = &step.action else { return None };
-    Some(*lasting)
+/// The time of a wait step, and whether it has gates.
+fn lasting(step: &Step) -> Option<(Duration, bool)> {
+    let Action::Wait { lasting, gates } = &step.action else { return None };
+    Some((*lasting, !gates.is_empty()))
 }
 
 /// The last run of a step that is a run of its own.

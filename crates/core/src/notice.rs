@@ -226,7 +226,7 @@ impl Noted<'_> {
             Some((event, _)) => aws_event::alert_key(event),
             None => format!("{id}/{}/{}", self.kind.name(), of.as_millis()),
         };
-        let (closes, pages) = (closes(step).is_some(), self.kind.needs_a_person_now());
+        let (closes, pages) = (closes(step).is_some(), self.kind.needs_a_person_now() || self.episode.pages);
         Action::Notify {
             outlet: outlet.clone(),
             alert: Alert { service: id.clone(), subject, message, key, closes, pages },
@@ -260,13 +260,13 @@ impl Noted<'_> {
         match self.event {
             Some((_, event)) if self.is_marked(step) => event.facts.repeated().message(),
             Some((_, event)) => event.facts.message(),
-            None => message(self.kind, &self.service.manifest.service, self.episode),
+            None => message(self.kind, self.service, self.episode),
         }
     }
 }
 
 /// The kinds that follow from the state keep their commands in the text: those that were accepted when it was written.
-fn message(kind: Kind, service: &ServiceId, episode: &Episode) -> String {
+fn message(kind: Kind, service: &Service, episode: &Episode) -> String {
     let remedies = attention::noted_remedies(kind, service, episode);
     attention::in_full(&episode.text, &remedies)
 }
@@ -278,6 +278,11 @@ fn subject(kind: Kind, service: &ServiceId, episode: &Episode) -> String {
         Kind::Approval => format!("{service} needs an approval to move to {}", episode.to),
         Kind::Decision => format!("{service}: a run is held and needs a decision"),
         Kind::Unclosed => format!("{service}: the old region may still accept writes"),
+        Kind::Outage => format!("{service} is FAILING in {}", episode.subject),
+        Kind::RollbackBlocked => format!("{service}: a rollback is BLOCKED"),
+        Kind::Unobserved => format!("{service}: no health data for {}", episode.subject),
+        Kind::TrafficReverted => format!("{service}: traffic is being moved back to {}", episode.to),
+        Kind::Shifted => format!("{service}: traffic was shifted"),
         Kind::Blocked => format!("{service} is down and is not moved"),
         Kind::ShouldMove => format!("{service} should be moved to {}", episode.to),
         Kind::Drill => format!("{service}: a drill needs attention"),

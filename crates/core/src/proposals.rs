@@ -89,6 +89,10 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::Grant { run, step } => ("grant", work(run, step, Direction::Forward)),
         Command::FinishWait { run, step } => ("finish-wait", work(run, step, Direction::Forward)),
         Command::Recheck { run, step, direction } => ("recheck", work(run, step, *direction)),
+        Command::RecordGates { run, step, .. } => ("record-gates", work(run, step, Direction::Forward)),
+        Command::RecordDrillChecks { service, .. } => ("record-drill-checks", format!("{service}/drill")),
+        Command::EndDrill { service, .. } => ("end-drill", format!("{service}/drill")),
+        Command::RaiseAlert { service, kind, .. } => ("raise-alert", format!("{service}/{}/raise", kind.name())),
         Command::StartRun { plan, .. } => ("start-run", format!("{}/start", plan.service)),
         Command::NoteAutomatic { service, .. } => ("note-automatic", format!("{service}/note")),
         Command::NoteUnprotected { service, .. } => ("note-unprotected", format!("{service}/protection")),
@@ -149,7 +153,6 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         | Command::MissSchedule { .. }
         | Command::SetTtls { .. }
         | Command::StartDrill { .. }
-        | Command::EndDrill { .. }
         | Command::NoteOverdueDrill { .. } => return ("not the engine's", None),
     };
     (kind, Some(subject))

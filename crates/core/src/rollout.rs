@@ -1,6 +1,6 @@
 //! A rollout: shifts of traffic one after the other, each kept for a soak time while gates are checked.
 //!
-//! The current stage and its start are replicated, in the mesh's time, so a soak of a week outlives every coordinator.
+//! The current stage and its [`crate::soak`] time are replicated, so a soak of a week outlives every coordinator.
 //! Each change of traffic is a run of its own: between two of them a failover finds nothing in its way. [`due`] is what the
 //! leader proposes; the commit checks it again.
 
@@ -10,8 +10,11 @@ use crate::ids::Hash32;
 use crate::plan::Plan;
 use crate::planner::plan_shift;
 use crate::run::{BY_MESH, Cause};
+use crate::soak::GateResult;
+use crate::time::Timestamp;
 use crate::verdict::Sees;
 
+pub(crate) mod blocked;
 pub mod gate;
 
 use gate::Verdict;
@@ -34,9 +37,7 @@ fn next(
     hash: &dyn Fn(&Plan) -> Hash32,
 ) -> Option<Command> {
     let id = &service.manifest.service;
-    if !service.armed || rollout.paused.is_some() || fleet.frozen(id, evidence.now).is_some() {
-        return None;
-    }
+    let may_act = service.armed && rollout.paused.is_none() && fleet.frozen(id, evidence.now).is_none();
     let order = |order: Order, text: String| {
         Some(Command::Rollout { service: id.clone(), order, by: BY_MESH.to_owned(), text })
     };
@@ -44,24 +45,49 @@ fn next(
     if rollout.phase != Phase::RollingBack && evidence.now.since(evidence.led_since) < SETTLE {
         return None;
     }
-    if rollout.phase != Phase::RollingBack
+    if may_act
+        && rollout.phase != Phase::RollingBack
         && let Verdict::Fails(why) = gate::ask_any(service, spec, &spec.rollback, evidence)
     {
         return order(Order::RollBack, why);
     }
-    match (rollout.phase, gate::ask_all(service, spec, &spec.gates, evidence)) {
-        (Phase::Shifting | Phase::RollingBack, _) => shift(fleet, service, rollout, spec, hash),
-        (Phase::Soaking | Phase::Unknown, Verdict::Fails(why)) => order(Order::GatesFail, why),
-        (Phase::Soaking, Verdict::Unknown(why)) => order(Order::GatesUnknown, why),
-        (Phase::Failing | Phase::Unknown, Verdict::Passes) => order(Order::GatesPass, String::new()),
-        (Phase::Soaking, Verdict::Passes) => {
-            let is_over = rollout.soak_left(spec, evidence.now).is_some_and(|left| left.is_zero());
-            if is_over { order(Order::Next, String::new()) } else { None }
+    match rollout.phase {
+        Phase::Shifting | Phase::RollingBack if may_act => shift(fleet, service, rollout, spec, hash),
+        Phase::Soaking | Phase::Failing | Phase::Unknown => {
+            soak(service, rollout, spec, may_act, evidence).and_then(|(due, text)| order(due, text))
         }
-        (Phase::Failing, Verdict::Fails(_) | Verdict::Unknown(_))
-        | (Phase::Unknown, Verdict::Unknown(_))
-        | (Phase::Done | Phase::RolledBack | Phase::Ended, _) => None,
+        Phase::Shifting | Phase::RollingBack | Phase::Done | Phase::RolledBack | Phase::Ended => None,
     }
+}
+
+/// The order that records the result of the gates, or that ends the soak time.
+fn soak(
+    service: &Service,
+    rollout: &Rollout,
+    spec: &RolloutSpec,
+    may_act: bool,
+    evidence: &Evidence,
+) -> Option<(Order, String)> {
+    let (required, now) = (rollout.soak_time(spec)?, evidence.now);
+    // Without gates there is nothing that a leader could have missed.
+    let observed_since = if spec.gates.is_empty() { Timestamp::default() } else { gate::observed_since(evidence) };
+    let verdict = gate::ask_all(service, spec, &spec.gates, evidence);
+    if may_act && verdict == Verdict::Passes && rollout.soak.is_complete(required, observed_since, now) {
+        return Some((Order::Next, String::new()));
+    }
+    let result = verdict.result();
+    let (changes_phase, text) = match verdict {
+        Verdict::Passes => (rollout.phase != Phase::Soaking, String::new()),
+        Verdict::Fails(why) => (rollout.phase != Phase::Failing, why),
+        Verdict::Unknown(why) => (rollout.phase == Phase::Soaking, why),
+    };
+    let order = match rollout.soak.due(result, required, observed_since, now).or(changes_phase.then_some(result))? {
+        GateResult::Passing => Order::GatesPass,
+        GateResult::Failing => Order::GatesFail,
+        GateResult::Unknown => Order::GatesUnknown,
+        GateResult::Unobserved => Order::GatesUnobserved,
+    };
+    Some((order, text))
 }
 
 /// The run that sets the wanted shares, unless it is already in progress.

@@ -11,6 +11,7 @@ use crate::judgement::Conclusion;
 use crate::judgement::record::JudgementRecord;
 use crate::manifest::AutomaticMode;
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
+use crate::soak::SoakTimer;
 use crate::time::Timestamp;
 use crate::wording::words;
 
@@ -20,6 +21,8 @@ pub const INTENTS_MAX: usize = 64;
 pub const TIMELINE_MAX: usize = 1024;
 /// Nobody can write while an aborted run reads its target again, so people are asked after this time.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// A timeline that is full keeps this many of its first lines, and its newest ones.
+pub const TIMELINE_FIRST_KEPT: usize = 256;
 /// The requester of an automatic run, as recorded in the audit and in the run.
 pub const BY_MESH: &str = "mesh";
 
@@ -36,6 +39,9 @@ pub struct Run {
     pub approvals: Vec<Approval>,
     pub steps: BTreeMap<StepId, StepRun>,
     pub timeline: Vec<TimelineEntry>,
+    /// The number of events that were removed from the middle of a full timeline.
+    #[serde(default)]
+    pub events_omitted: u64,
     pub ended_at: Option<Timestamp>,
     /// Why it began.
     pub cause: Cause,
@@ -182,6 +188,9 @@ pub struct Work {
     pub retried_at: Option<Timestamp>,
     /// For a step that starts another run: the runs that it started, oldest first.
     pub runs: Vec<RunId>,
+    /// For a wait with gates: for how long they have passed.
+    #[serde(default, skip_serializing_if = "SoakTimer::is_unused")]
+    pub soak: SoakTimer,
 }
 
 /// An open intent that makes no progress at its provider.
@@ -385,6 +394,7 @@ impl Run {
             approvals: Vec::new(),
             steps: plan.steps.iter().map(|step| (step.id.clone(), StepRun::default())).collect(),
             timeline: Vec::new(),
+            events_omitted: 0,
             ended_at: None,
             cause: cause.clone(),
             loss: plan.loss.clone(),

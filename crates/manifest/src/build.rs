@@ -377,6 +377,7 @@ fn drills(fields: Fields<'_>) -> Option<DrillPolicy> {
         window: fields.text("window").and_then(|text| text.parse().ok()),
         kind: if fields.word("kind") == Some("switchover") { drill::Kind::Switchover } else { drill::Kind::Rehearse },
         required_within: fields.duration("required-within"),
+        stay: fields.duration("stay"),
     })
 }
 

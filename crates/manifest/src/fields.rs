@@ -45,7 +45,11 @@ pub static MANIFEST: Record = record(&[
         Kind::Regions(&Kind::Record(&STANDBY)),
         "By region: which one is tried first when the active region is lost, and which ones may be lost together with it.",
     ),
-    optional("depends-on", Kind::List(&Kind::Name), "Services that must have moved before this one."),
+    optional(
+        "depends-on",
+        Kind::List(&Kind::Name),
+        "Services that must have moved before this one, unless their checks show that they still work.",
+    ),
     required("objectives", Kind::Record(&OBJECTIVES), "What an outage may cost."),
     default(
         "profile",
@@ -120,6 +124,12 @@ static DRILLS: Record = record(&[
         "required-within",
         Kind::Duration,
         "With policy.automatic: full, a person approves the promotion unless a drill has passed within this time.",
+    ),
+    optional(
+        "stay",
+        Kind::Duration,
+        "How long a switchover drill stays in the other region with passing checks, in addition to the \
+         TTL of its names. Default: 1m.",
     ),
 ]);
 

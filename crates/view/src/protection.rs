@@ -1,6 +1,7 @@
 //! Could a standby take over now? As `status`, `doctor` and `--json` say it.
 
 use mesh_core::attention::Kind;
+use mesh_core::fitness::RECHECK;
 use mesh_core::fleet::Service;
 use mesh_core::protection::Protection;
 use mesh_core::time::Timestamp;
@@ -37,12 +38,14 @@ pub fn known(service: &Service, looked: Option<&Looked>) -> Option<Known> {
     if !service.armed {
         return None;
     }
-    let open = service.episodes.get(&Kind::Unprotected).filter(|episode| episode.ended.is_none());
-    if let Some(episode) = open {
+    let open = service.open_alert(Kind::Unprotected);
+    if let Some(episode) = open.filter(|episode| !episode.is_about(RECHECK)) {
         return Some(Known::Unprotected { since: episode.at });
     }
     let because = match looked {
-        None => "the leader has not checked yet".to_owned(),
+        // No standby is checked while the active region is down.
+        _ if service.has_outage() => "clients fail, so the last check may be obsolete".to_owned(),
+        None => open.map_or_else(|| "the leader has not checked yet".to_owned(), |episode| episode.text.clone()),
         Some(Looked { protection, at }) => match protection {
             Protection::Protected { by } => return Some(Known::Protected { by: by.to_string(), looked_at: *at }),
             Protection::Unprotected { text, .. } => {

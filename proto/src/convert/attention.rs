@@ -23,7 +23,8 @@ const THEN: Custom<Then, Option<On>> = Custom {
 enums! {
     v1::AttentionKind, "AttentionKind" => Kind {
         Consent, Approval, Decision, Blocked, ShouldMove, Began, Unclosed, Unprotected, Overdue, ProtectedAgain, Unconfirmed, Missed,
-        Replica, Moved, RolledBack, Health, Test, Drill, Down, Recovered, Certificate
+        Replica, Moved, RolledBack, Health, Test, Drill, Down, Recovered, Certificate,
+        Outage, RollbackBlocked, Unobserved, TrafficReverted, Shifted
     }
     v1::StallKind, "StallKind" => StallKind { Unanswered, Pending }
 }

@@ -7,7 +7,7 @@ use super::prelude::*;
 
 // The core keeps the kind beside the episode: use `episode` and `read_episode`.
 messages! {
-    Episode => Episode { at, subject, to, text: COMPOSED, told, refused, ended, acknowledged } wire_only(kind);
+    Episode => Episode { at, subject, to, text: COMPOSED, told, refused, ended, acknowledged, pages } wire_only(kind);
 }
 
 oneofs! {

@@ -1,6 +1,7 @@
 use mesh_core::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
 
 use super::prelude::*;
+use super::soak::SOAK;
 
 const PERCENT: Custom<u32, u32> = Custom {
     encode: |percent| *percent,
@@ -12,7 +13,7 @@ const PERCENT: Custom<u32, u32> = Custom {
 
 enums! {
     v1::RolloutOrder, "RolloutOrder" => Order {
-        Start, Pause, Resume, Abort, GatesPass, GatesFail, GatesUnknown, Next, RollBack
+        Start, Pause, Resume, Abort, GatesPass, GatesFail, GatesUnknown, GatesUnobserved, Next, RollBack
     }
     v1::RolloutPhase, "RolloutPhase" => Phase {
         Shifting, Soaking, Failing, Unknown, RollingBack, Done, RolledBack, Ended
@@ -22,5 +23,5 @@ enums! {
 messages! {
     RolloutSpec => RolloutSpec { name, to, steps, gates, rollback };
     Stage => RolloutStage { percent: PERCENT, soak as soak_ms };
-    Rollout => Rollout { name, by, started_at, before, stage, phase, since, paused, note: COMPOSED };
+    Rollout => Rollout { name, by, started_at, before, stage, phase, since, soak: SOAK, paused, note: COMPOSED };
 }

@@ -15,6 +15,7 @@ messages! {
         approvals: HISTORY,
         steps,
         timeline: HISTORY,
+        events_omitted,
         ended_at,
         cause as cause & despite_freeze,
         loss,

@@ -1,6 +1,7 @@
 use mesh_core::run::{Direction, Intent, Outcome, OutcomeResult, StepRun, Work, WorkState};
 
 use super::prelude::*;
+use super::soak::SOAK;
 use crate::bounds::{DOCUMENT_BYTES_MAX, TEXT_BYTES_MAX};
 
 const DOCUMENT_OR_SIZE: Custom<String, String> = Custom {
@@ -17,7 +18,7 @@ enums! {
 
 messages! {
     StepRun => StepRun { forward, undo };
-    Work => Work { state, started_at, ended_at, intents: HISTORY, stall, retried_at, runs };
+    Work => Work { state, started_at, ended_at, intents: HISTORY, stall, retried_at, runs, soak: SOAK };
     Intent => Intent { seq, key, generation, agent, opened_at, closed_at, outcome };
     // The sender cuts what is above its bound: an outcome that nobody accepts would be reported for ever.
     Outcome => Outcome {

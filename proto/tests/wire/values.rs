@@ -48,6 +48,7 @@ use mesh_core::run::{
 use mesh_core::schedule::{Scheduled, Ttls};
 use mesh_core::shift::Shares;
 use mesh_core::signal::{Reading, Signal};
+use mesh_core::soak::{GateResult, SoakTimer};
 use mesh_core::survey::shares::Measure;
 use mesh_core::survey::{
     self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Level, NodeGroup, Sight, Zone, ZoneName,
@@ -199,6 +200,7 @@ pub fn drilled() -> Service {
         window: Some("sun 03:00-05:00".parse().expect("a window")),
         kind: drill::Kind::Switchover,
         required_within: Some(ms(7_776_000_001)),
+        stay: Some(ms(300_001)),
     };
     let at_stage = |stage, ended| Drill {
         kind: drill::Kind::Switchover,
@@ -209,6 +211,7 @@ pub fn drilled() -> Service {
         until: at(6_002),
         stage,
         since: at(6_003),
+        soak: SoakTimer { passed: ms(6_005), since: Some(at(6_006)) },
         runs: vec![id("maip-g7"), id("maip-g8")],
         ended,
     };
@@ -226,6 +229,7 @@ pub fn drilled() -> Service {
         at_stage(drill::Stage::Home, ended(drill::Outcome::EndedEarly)),
         Drill { kind: drill::Kind::Rehearse, ..at_stage(drill::Stage::Look, None) },
         at_stage(drill::Stage::Out, None),
+        at_stage(drill::Stage::Stay, None),
     ];
     Service { manifest: Manifest { drills: Some(policy), ..manifest() }, drills, ..service() }
 }
@@ -852,6 +856,7 @@ pub fn works() -> Vec<Work> {
         stall: stall.clone(),
         retried_at: None,
         runs: Vec::new(),
+        soak: SoakTimer::default(),
     };
     states.into_iter().map(work).chain([Work::default()]).collect()
 }
@@ -905,6 +910,7 @@ pub fn run() -> Run {
             TimelineEntry { at: at(1), step: Some(id("step-0")), text: "opened".to_owned() },
             TimelineEntry { at: at(2), step: None, text: "paused".to_owned() },
         ],
+        events_omitted: 0,
         ended_at: Some(at(1_700_000_000_004)),
         cause: Cause::Automatic { judgement: Box::new(judgement()) },
         loss: PredictedLoss::Unknown,
@@ -967,6 +973,7 @@ pub fn episodes() -> Episodes {
         refused: set([topic]),
         ended: None,
         acknowledged: Some("ann".to_owned()),
+        pages: false,
     };
     let bare = Episode { told: BTreeMap::new(), refused: BTreeSet::new(), ended: Some(at(4_007)), ..episode.clone() };
     let all = Kind::ALL.into_iter().map(|kind| (kind, bare.clone()));
@@ -1083,6 +1090,7 @@ fn rollout() -> Rollout {
         stage: 1,
         phase: Phase::Failing,
         since: at(5_002),
+        soak: SoakTimer::default(),
         paused: Some(Pause { by: "ada".to_owned(), at: at(5_003) }),
         note: "error-rate: 1.3 is above 1".to_owned(),
     }
@@ -1458,6 +1466,21 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         ("note-overdue-drill", Command::NoteOverdueDrill { service: id("maip") }),
+        ("record-drill-checks", Command::RecordDrillChecks { service: id("maip"), result: GateResult::Passing }),
+        (
+            "record-gates",
+            Command::RecordGates { run: id("maip-g7"), step: id("watch"), result: GateResult::Unobserved },
+        ),
+        (
+            "raise-alert",
+            Command::RaiseAlert {
+                service: id("maip"),
+                kind: Kind::Outage,
+                subjects: set(["us-east-1".to_owned()]),
+                to: region("us-west-2"),
+                text: "clients fail".to_owned(),
+            },
+        ),
         ("set-ttls", Command::SetTtls { service: id("maip"), short: true }),
         (
             "miss-schedule",

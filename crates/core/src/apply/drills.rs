@@ -1,11 +1,13 @@
 //! Drills: how one starts and ends. The stages in between are derived from the service's runs ([`crate::drill`]).
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::drill::{self, DRILLS_KEPT, Drill, Kind, WITHIN_MAX};
+use crate::detect;
+use crate::drill::{self, DRILLS_KEPT, Drill, Kind, Stage, WITHIN_MAX};
 use crate::fleet::{Entity, Fleet, Refusal, Reply, Service};
 use crate::ids::{RegionId, ServiceId};
+use crate::soak::GateResult;
 use crate::time::Timestamp;
-use crate::wording::quoted;
+use crate::wording::{quoted, words};
 
 impl Fleet {
     pub(super) fn start_drill(
@@ -36,6 +38,12 @@ impl Fleet {
             return Err(precondition(format!("{id} is frozen until {}: {}", freeze.until, quoted(&freeze.reason))));
         }
         check_is_quiet(service)?;
+        if kind == Kind::Switchover && detect::decisive(&service.manifest, to).is_empty() {
+            return Err(precondition(format!(
+                "no check of {id} covers {to}, so a drill could not show that it works there: add one under `checks`, \
+                 or run `meshctl drill {id} --rehearse`"
+            )));
+        }
         let drill = Drill::new(kind, &service.active, to, by, now, until);
         let text = format!("drill of {id} ({}) from {} to {to}", kind.name(), drill.home);
         if let Some(service) = self.services.get_mut(id) {
@@ -56,6 +64,21 @@ impl Fleet {
         }
         service.end_drill(result, quoted(reason), now);
         Ok(changed(id, format!("the drill of {id} {}: {reason}", result.name())))
+    }
+
+    pub(super) fn record_drill_checks(&mut self, id: &ServiceId, result: GateResult) -> Outcome {
+        let now = self.now;
+        let service = self.services.get_mut(id).ok_or_else(|| no_service(id))?;
+        let required = drill::stay_time(&service.manifest);
+        let Some(drill) = service.drill_mut().filter(|drill| drill.stage == Stage::Stay) else {
+            return Err(conflict(format!("no drill of {id} stays in another region")));
+        };
+        drill.soak.record(result, required, now);
+        if result == GateResult::Passing && drill.soak.left(required, now).is_zero() {
+            (drill.stage, drill.since) = (Stage::Home, now);
+            return Ok(changed(id, format!("the drill of {id}: the checks have passed for {}", words(required))));
+        }
+        Ok(changed(id, format!("the drill of {id}: {}", result.consequence())))
     }
 
     pub(super) fn note_overdue_drill(&mut self, id: &ServiceId) -> Outcome {

@@ -8,9 +8,9 @@ use crate::ids::{AgentId, IntentSeq, RegionId, RunId, ServiceId, StepId};
 use crate::manifest::AutomaticMode;
 use crate::notice::{self, Episode, Telling};
 use crate::plan::Plan;
-use crate::run::{Cause, RunState};
+use crate::run::{BY_MESH, Cause, RunState};
 use crate::time::Timestamp;
-use crate::wording::words;
+use crate::wording::{quoted, words};
 
 impl Fleet {
     /// Starts and ends the episodes that follow from the state, after every change. Returns true if any started or
@@ -79,7 +79,10 @@ impl Fleet {
         if kind == Kind::Unprotected {
             return Ok(changed(id, super::protection::protected_again(service, now)));
         }
-        if matches!(kind, Kind::Blocked | Kind::ShouldMove | Kind::Down) {
+        if kind == Kind::Outage {
+            return Ok(changed(id, service.note_outage_over(now)));
+        }
+        if Kind::OF_VERDICT.contains(&kind) {
             return Ok(changed(id, recovered(service, kind, now)));
         }
         Ok(changed(id, format!("{id}: {} is over", kind.name())))
@@ -102,8 +105,8 @@ impl Fleet {
         Ok(changed(id, format!("{} acknowledged the notices about {id}: {}", person(by), kinds.join(", "))))
     }
 
-    /// Announces the start of a run that moves the service. SNS topics are notified only of automatic runs: a person
-    /// who started a run knows about it, and a step of the run publishes its end there.
+    /// Announces the start of a run that moves the service. An automatic run is a page. SNS topics are not notified of
+    /// other runs: a person who started a run knows about it, and a step of the run publishes its end there.
     pub(super) fn note_began(&mut self, run: &RunId, plan: &Plan, by: &str, automatic: bool) {
         let now = self.now;
         let Some(service) = self.services.get_mut(&plan.service) else { return };
@@ -115,7 +118,9 @@ impl Fleet {
             false => format!("{} moves {} from {} to {}: run {run}.", person(by), plan.service, plan.from, plan.to),
         };
         let mut episode = Episode::new(Kind::Began, now, run.as_str(), &plan.to, &text, &service.manifest);
-        if !automatic {
+        if automatic {
+            episode = episode.for_every_receiver(&service.manifest, true);
+        } else {
             episode.without_topics(&service.manifest);
         }
         if !automatic && (episode.told.is_empty() || !plan.kind.moves()) {
@@ -134,15 +139,17 @@ impl Fleet {
             RunState::Running if run.has_moved() => (Kind::Moved, format!("{id} was moved from {from} to {to}.")),
             RunState::Done => (Kind::Moved, format!("{id} was moved from {from} to {to}.")),
             RunState::Compensated => {
-                (Kind::RolledBack, format!("{id} was not moved to {to}: every reversible step was undone."))
+                let reason = run.unwind.as_ref().map(|unwind| format!(" Reason: {}.", quoted(&unwind.reason)));
+                let reason = reason.unwrap_or_default();
+                (Kind::RolledBack, format!("{id} was not moved to {to}: every reversible step was undone.{reason}"))
             }
             RunState::Running | RunState::Unwinding | RunState::Held { .. } | RunState::Refused { .. } => return,
         };
-        let mut episode = Episode::new(kind, now, run.id.as_str(), to, &text, &service.manifest);
-        episode.ended = Some(now);
-        // Skip the topics if a step of the run publishes the result, or if the run was manual and never announced
-        // there.
-        if kind == Kind::Moved || !matches!(run.cause, Cause::Automatic { .. }) {
+        let mut episode = Episode::event(kind, now, run.id.as_str(), to, &text, &service.manifest);
+        if run.unwind.as_ref().is_some_and(|unwind| unwind.by == BY_MESH) {
+            episode = episode.for_every_receiver(&service.manifest, true);
+        } else if kind == Kind::Moved || !matches!(run.cause, Cause::Automatic { .. }) {
+            // A step of the run publishes the result there, or the run was manual and never announced there.
             episode.without_topics(&service.manifest);
         }
         if episode.told.is_empty() {

@@ -7,13 +7,14 @@ use super::runs::note;
 use super::steps::{may_open, work_mut};
 use super::{Change, Outcome, conflict, invalid, precondition};
 use crate::engine;
-use crate::fleet::{Fleet, Refusal, Reply};
+use crate::fleet::{Entity, Fleet, Refusal, Reply};
 use crate::ids::{RunId, ServiceId, StepId};
 use crate::manifest::steps::{OnFailure, Question};
 use crate::plan::{Action, PlanKind, Step};
 use crate::progress::consent::Approved;
 use crate::progress::{due, predecessors_settled, questions};
 use crate::run::{Direction, Need, Run, RunState, Work, WorkState};
+use crate::soak::GateResult;
 use crate::time::Timestamp;
 
 impl Fleet {
@@ -22,14 +23,14 @@ impl Fleet {
         self.refuse_held_back(id, step_id, Direction::Forward)?;
         let run = self.live_run(id)?;
         let step = may_open(run, step_id, Direction::Forward, now)?.clone();
-        let Action::Wait { lasting, .. } = step.action else {
+        let times = run.work(step_id, Direction::Forward).and_then(|work| {
+            Some((engine::ready_at(run, &step, Direction::Forward, work), engine::wait_ends_at(run, &step, work, now)?))
+        });
+        let Some((began, ends)) = times else {
             return Err(invalid(format!("step {step_id} of {id} does not wait for a time")));
         };
-        let began =
-            run.work(step_id, Direction::Forward).map(|work| engine::ready_at(run, &step, Direction::Forward, work));
-        let began = began.unwrap_or(now);
-        if began.plus(lasting) > now {
-            return Err(conflict(format!("step {step_id} of {id} waits until {}", began.plus(lasting))));
+        if ends > now {
+            return Err(conflict(format!("step {step_id} of {id} waits until {ends}")));
         }
         let work = work_mut(run, step_id, Direction::Forward)?;
         work.state = WorkState::Done;
@@ -38,6 +39,25 @@ impl Fleet {
         note(run, now, Some(step_id.clone()), "the time has passed".to_owned());
         let touched = self.settle(id);
         Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: the time has passed") })
+    }
+
+    pub(super) fn record_gates(&mut self, id: &RunId, step_id: &StepId, result: GateResult) -> Outcome {
+        let now = self.now;
+        let run = self.live_run(id)?;
+        let Some(&Action::Wait { lasting, .. }) = run.plan.step(step_id).map(|step| &step.action) else {
+            return Err(invalid(format!("step {step_id} of {id} does not wait for a time")));
+        };
+        let work = work_mut(run, step_id, Direction::Forward)?;
+        if work.state != WorkState::Waiting {
+            return Err(conflict(format!("step {step_id} of {id} is {} already", work.state.name())));
+        }
+        let is_checkpoint = result == GateResult::Passing && work.soak.since.is_some();
+        work.soak.record(result, lasting, now);
+        if !is_checkpoint {
+            note(run, now, Some(step_id.clone()), result.consequence().to_owned());
+        }
+        let text = format!("{step_id}: {}", result.consequence());
+        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
     }
 
     /// Holds the procedure of a service that moves, so that a person decides whether the remaining steps still make

@@ -3,10 +3,13 @@
 use super::notices::changed;
 use super::{Outcome, conflict, precondition};
 use crate::attention::Kind;
+use crate::fitness::RECHECK;
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, ServiceId};
 use crate::notice::{self, Episode};
+use crate::plan::PlanKind;
 use crate::protection::{Cause, is_overdue};
+use crate::run::{Run, RunState};
 use crate::time::Timestamp;
 use crate::wording::words;
 
@@ -46,6 +49,21 @@ impl Fleet {
             note(service, Kind::Overdue, now, (to, cause), &text);
         }
         Ok(changed(id, text))
+    }
+}
+
+impl Service {
+    /// A run that has made a standby makes the recorded obstacle obsolete. Only a check can show that the service is
+    /// protected, so the alerts stay open at their receivers until then.
+    pub(super) fn protection_sees_end(&mut self, run: &Run) {
+        if run.state != RunState::Done || !matches!(run.plan.kind, PlanKind::Protect | PlanKind::Rejoin) {
+            return;
+        }
+        let text = format!("run {} has made {} a standby, and no check has confirmed it yet", run.id, run.plan.to);
+        let alerts = self.episodes.iter_mut().filter(|(kind, _)| matches!(kind, Kind::Unprotected | Kind::Overdue));
+        for (_, alert) in alerts.filter(|(_, alert)| alert.ended.is_none()) {
+            (alert.subject, alert.text) = (RECHECK.to_owned(), text.clone());
+        }
     }
 }
 

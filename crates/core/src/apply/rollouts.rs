@@ -1,5 +1,7 @@
 //! The orders that people and the leader give to a rollout. Each is checked against the state when it is committed.
 
+use std::time::Duration;
+
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
 use crate::fleet::{Entity, Fleet, Reply, Service};
 use crate::ids::{RunId, ServiceId};
@@ -7,7 +9,9 @@ use crate::plan::{Plan, PlanKind};
 use crate::rollout::{Order, Phase, Rollout};
 use crate::run::{Pause, Run, RunState};
 use crate::shift;
+use crate::soak::{GateResult, SoakTimer};
 use crate::time::Timestamp;
+use crate::wording::quoted;
 
 /// Longest text of an order: a reason, or what a gate says.
 const TEXT_MAX: usize = 1024;
@@ -21,10 +25,18 @@ impl Fleet {
         let said = match order {
             Order::Start => service.start_rollout(&text, by, now)?,
             Order::Pause | Order::Resume | Order::Abort => service.order_rollout(order, by, &text, now)?,
-            Order::GatesPass | Order::GatesFail | Order::GatesUnknown | Order::Next | Order::RollBack => {
-                service.advance_rollout(order, &text, now)?
-            }
+            Order::GatesPass
+            | Order::GatesFail
+            | Order::GatesUnknown
+            | Order::GatesUnobserved
+            | Order::Next
+            | Order::RollBack => service.advance_rollout(order, &text, now)?,
         };
+        if let Some(rollout) = service.rollout.clone().filter(|_| matches!(order, Order::Abort | Order::RollBack)) {
+            let Rollout { name, before, note, .. } = &rollout;
+            let text = format!("Rollout {name} of {id} is being rolled back to {before}. Reason: {}.", quoted(note));
+            service.note_traffic_reverted(before, &text, order == Order::RollBack, now);
+        }
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text: format!("{id}: {said}") })
     }
 }
@@ -73,6 +85,7 @@ impl Service {
             stage: 0,
             phase: Phase::Shifting,
             since: now,
+            soak: SoakTimer::default(),
             paused: None,
             note: String::new(),
         };
@@ -110,6 +123,7 @@ impl Service {
             | Order::GatesPass
             | Order::GatesFail
             | Order::GatesUnknown
+            | Order::GatesUnobserved
             | Order::Next
             | Order::RollBack => {
                 rollout.paused = None;
@@ -125,10 +139,12 @@ impl Service {
         let Some((known, spec)) = self.rolling() else {
             return Err(conflict("no rollout is in progress"));
         };
-        if let Some(pause) = &known.paused {
+        // The gates are also recorded during a pause, so that its time counts only if they pass.
+        if let Some(pause) = known.paused.as_ref().filter(|_| matches!(order, Order::Next | Order::RollBack)) {
             return Err(precondition(format!("rollout {} is paused by {}", known.name, pause.by)));
         }
         let (spec, soak_left) = (spec.clone(), known.soak_left(spec, now));
+        let required = known.soak_time(&spec).unwrap_or_default();
         let rollout = self.going()?;
         let soaks = matches!(rollout.phase, Phase::Soaking | Phase::Failing | Phase::Unknown);
         let name = rollout.name.clone();
@@ -139,23 +155,12 @@ impl Service {
                 rollout.go_back(text.to_owned(), idle && shares == rollout.before, now);
                 Ok(format!("rollout {name} is rolled back: {text}"))
             }
-            Order::GatesFail if soaks => {
-                (rollout.phase, rollout.since, rollout.note) = (Phase::Failing, now, text.to_owned());
-                Ok(format!("rollout {name} waits: {text}"))
-            }
-            Order::GatesUnknown if soaks => {
-                (rollout.phase, rollout.note) = (Phase::Unknown, text.to_owned());
-                Ok(format!("rollout {name} waits: {text}"))
-            }
-            Order::GatesPass if soaks => {
-                if rollout.phase == Phase::Failing {
-                    rollout.since = now;
-                }
-                (rollout.phase, rollout.note) = (Phase::Soaking, String::new());
-                Ok(format!("rollout {name}: every gate passes again"))
-            }
+            Order::GatesFail if soaks => Ok(rollout.record_gates(GateResult::Failing, text, required, now)),
+            Order::GatesUnknown if soaks => Ok(rollout.record_gates(GateResult::Unknown, text, required, now)),
+            Order::GatesUnobserved if soaks => Ok(rollout.record_gates(GateResult::Unobserved, text, required, now)),
+            Order::GatesPass if soaks => Ok(rollout.record_gates(GateResult::Passing, text, required, now)),
             Order::Next if rollout.phase == Phase::Soaking && soak_left.is_some_and(|left| left.is_zero()) => {
-                rollout.since = now;
+                (rollout.since, rollout.soak) = (now, SoakTimer::default());
                 if usize::try_from(rollout.stage).unwrap_or(usize::MAX) + 1 >= spec.steps.len() {
                     rollout.phase = Phase::Done;
                     return Ok(format!("rollout {name} is done"));
@@ -171,6 +176,7 @@ impl Service {
             | Order::GatesPass
             | Order::GatesFail
             | Order::GatesUnknown
+            | Order::GatesUnobserved
             | Order::Next
             | Order::RollBack => Err(refused()),
         }
@@ -215,6 +221,21 @@ impl Service {
 }
 
 impl Rollout {
+    fn record_gates(&mut self, result: GateResult, note: &str, required: Duration, now: Timestamp) -> String {
+        let phase = match result {
+            GateResult::Passing => Phase::Soaking,
+            GateResult::Failing => Phase::Failing,
+            GateResult::Unknown | GateResult::Unobserved => Phase::Unknown,
+        };
+        if phase != self.phase {
+            (self.phase, self.since) = (phase, now);
+        }
+        self.soak.record(result, required, now);
+        note.clone_into(&mut self.note);
+        let detail = if note.is_empty() { String::new() } else { format!(" ({note})") };
+        format!("rollout {}: {}{detail}", self.name, result.consequence())
+    }
+
     fn go_back(&mut self, why: String, is_there: bool, now: Timestamp) {
         self.phase = if is_there { Phase::RolledBack } else { Phase::RollingBack };
         (self.since, self.note) = (now, why);

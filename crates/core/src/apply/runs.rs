@@ -10,7 +10,10 @@ use crate::ids::{Hash32, RegionId, RunId, StepId};
 use crate::plan::{Plan, PlanKind, PredictedLoss, Role};
 use crate::progress::consent::{consenting_keys, consents_missing};
 use crate::progress::fence::{closes_old_region, leaves_old_region, unanswered_fence, was_given_up};
-use crate::run::{Approval, Cause, Direction, Need, Run, RunState, TIMELINE_MAX, TimelineEntry, WorkState, run_id};
+use crate::run::{
+    Approval, Cause, Direction, Need, Run, RunState, TIMELINE_FIRST_KEPT, TIMELINE_MAX, TimelineEntry, WorkState,
+    run_id,
+};
 use crate::time::Timestamp;
 
 /// What the leader measured for a start.
@@ -49,6 +52,13 @@ impl Fleet {
                     current.id, current.plan.kind, current.plan.to, current.id
                 )));
             }
+        }
+        // `arm` refuses a service without a standby, so the usual advice would lead in a circle.
+        if !service.armed && matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) {
+            return Err(precondition(format!(
+                "{id} is not armed, so the mesh cannot make a standby for it: run `meshctl arm {id} --despite-problems`, \
+                 then repeat this command"
+            )));
         }
         if !service.armed {
             return Err(precondition(format!(
@@ -96,6 +106,7 @@ impl Fleet {
         begun.loss = measured.loss.clone();
         self.insert_run(begun);
         self.note_began(&run, plan, by, matches!(cause, Cause::Automatic { .. }));
+        self.note_shift_began(&run, plan, by);
         for rule in overrides {
             self.note_override(&run, &rule);
         }
@@ -204,6 +215,7 @@ impl Fleet {
             if !arrived {
                 self.note_ended(id);
             }
+            self.note_shift_or_migration_ended(id);
         } else if run.has_moved() && !service_is_in(service, &run.plan.to) {
             touched.push(self.arrive(id));
         }
@@ -264,6 +276,7 @@ impl Fleet {
             if let Some(run) = self.runs.get(id) {
                 service.rollout_after(run, now);
                 service.drill_sees_end(run, now);
+                service.protection_sees_end(run);
             }
         }
         Entity::Service(service_id)
@@ -418,7 +431,14 @@ fn skip_by_consent(run: &mut Run, now: Timestamp) {
 }
 
 pub(super) fn note(run: &mut Run, at: Timestamp, step: Option<StepId>, text: String) {
-    if run.timeline.len() < TIMELINE_MAX {
-        run.timeline.push(TimelineEntry { at, step, text });
+    run.timeline.push(TimelineEntry { at, step, text });
+    if run.timeline.len() <= TIMELINE_MAX {
+        return;
+    }
+    // One line replaces the events between the first and the newest ones. The first time, it replaces two.
+    let removed = run.timeline.remove(TIMELINE_FIRST_KEPT + 1);
+    run.events_omitted = run.events_omitted.max(1).saturating_add(1);
+    if let Some(gap) = run.timeline.get_mut(TIMELINE_FIRST_KEPT) {
+        (gap.step, gap.text) = (None, format!("{} events up to {} are left out here", run.events_omitted, removed.at));
     }
 }

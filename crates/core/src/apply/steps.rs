@@ -287,6 +287,7 @@ impl Fleet {
             Some(_) | None => state,
         };
         work.ended_at = Some(now);
+        work.soak = Default::default();
         note(run, now, Some(step_id.clone()), format!("{word}: {reason}"));
         let touched = self.settle(id);
         Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: {word}: {reason}") })

@@ -4,7 +4,7 @@ use super::Remedy;
 use crate::fitness::Cause;
 use crate::ids::ServiceId;
 
-/// `cause` is the name of a [`Cause`].
+/// `cause` is the name of a [`Cause`], or [`crate::fitness::RECHECK`].
 pub(super) fn remedies(service: &ServiceId, cause: &str) -> Vec<Remedy> {
     let look = Remedy::new("See what prevents it", format!("meshctl doctor {service}"));
     match Cause::from_name(cause) {

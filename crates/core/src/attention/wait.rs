@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::detect::SILENCE_MAX;
 use crate::engine;
 use crate::fleet::{AuthorityState, Fleet, Service};
 use crate::ids::StepId;
@@ -13,7 +14,7 @@ use crate::progress::fence::closes_old_region;
 use crate::progress::predecessors_settled;
 use crate::run::{Direction, OutcomeResult, Run, RunState, Stall, StallKind, Work, WorkState};
 use crate::time::{Timestamp, countdown};
-use crate::wording::quoted;
+use crate::wording::{quoted, words};
 
 /// The leader gives a due step to an agent within milliseconds: one that waits longer lacks an agent.
 const GIVEN_WITHIN: Duration = Duration::from_secs(2);
@@ -130,16 +131,26 @@ fn wait(
                 (format!("{}; it will be retried", quoted(reason)), failed, limit, Then::NeedsDecision)
             }
             WorkState::Waiting => {
-                if let Action::Wait { lasting, gates } = &step.action {
-                    let over = ready.plus(*lasting);
-                    let and = if gates.is_empty() { "" } else { ", and until all of its checks pass" };
-                    let reason = format!("{} waits until {over}{and}", step.id);
+                if let Action::Wait { gates, .. } = &step.action {
+                    let over = engine::wait_ends_at(run, step, work, now)?;
+                    let is_counting = gates.is_empty() || work.soak.since.is_some();
+                    let reason = match (is_counting, gates.is_empty()) {
+                        (true, true) => format!("{} waits until {over}", step.id),
+                        (true, false) => {
+                            format!("{} waits until {over}, if all of its checks continue to pass", step.id)
+                        }
+                        (false, _) => {
+                            format!("{} waits for its checks to pass, and then for {}", step.id, words(over.since(now)))
+                        }
+                    };
+                    // With gates, the end is not certain.
+                    let until = gates.is_empty().then_some(over);
                     return Some(Wait {
                         step: step.id.clone(),
                         direction,
                         reason,
                         since: ready,
-                        until: Some(over),
+                        until,
                         then: Then::GoesOn,
                     });
                 }
@@ -157,6 +168,10 @@ fn wait(
                 }
                 let (reason, until, then) = not_given(fleet, service, run, step, direction, now).or_else(|| {
                     let late = step.action != Action::Grant && now.since(ready) >= GIVEN_WITHIN;
+                    // The engine does not wait for the whole timeout if the old region has no agent.
+                    let early =
+                        engine::fails_without_agents(service, run, step, direction).then(|| ready.plus(SILENCE_MAX));
+                    let limit = limit.map(|limit| early.map_or(limit, |early| early.min(limit)));
                     late.then(|| (format!("no agent in {} has taken it", step.region), limit, unanswered))
                 })?;
                 (reason, ready, until, then)

@@ -39,6 +39,7 @@ pub(super) fn check_drills(manifest: &Manifest, found: &mut Problems) {
     let Some(drills) = &manifest.drills else { return };
     let day = Duration::from_secs(24 * 3600);
     found.unless(drills.every >= day && drills.every <= 366 * day, "drills.every", "out of range", "1d to 366d");
+    found.unless(drills.stay.is_none_or(|stay| stay <= 7 * day), "drills.stay", "out of range", "at most 7d");
     found.unless(
         drills.required_within.is_none_or(|within| within >= drills.every),
         "drills.required-within",

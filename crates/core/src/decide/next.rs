@@ -92,7 +92,7 @@ fn over(fleet: &Fleet, judgement: &Judgement) -> Vec<Command> {
     let Some(service) = fleet.services.get(&judgement.service) else { return Vec::new() };
     let well = judgement.regions.get(&service.active).is_some_and(|active| active.verdict == Verdict::Healthy);
     let open = |kind: &Kind| service.episodes.get(kind).is_some_and(|episode| episode.ended.is_none());
-    let ended = [Kind::Blocked, Kind::ShouldMove, Kind::Down].into_iter().filter(|kind| well && open(kind));
+    let ended = Kind::OF_VERDICT.into_iter().filter(|kind| well && open(kind));
     ended.map(|kind| Command::EndEpisode { service: judgement.service.clone(), kind }).collect()
 }
 

@@ -2,6 +2,7 @@
 //! when a run is committed.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::{RuleResult, RuleState, order, target};
 use crate::detect::{self, Evidence};
@@ -260,12 +261,8 @@ pub(super) fn rpo(service: &Service, loss: &PredictedLoss, onset: Onset, now: Ti
     }
     let policy = &service.manifest.policy;
     let objective = service.manifest.objectives.rpo;
-    let text = format!(
-        "expected loss: {}, counted to {} ago; the objective is {}",
-        loss.in_words(),
-        words(now.since(onset.at)),
-        words(objective)
-    );
+    let counted = loss.total().map(|_| format!(", counted to {} ago", words(now.since(onset.at)))).unwrap_or_default();
+    let text = format!("expected loss: {}{counted}; the objective is {}", loss.in_words(), words(objective));
     if loss.within(objective) {
         return result("rpo", RuleState::Held, text);
     }
@@ -285,8 +282,14 @@ pub(super) fn rpo(service: &Service, loss: &PredictedLoss, onset: Onset, now: Ti
     }
 }
 
-/// The service's dependencies must leave a lost region first.
-pub(super) fn dependencies(fleet: &Fleet, service: &Service, evidence: &Evidence) -> RuleResult {
+/// The service's dependencies must leave a lost region first. One may stay only if its own checks show that it still
+/// works there.
+pub(super) fn dependencies(
+    fleet: &Fleet,
+    service: &Service,
+    active: Option<&RegionVerdict>,
+    evidence: &Evidence,
+) -> RuleResult {
     let (id, from) = (&service.manifest.service, &service.active);
     if let Some((other, run)) = order::dependency_moving(fleet, service, from) {
         let text = format!("{other}, on which it depends, is still moving out of {from}: run {run}");
@@ -299,29 +302,46 @@ pub(super) fn dependencies(fleet: &Fleet, service: &Service, evidence: &Evidence
     }
     for other in &dependencies {
         let Some(known) = fleet.services.get(other) else { continue };
-        let verdicts = detect::assess(known, evidence);
-        let Some(verdict) = verdicts.get(from) else { continue };
-        let falling = match verdict.verdict {
-            Verdict::Down => true,
-            Verdict::Suspect => verdict.pattern == Pattern::Outage,
-            Verdict::Healthy | Verdict::Unknown => false,
-        };
-        if falling {
-            let text = format!(
-                "{other}, on which it depends, is {} in {from} too and has not moved: `meshctl why-not {other}`",
-                verdict.verdict.name()
+        if let Some((state, problem)) = may_have_failed(known, from, active, evidence) {
+            return result(
+                "order",
+                state,
+                format!("{other}, on which it depends, {problem}: `meshctl why-not {other}`"),
             );
-            return result("order", RuleState::Blocks, text);
-        }
-        if detect::is_new(known, evidence.now) {
-            let text = format!("{other}, on which it depends, has new checks, and not all of them have an answer yet");
-            return result("order", RuleState::Blocks, text);
         }
     }
     if service.manifest.depends_on.is_empty() {
         return result("order", RuleState::Held, "it depends on no other service");
     }
-    result("order", RuleState::Held, format!("no service on which it depends has to leave {from} first"))
+    result("order", RuleState::Held, format!("every service on which it depends has left {from}, or is healthy there"))
+}
+
+/// Why `dependency` is not known to work in `region`, where the service that depends on it has the verdict `dependent`.
+fn may_have_failed(
+    dependency: &Service,
+    region: &RegionId,
+    dependent: Option<&RegionVerdict>,
+    evidence: &Evidence,
+) -> Option<(RuleState, String)> {
+    let verdict = detect::assess(dependency, evidence).get(region).map_or(Verdict::Unknown, |health| health.verdict);
+    let checks = detect::decisive(&dependency.manifest, region);
+    let slowest = checks.into_iter().map(detect::failure_reported_within).max().unwrap_or_default();
+    let onset = dependent.and_then(|health| health.since);
+    let left = onset.map_or(Duration::ZERO, |onset| onset.plus(slowest).since(evidence.now));
+    Some(match verdict {
+        Verdict::Down | Verdict::Suspect => {
+            (RuleState::Blocks, format!("is {} in {region} too and has not moved", verdict.name()))
+        }
+        Verdict::Healthy | Verdict::Unknown if detect::is_new(dependency, evidence.now) => {
+            (RuleState::Blocks, "has new checks, and not all of them have an answer yet".to_owned())
+        }
+        Verdict::Unknown => (RuleState::Missing, format!("has not moved, and its health in {region} is unknown")),
+        Verdict::Healthy if left.is_zero() => return None,
+        Verdict::Healthy => (
+            RuleState::Missing,
+            format!("has not moved, and its checks need up to {} more to detect an outage", words(left)),
+        ),
+    })
 }
 
 /// Checks that the failover can be planned, in an order that the safety rules allow.

@@ -12,6 +12,7 @@ use crate::manifest::RegionRole;
 use crate::plan::PredictedLoss;
 use crate::progress::standby::targets;
 use crate::verdict::{RegionVerdict, Verdict};
+use crate::wording::words;
 
 /// The reasons why a region is unfit as the target.
 pub(super) fn unfit(
@@ -42,10 +43,7 @@ pub(super) fn unfit(
         None => against.push("no data about it: does the service have a check for this region?".to_owned()),
     }
     if agents(to, evidence) == 0 {
-        against.push(format!(
-            "none of its agents has answered for {} s: start one, or check its log",
-            SILENCE_MAX.as_secs()
-        ));
+        against.push(without_agents(to, evidence));
     }
     let leaving = fleet.services.values().filter_map(|service| fleet.runs.get(service.current_run.as_ref()?));
     let mut leaving = leaving.filter(|run| run.plan.kind.moves() && run.plan.from == *to && !run.has_moved());
@@ -53,6 +51,18 @@ pub(super) fn unfit(
         against.push(format!("run {} is moving the service out of it", run.id));
     }
     against
+}
+
+fn without_agents(region: &RegionId, evidence: &Evidence) -> String {
+    let observers = evidence.observers.values().filter(|observer| observer.region == *region);
+    let last_seen = observers.filter_map(|observer| observer.heard_at).max();
+    match last_seen.map(|at| evidence.now.since(at)) {
+        Some(silence) if silence < SILENCE_MAX => {
+            "all of its connected agents are degraded: check their logs".to_owned()
+        }
+        Some(silence) => format!("none of its agents has answered for {}: start one, or check its log", words(silence)),
+        None => "none of its agents has answered this leader: start one, or check its log".to_owned(),
+    }
 }
 
 /// Agents of the region that can act now.

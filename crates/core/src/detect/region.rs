@@ -71,7 +71,11 @@ fn answers(service: &Service, about: &RegionId, evidence: &Evidence) -> bool {
 }
 
 /// The votes on the region, by check. Sights of a removed check have no vote and are not shown.
-fn votes<'a>(service: &'a Service, about: &RegionId, evidence: &'a Evidence) -> BTreeMap<&'a str, Vec<Vote<'a>>> {
+pub(super) fn votes<'a>(
+    service: &'a Service,
+    about: &RegionId,
+    evidence: &'a Evidence,
+) -> BTreeMap<&'a str, Vec<Vote<'a>>> {
     let sights = evidence.of_service(&service.manifest.service);
     let start = sights.partition_point(|sight| sight.signal.region < *about);
     let end = sights.partition_point(|sight| sight.signal.region <= *about);

@@ -1,6 +1,5 @@
 //! The leader's work for a procedure besides intents: starting other runs, and evaluating the checks that gate a wait.
 
-use super::ready_at;
 use crate::detect::{Evidence, SETTLE};
 use crate::fleet::{Command, Fleet, Service};
 use crate::ids::{RegionId, RunId, ServiceId, StepId};
@@ -51,36 +50,39 @@ pub fn gated(fleet: &Fleet) -> Vec<ServiceId> {
     procedures.map(|(service, _)| service.manifest.service.clone()).collect()
 }
 
-/// Evaluates the gates of wait steps. A failing check holds its procedure. If a check has no result, the time keeps
-/// running, but the step does not end until there is one.
+/// Evaluates the gates of wait steps. A failing check holds its procedure. Only time in which all checks pass counts,
+/// so they are also evaluated while the procedure is held, paused or frozen.
 pub fn gates(fleet: &Fleet, evidence: &Evidence) -> Vec<Command> {
     // A new leader has to hear its agents first.
     if evidence.now.since(evidence.led_since) < SETTLE {
         return Vec::new();
     }
-    let going = fleet.live_runs().filter(|(_, run)| fleet.halted(run, evidence.now).is_none());
-    going.flat_map(|(service, run)| soaks(run).filter_map(|step| judge(service, run, step, evidence))).collect()
+    let waits = fleet.live_runs().flat_map(|(service, run)| soaks(run).map(move |step| (service, run, step)));
+    waits.filter_map(|(service, run, step)| judge(fleet, service, run, step, evidence)).collect()
 }
 
-fn judge(service: &Service, run: &Run, step: &Step, evidence: &Evidence) -> Option<Command> {
+fn judge(fleet: &Fleet, service: &Service, run: &Run, step: &Step, evidence: &Evidence) -> Option<Command> {
     let Action::Wait { lasting, gates } = &step.action else { return None };
-    let (id, name) = (run.id.clone(), step.id.clone());
+    let (id, name, now) = (run.id.clone(), step.id.clone(), evidence.now);
+    let may_act = run.state == RunState::Running && fleet.halted(run, now).is_none();
+    let (timer, observed_since) = (run.work(&step.id, Direction::Forward)?.soak, gate::observed_since(evidence));
     match gate::ask_about(service, Some(&step.region), gates, evidence) {
-        Verdict::Fails(reason) => {
+        Verdict::Fails(reason) if may_act => {
             Some(Command::FailStep { run: id, step: name, direction: Direction::Forward, reason })
         }
-        Verdict::Unknown(_) => None,
-        Verdict::Passes => {
-            let work = run.work(&step.id, Direction::Forward)?;
-            let over = ready_at(run, step, Direction::Forward, work).plus(*lasting) <= evidence.now;
-            over.then_some(Command::FinishWait { run: id, step: name })
+        Verdict::Passes if may_act && timer.is_complete(*lasting, observed_since, now) => {
+            Some(Command::FinishWait { run: id, step: name })
+        }
+        verdict @ (Verdict::Passes | Verdict::Fails(_) | Verdict::Unknown(_)) => {
+            let result = timer.due(verdict.result(), *lasting, observed_since, now)?;
+            Some(Command::RecordGates { run: id, step: name, result })
         }
     }
 }
 
 /// The wait steps that have gates and are ready.
 fn soaks(run: &Run) -> impl Iterator<Item = &Step> {
-    let steps = run.plan.steps.iter().filter(move |_| run.state == RunState::Running);
+    let steps = run.plan.steps.iter().filter(move |_| run.unwind.is_none());
     steps.filter(move |step| {
         matches!(&step.action, Action::Wait { gates, .. } if !gates.is_empty())
             && run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Waiting)

@@ -10,6 +10,7 @@ use crate::manifest::AutomaticMode;
 use crate::manifest::drills::Kind;
 use crate::plan::{Plan, PlanKind};
 use crate::run::{BY_MESH, Run, RunState, WorkState};
+use crate::soak::SoakTimer;
 use crate::time::Timestamp;
 use crate::wording::quoted;
 
@@ -29,6 +30,9 @@ pub struct Drill {
     pub stage: Stage,
     /// When the stage became due.
     pub since: Timestamp,
+    /// For how long the checks of `away` have passed during [`Stage::Stay`].
+    #[serde(default)]
+    pub soak: SoakTimer,
     /// Oldest first.
     pub runs: Vec<RunId>,
     /// `None` while the drill is in progress.
@@ -44,6 +48,8 @@ pub enum Stage {
     Out,
     /// The databases of `home` follow the other region.
     FollowAway,
+    /// The service stays in the other region until its clients have moved, and its checks have passed under their load.
+    Stay,
     /// The service moves back.
     Home,
     /// The databases of the other region follow `home` again, as before the drill.
@@ -54,7 +60,7 @@ pub enum Stage {
 pub struct Ended {
     pub at: Timestamp,
     pub result: Outcome,
-    /// Which step failed and why, or who ended it. Empty if the drill passed.
+    /// Which step failed and why, or who ended it. If it passed: the steps that were not checked, if any.
     pub reason: String,
     /// The service was left in the other region, and has not moved since. A run that is still in progress when the
     /// drill ends sets it again at its own end.
@@ -92,7 +98,8 @@ impl Stage {
     const fn next(self, has_databases: bool) -> Option<Self> {
         match self {
             Self::Out if has_databases => Some(Self::FollowAway),
-            Self::Out | Self::FollowAway => Some(Self::Home),
+            Self::Out | Self::FollowAway => Some(Self::Stay),
+            Self::Stay => Some(Self::Home),
             Self::Home if has_databases => Some(Self::FollowHome),
             Self::Home | Self::FollowHome | Self::Look => None,
         }
@@ -115,6 +122,7 @@ impl Drill {
             until,
             stage: Stage::first(kind),
             since: now,
+            soak: SoakTimer::default(),
             runs: Vec::new(),
             ended: None,
         }
@@ -123,7 +131,7 @@ impl Drill {
     /// The run that the current stage consists of, if it has one.
     pub fn wanted(&self) -> Option<(PlanKind, &RegionId)> {
         match self.stage {
-            Stage::Look => None,
+            Stage::Look | Stage::Stay => None,
             Stage::Out => Some((PlanKind::Switchover, &self.away)),
             Stage::FollowAway => Some((PlanKind::Protect, &self.home)),
             Stage::Home => Some((PlanKind::Switchover, &self.home)),
@@ -146,7 +154,7 @@ impl Service {
         self.drills.last().filter(|drill| drill.ended.is_none())
     }
 
-    fn drill_mut(&mut self) -> Option<&mut Drill> {
+    pub(crate) fn drill_mut(&mut self) -> Option<&mut Drill> {
         self.drills.last_mut().filter(|drill| drill.ended.is_none())
     }
 

@@ -10,7 +10,7 @@ use crate::run::{MeasuredLoss, Run, RunState, Work, WorkState};
 impl Run {
     /// The run without the sentences that were composed about it.
     pub fn facts(&self) -> Self {
-        let mut run = Self { timeline: Vec::new(), ..self.clone() };
+        let mut run = Self { timeline: Vec::new(), events_omitted: 0, ..self.clone() };
         match &mut run.state {
             RunState::Held { reason, .. } | RunState::Refused { reason } => reason.clear(),
             RunState::Running | RunState::Unwinding | RunState::Done | RunState::Compensated => {}

@@ -78,6 +78,9 @@ impl Command {
             | Self::StartDrill { .. }
             | Self::EndDrill { .. }
             | Self::NoteOverdueDrill { .. }
+            | Self::RecordDrillChecks { .. }
+            | Self::RecordGates { .. }
+            | Self::RaiseAlert { .. }
             | Self::NoteAutomatic { .. }
             | Self::AskNotice { .. }
             | Self::CloseNotice { .. }

@@ -9,6 +9,7 @@ use crate::manifest::rollouts::RolloutSpec;
 use crate::plan::PlanKind;
 use crate::run::{Pause, Run};
 use crate::shift::Shares;
+use crate::soak::SoakTimer;
 use crate::time::Timestamp;
 
 /// The newest rollout of a service. It stays when it has ended, until the next begins.
@@ -22,8 +23,11 @@ pub struct Rollout {
     /// The stage that is wanted or reached, from 0.
     pub stage: u32,
     pub phase: Phase,
-    /// When the phase began. The soak time counts from here.
+    /// When the phase began.
     pub since: Timestamp,
+    /// For how long the gates have passed in this stage.
+    #[serde(default)]
+    pub soak: SoakTimer,
     /// While the rollout is paused, traffic is not changed, not even rolled back.
     pub paused: Option<Pause>,
     /// Why the next stage does not begin though nobody paused it; or why the rollout ended.
@@ -39,7 +43,7 @@ pub enum Phase {
     Soaking,
     /// A gate fails: the soak time begins again when it passes.
     Failing,
-    /// A gate has no result: the soak time keeps running, and the next stage waits.
+    /// A gate has no result: the soak time does not count, and the next stage waits.
     Unknown,
     /// Traffic is being rolled back.
     RollingBack,
@@ -81,10 +85,12 @@ pub enum Order {
     Resume,
     /// Traffic goes back to where it was. `text`: why.
     Abort,
-    /// Leader: the result of the gates has changed. `text` names the gate and the reason.
+    /// Leader: the result of the gates has changed, or a checkpoint is due. `text` names the gate and the reason.
     GatesPass,
     GatesFail,
     GatesUnknown,
+    /// Leader: an earlier leader committed the last checkpoint of the soak time.
+    GatesUnobserved,
     /// Leader: the soak time is over.
     Next,
     /// Leader: a check of `rollback` fails.
@@ -101,6 +107,7 @@ impl Order {
             Self::GatesPass => "rollout-gates-pass",
             Self::GatesFail => "rollout-gates-fail",
             Self::GatesUnknown => "rollout-gates-unknown",
+            Self::GatesUnobserved => "rollout-gates-unobserved",
             Self::Next => "rollout-next",
             Self::RollBack => "rollout-roll-back",
         }
@@ -110,7 +117,12 @@ impl Order {
     pub const fn is_of_leader(self) -> bool {
         match self {
             Self::Start | Self::Pause | Self::Resume | Self::Abort => false,
-            Self::GatesPass | Self::GatesFail | Self::GatesUnknown | Self::Next | Self::RollBack => true,
+            Self::GatesPass
+            | Self::GatesFail
+            | Self::GatesUnknown
+            | Self::GatesUnobserved
+            | Self::Next
+            | Self::RollBack => true,
         }
     }
 }
@@ -133,10 +145,15 @@ impl Rollout {
         Some(share_of(&self.before, &spec.to, stage.percent))
     }
 
+    /// The soak time of the current stage.
+    pub fn soak_time(&self, spec: &RolloutSpec) -> Option<Duration> {
+        Some(spec.steps.get(usize::try_from(self.stage).ok()?)?.soak)
+    }
+
     /// How much of the soak time is left.
     pub fn soak_left(&self, spec: &RolloutSpec, now: Timestamp) -> Option<Duration> {
-        let stage = spec.steps.get(usize::try_from(self.stage).ok()?)?;
-        matches!(self.phase, Phase::Soaking | Phase::Unknown).then(|| stage.soak.saturating_sub(now.since(self.since)))
+        let required = self.soak_time(spec)?;
+        matches!(self.phase, Phase::Soaking | Phase::Unknown).then(|| self.soak.left(required, now))
     }
 }
 

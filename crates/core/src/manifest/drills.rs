@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::manifest::Window;
 
+/// Long enough for a region that cannot take the load to fail its checks.
+pub const STAY_DEFAULT: Duration = Duration::from_secs(60);
+
 /// Ordered by how much they prove.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -27,6 +30,8 @@ pub struct DrillPolicy {
     pub kind: Kind,
     /// `automatic: full` asks a person before the promotion unless a drill has passed within this time.
     pub required_within: Option<Duration>,
+    /// How long the checks must pass in the other region, in addition to the TTL. `None`: [`STAY_DEFAULT`].
+    pub stay: Option<Duration>,
 }
 
 impl Kind {

@@ -1,10 +1,12 @@
 //! What the agents' answers to a check say about the next stage of a rollout: it passes, it fails, or nobody knows.
 
 use super::RolloutSpec;
-use crate::detect::{Evidence, Standing, Vote};
+use crate::detect::{Evidence, SETTLE, Standing, Vote};
 use crate::fleet::Service;
 use crate::ids::RegionId;
 use crate::manifest::Check;
+use crate::soak::GateResult;
+use crate::time::Timestamp;
 use crate::verdict::Sees;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +14,21 @@ pub enum Verdict {
     Passes,
     Fails(String),
     Unknown(String),
+}
+
+impl Verdict {
+    pub const fn result(&self) -> GateResult {
+        match self {
+            Self::Passes => GateResult::Passing,
+            Self::Fails(_) => GateResult::Failing,
+            Self::Unknown(_) => GateResult::Unknown,
+        }
+    }
+}
+
+/// From when this leader evaluates gates.
+pub fn observed_since(evidence: &Evidence) -> Timestamp {
+    evidence.led_since.plus(SETTLE)
 }
 
 /// All of them have to pass.

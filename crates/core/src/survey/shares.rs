@@ -70,9 +70,11 @@ fn balancers(manifest: &Manifest, record: &TrafficRecord, name: &str) -> BTreeMa
 /// `counted`: requests of the same minutes at each destination.
 pub fn judge(record: &str, shares: &Shares, counted: &BTreeMap<String, f64>) -> Finding {
     let subject = format!("traffic {record}");
-    let all: f64 = counted.values().sum();
+    // The sum of no values is -0.
+    let all = counted.values().sum::<f64>().abs();
     if all < REQUESTS_MIN {
-        return Finding::ok(subject, format!("{all:.0} requests in five minutes: too few to measure the shares"));
+        let text = format!("not checked: {all:.0} requests in five minutes are too few to measure the shares");
+        return Finding::warning(subject, text, "check again when the service has more requests");
     }
     let mut far = false;
     let mut parts = Vec::new();
@@ -152,7 +154,10 @@ mod tests {
         );
         assert_eq!(of(90, [880.0, 120.0]).level, Level::Ok);
         assert_eq!(of(50, [700.0, 300.0]).level, Level::Warning);
-        assert_eq!(of(90, [0.0, 99.0]).level, Level::Ok, "too few to tell");
+        let few = of(90, [0.0, 99.0]);
+        assert!(few.level == Level::Warning && few.text.starts_with("not checked: 99 requests"), "{few:?}");
+        let none = judge("api.maip.example.com", &Shares::whole(EAST), &BTreeMap::new());
+        assert!(none.text.starts_with("not checked: 0 requests"), "{none:?}");
         let stay = of(100, [900.0, 100.0]);
         assert!(stay.level == Level::Warning && stay.mend.contains("stay connected"), "{stay:?}");
     }

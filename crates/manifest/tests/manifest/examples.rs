@@ -182,6 +182,8 @@ fn drills_need_a_time_between_them_and_may_have_a_window() {
     assert_eq!(drills.required_within, Some(Duration::from_secs(90 * 86_400)));
     let least = with("{every: 7d}").expect("accepted").drills.expect("they are there");
     assert_eq!((least.kind, least.window), (Kind::Rehearse, None));
+    let stay = with("{every: 7d, stay: 10m}").expect("accepted").drills.and_then(|drills| drills.stay);
+    assert_eq!(stay, Some(Duration::from_secs(600)));
     for bad in [
         "{window: sun 03:00-05:00}",
         "{every: 1h}",

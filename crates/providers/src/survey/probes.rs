@@ -1,6 +1,7 @@
 //! Do the check endpoints answer, as seen from here?
 
 use futures::future::join_all;
+use mesh_core::detect::decisive;
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::Check;
 use mesh_core::survey::{Examination, Finding};
@@ -50,7 +51,11 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
                 reason.as_str(),
                 "check that the agent can run the probe: its resolvers, its role, the files that the manifest names",
             ));
-            Finding::unknown(subject, format!("{place}: {reason}"), remedy)
+            // A gate has no data until its destination gets traffic, and stops no failover.
+            match decisive(&examination.manifest, region).contains(&check) {
+                true => Finding::unknown(subject, format!("{place}: {reason}"), remedy),
+                false => Finding::warning(subject, format!("not checked: {place}: {reason}"), remedy),
+            }
         }
     })
 }

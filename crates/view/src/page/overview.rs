@@ -159,7 +159,7 @@ fn needs(view: &View, rights: Rights) -> Markup {
 
 /// A service that is down and that nothing moves automatically, until the mesh has an item for it.
 pub(super) fn move_it(view: &View, id: &ServiceId, service: &Service) -> Option<Markup> {
-    let is_said = |item: &Item| item.service == *id && item.kind == Kind::Down;
+    let is_said = |item: &Item| item.service == *id && matches!(item.kind, Kind::Down | Kind::Outage);
     if view.attention.iter().any(is_said) {
         return None;
     }

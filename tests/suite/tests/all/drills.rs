@@ -29,6 +29,8 @@ async fn until_more_is_written(writers: &Writers, region: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drill_moves_a_service_out_and_home_and_no_client_loses_a_write() {
     let rig = Rig::raise_looking_often().await;
+    let demo = std::fs::read_to_string(rig.path("maip.yaml")).expect("the demo's manifest");
+    rig.adopt("maip", &format!("{demo}drills: {{ every: 30d, stay: 1s }}\n")).await;
     let address = |region: &str| rig.stand.world.database(&rig.stand.ready, region).expect("its address");
     let writers = Writers::start(&[(OLD.to_owned(), address(OLD)), (NEW.to_owned(), address(NEW))]);
     until_more_is_written(&writers, OLD).await;

@@ -66,8 +66,11 @@ async fn mode_notify_publishes_once_and_moves_nothing() {
     let episode = until_notified(&rig, "should-move").await;
     assert_eq!(episode["to"], NEW, "{episode}");
     tokio::time::sleep(QUIET).await;
-    let arrived = arrived(&rig).await;
-    assert_eq!(arrived.len(), 1, "{arrived:?}");
+    // If the verdict is late, the outage has paged before it.
+    let mut arrived = arrived(&rig).await;
+    let pages = arrived.len();
+    arrived.retain(|message| !message.contains("web is FAILING"));
+    assert!(arrived.len() == 1 && pages <= 2, "{pages}: {arrived:?}");
     assert!(arrived[0].contains("should be moved to us-west-2"), "{arrived:?}");
     assert!(rig.failovers(WEB).await.is_empty());
     let said = rig.ctl(&["why-not", WEB]).await.expect(0).stdout;
@@ -125,4 +128,50 @@ async fn what_only_a_person_can_move_is_told_as_down_until_somebody_deals_with_i
     rig.ctl(&["notices", "ack", WEB]).await.expect(0);
     let listed = rig.ctl(&["--json", "notices", WEB]).await;
     assert!(listed.json()["notices"].to_string().contains("acknowledged it"), "{}", listed.stdout);
+}
+
+#[tokio::test]
+async fn an_outage_without_a_verdict_pages_and_a_dead_region_s_share_goes_back() {
+    let rig = raise("full").await;
+    let needs_a_person = async || {
+        let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
+        status["attention"].as_array().is_some_and(|items| items.iter().any(|item| item["service"] == WEB))
+    };
+    // The standby fails first, so that no failover can start.
+    rig.region(NEW, "down").await;
+    rig.region(LOST, "down").await;
+    let episode = until_notified(&rig, "outage").await;
+    assert_eq!(episode["subject"], LOST, "{episode}");
+    assert!(needs_a_person().await && rig.failovers(WEB).await.is_empty());
+    assert!(arrived(&rig).await.iter().any(|message| message.contains("web is FAILING")));
+
+    rig.region(LOST, "up").await;
+    rig.until_judged(WEB, "the alert is resolved", |judged| judged["episodes"]["outage"]["ended"].is_u64()).await;
+    rig.region(NEW, "up").await;
+    rig.until_judged(WEB, "the standby is healthy", |judged| judged["regions"][NEW]["verdict"] == "healthy").await;
+    assert!(!needs_a_person().await);
+
+    rig.ctl(&["shift", WEB, &format!("{LOST}=50"), &format!("{NEW}=50"), "--yes"]).await.expect(0);
+    rig.region(NEW, "down").await;
+    until_notified(&rig, "traffic-reverted").await;
+    let deadline = Instant::now() + LONG;
+    while rig.ctl(&["--json", "service", WEB]).await.expect(0).json()["shares"][LOST] != 100 {
+        assert!(Instant::now() < deadline, "{NEW} kept its share");
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+#[tokio::test]
+async fn a_gate_without_data_is_a_warning_and_does_not_prevent_arming() {
+    let rig = raise("off").await;
+    let gate = format!(
+        "checks:\n  - name: gate\n    observe-only: true\n    prometheus:\n      urls: {{ {NEW}: \"http://127.0.0.1:9\" }}\n      \
+         query: errors\n      above: 1\n"
+    );
+    let web = std::fs::read_to_string(rig.path("web.yaml")).expect("its manifest");
+    rig.adopt(WEB, &web.replace("checks:\n", &gate)).await;
+    rig.ctl(&["disarm", WEB, "--yes"]).await.expect(0);
+    let armed = rig.ctl(&["arm", WEB, "--yes"]).await.expect(0);
+    let warnings = armed.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(warnings.contains("check gate of us-west-2: not checked"), "{warnings}");
 }

@@ -257,7 +257,9 @@ fn what_a_service_depends_on_leaves_the_lost_region_first() {
     };
     assert!(of(&stand, "maip").is_none(), "both are due, and db first");
     // As a leader would that does not look at db.
+    let needs = std::mem::take(&mut stand.maip().manifest.depends_on);
     let early = the(next::commands(&stand.fleet, &[&stand.judged()], &stand.evidence(), &|_| HASH));
+    stand.maip().manifest.depends_on = needs;
     let db = of(&stand, "db").expect("it is due");
     accepted(&mut stand.fleet, at(NOW), &db);
     assert!(of(&stand, "maip").is_none(), "db is leaving the region");
@@ -283,7 +285,7 @@ fn a_service_waits_while_nothing_is_known_of_what_it_depends_on_because_of_new_c
         observe_only: false,
         from: Vantage::Both,
     }];
-    assert_eq!(stand.rule("order").0, RuleState::Held);
+    assert_eq!(stand.rule("order").0, RuleState::Missing, "unknown is not healthy");
     stand.of("db").checks_since = at(NOW - 1);
     let (state, text) = stand.rule("order");
     assert_eq!(state, RuleState::Blocks);

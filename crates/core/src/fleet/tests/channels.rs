@@ -292,6 +292,7 @@ fn an_overdue_drill_pages_nobody_and_is_not_repeated() {
         window: None,
         kind: Default::default(),
         required_within: None,
+        stay: None,
     });
     accepted(&mut fleet, at(BROKE), &Command::NoteOverdueDrill { service: service("maip") });
     let sent = open(&mut fleet, BROKE);

@@ -81,7 +81,8 @@ fn cause(fleet: &mut Fleet, kind: Kind) {
         }
         Kind::Drill => {
             let every = Duration::from_secs(60);
-            let policy = DrillPolicy { every, window: None, kind: Default::default(), required_within: None };
+            let policy =
+                DrillPolicy { every, window: None, kind: Default::default(), required_within: None, stay: None };
             maip(fleet).manifest.drills = Some(policy);
         }
         Kind::Health => {

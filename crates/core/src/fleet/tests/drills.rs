@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use super::probes::{Probes, check};
 use super::{accepted, all_done, outcome, play, refused};
 use crate::attention::{self, Kind as Attention};
 use crate::decide::rules::replicated;
-use crate::drill::{Drill, DrillPolicy, Due, Kind, Outcome, STAGE_WAIT_MAX, due, has_room, scheduled, unnoted};
-use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
+use crate::drill::{
+    Drill, DrillPolicy, Due, Kind, Outcome, STAGE_WAIT_MAX, Stage, due, has_room, scheduled, stay, stay_time, unnoted,
+};
+use crate::fixtures::{EAST, HASH, WEST, at, region, service, start};
 use crate::fleet::{Command, Fleet, RefusalCode, Service, WAVE_SIZE};
 use crate::manifest::AutomaticMode;
 use crate::plan::{Action, PlanKind, RdsStep};
@@ -15,6 +18,25 @@ use crate::run::{Cause, OutcomeResult};
 
 const ANN: &str = "spiffe://demo/region/us-east-1/operator/ann";
 const DAY: u64 = 24 * 3600;
+
+fn fleet() -> Fleet {
+    let mut fleet = crate::fixtures::fleet();
+    fleet.services.get_mut(&service("maip")).expect("the service").manifest.checks = vec![check("api")];
+    fleet
+}
+
+/// The leader evaluates the checks for at most this long, while the drill stays away. Returns the last second.
+fn evaluate(fleet: &mut Fleet, probes: &Probes, from: u64, seconds: u64) -> u64 {
+    for second in from..from + seconds {
+        if maip(fleet).drill().is_none_or(|drill| drill.stage != Stage::Stay) {
+            return second;
+        }
+        if let Some(command) = stay(maip(fleet), &probes.evidence(fleet, second)) {
+            accepted(fleet, at(second), &command);
+        }
+    }
+    from + seconds
+}
 
 fn drill(kind: Kind, to: &str, until: u64) -> Command {
     Command::StartDrill { service: service("maip"), kind, to: region(to), until: at(until), by: ANN.to_owned() }
@@ -67,8 +89,57 @@ fn go_on(fleet: &mut Fleet, mut second: u64, stages: usize) -> u64 {
         accepted(fleet, at(second), &start);
         assert_eq!(due(fleet, at(second)), [], "one run at a time, under any leader");
         second = play(fleet, second + 1, &[], &mut all_done) + 1;
+        second = evaluate(fleet, &Probes::default(), second, 1_000);
     }
     second
+}
+
+/// A drill that has just begun to stay in the other region.
+fn away() -> (Fleet, u64) {
+    let mut fleet = begun();
+    let second = go_on(&mut fleet, 2, 1);
+    let protect = next(&fleet, second).expect("the old region becomes a standby");
+    accepted(&mut fleet, at(second), &protect);
+    let second = play(&mut fleet, second + 1, &[], &mut all_done);
+    (fleet, second)
+}
+
+#[test]
+fn a_drill_stays_away_until_its_checks_have_passed_for_the_ttl_and_the_stay() {
+    let (mut fleet, second) = away();
+    assert_eq!(stay_time(&maip(&fleet).manifest).as_secs(), 120, "the TTL of an alias, and the default");
+    let (passing, unknown) = (Probes::default(), Probes { unknown: true, ..Probes::default() });
+    let second = evaluate(&mut fleet, &passing, second, 100);
+    let second = evaluate(&mut fleet, &Probes { failing: [(WEST, second)].into(), ..Probes::default() }, second, 5);
+    let second = evaluate(&mut fleet, &passing, second, 100);
+    let second = evaluate(&mut fleet, &unknown, second, 500);
+    let second = evaluate(&mut fleet, &passing, second, 15);
+    assert_eq!((last(&fleet).stage, due(&fleet, at(second))), (Stage::Stay, vec![]));
+    evaluate(&mut fleet, &passing, second, 10);
+    assert_eq!(last(&fleet).stage, Stage::Home);
+}
+
+#[test]
+fn a_drill_whose_checks_never_pass_in_the_other_region_fails() {
+    let (mut fleet, second) = away();
+    evaluate(&mut fleet, &Probes { unknown: true, ..Probes::default() }, second, 3_000);
+    let ended = last(&fleet).ended.clone().expect("it ended");
+    assert!(ended.result == Outcome::Failed && ended.reason.contains("access denied"), "{ended:?}");
+    let mut unchecked = crate::fixtures::fleet();
+    assert_eq!(refused(&mut unchecked, at(1), &drill(Kind::Switchover, WEST, 1000)), RefusalCode::Precondition);
+}
+
+#[test]
+fn a_new_standby_makes_the_old_obstacle_obsolete_but_does_not_prove_protection() {
+    let mut fleet = begun();
+    let second = go_on(&mut fleet, 2, 1);
+    let (cause, text) = (crate::fitness::Cause::Replica, "it is a former writer".to_owned());
+    let note = Command::NoteUnprotected { service: service("maip"), to: region(EAST), since: at(second), cause, text };
+    accepted(&mut fleet, at(second), &note);
+    assert_eq!(attention::items(&fleet, at(second)).len(), 1);
+    let second = go_on(&mut fleet, second, 1);
+    assert_eq!(attention::items(&fleet, at(second)), [], "nobody is advised to run `protect` again");
+    assert!(maip(&fleet).open_alert(Attention::Unprotected).is_some(), "only a check resolves it");
 }
 
 #[test]
@@ -210,7 +281,7 @@ fn a_drill_begins_only_while_nothing_else_is_done_for_the_service() {
     assert_eq!(refused(&mut fleet, at(2), &another), RefusalCode::Conflict, "one at a time");
     assert_eq!(refused(&mut fleet, at(2), &end(Outcome::Passed)), RefusalCode::Invalid, "only its runs say so");
 
-    let mut fleet = crate::fixtures::fleet();
+    let mut fleet = self::fleet();
     assert_eq!(refused(&mut fleet, at(2), &drill(Kind::Switchover, EAST, 2000)), RefusalCode::Precondition);
     assert_eq!(refused(&mut fleet, at(2), &drill(Kind::Switchover, "eu-west-1", 2000)), RefusalCode::Invalid);
     assert_eq!(refused(&mut fleet, at(2), &drill(Kind::Switchover, WEST, 2)), RefusalCode::Invalid);
@@ -231,6 +302,7 @@ fn with_policy(window: Option<&str>) -> Fleet {
         window: window.map(|window| window.parse().expect("a window")),
         kind: Kind::Rehearse,
         required_within: Some(Duration::from_secs(90 * DAY)),
+        stay: None,
     });
     fleet
 }

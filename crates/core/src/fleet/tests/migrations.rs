@@ -378,6 +378,49 @@ fn a_check_that_fails_after_the_cutover_holds_the_migration_until_a_person_decid
 }
 
 #[test]
+fn the_watch_starts_again_after_its_gate_has_failed() {
+    let mut world = World::cut_over();
+    world.play(WATCH / 2);
+    world.gate = false;
+    world.play(WATCH);
+    world.gate = true;
+    accepted(&mut world.fleet, at(world.second), &Command::Retry { run: run_id(), by: "ann".to_owned() });
+    world.play(WATCH - 5);
+    assert_eq!(world.state("watch.checks"), WorkState::Waiting);
+    world.play(10);
+    assert_eq!(world.state("watch.checks"), WorkState::Done);
+}
+
+#[test]
+fn the_watch_starts_again_if_its_gate_fails_while_the_migration_is_paused() {
+    let mut world = World::cut_over();
+    world.play(10);
+    accepted(&mut world.fleet, at(world.second), &Command::Pause { run: run_id(), by: "ann".to_owned() });
+    world.gate = false;
+    world.play(WATCH);
+    world.gate = true;
+    accepted(&mut world.fleet, at(world.second), &Command::Resume { run: run_id(), by: "ann".to_owned() });
+    world.play(WATCH - 5);
+    assert_eq!(world.state("watch.checks"), WorkState::Waiting);
+}
+
+#[test]
+fn a_full_timeline_keeps_its_first_and_last_events_and_counts_the_others() {
+    let mut world = World::ready();
+    let before = run(&world.fleet).timeline.clone();
+    for nth in 0..600 {
+        let (run, by) = (run_id(), format!("person-{nth}"));
+        accepted(&mut world.fleet, at(world.second), &Command::Pause { run: run.clone(), by: by.clone() });
+        accepted(&mut world.fleet, at(world.second), &Command::Resume { run, by });
+    }
+    let timeline = &run(&world.fleet).timeline;
+    assert!(timeline.starts_with(&before) && timeline.len() == crate::run::TIMELINE_MAX);
+    assert!(timeline.last().is_some_and(|event| event.text.contains("person-599")), "{:?}", timeline.last());
+    let omitted = format!("{} events up to", before.len() + 1200 - (timeline.len() - 1));
+    assert_eq!(timeline.iter().filter(|event| event.text.starts_with(&omitted)).count(), 1);
+}
+
+#[test]
 fn a_failover_meanwhile_holds_the_migration() {
     let mut world = World::ready();
     let failover = start(&world.fleet, WEST);

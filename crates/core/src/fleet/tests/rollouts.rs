@@ -160,7 +160,45 @@ fn a_gate_that_nobody_can_ask_holds_the_next_step_and_says_why() {
     assert_eq!((now(&fleet).phase, now(&fleet).stage), (Phase::Unknown, 0));
     assert_eq!(now(&fleet).note, "error-rate: CloudWatch has no data");
     settle(&mut fleet, 61 * HOUR, Passes, Nothing);
-    assert_eq!(now(&fleet).stage, 1, "the soak time went on meanwhile");
+    assert_eq!(now(&fleet).stage, 0, "time without data is no soak time");
+}
+
+#[test]
+fn a_gate_without_data_stops_the_soak_time_and_keeps_what_has_passed() {
+    let mut fleet = begun();
+    settle(&mut fleet, 40 * HOUR, Passes, Passes);
+    settle(&mut fleet, 40 * HOUR + 1, Unknown, Passes);
+    settle(&mut fleet, 100 * HOUR, Passes, Passes);
+    settle(&mut fleet, 107 * HOUR, Passes, Passes);
+    assert_eq!(now(&fleet).stage, 0, "47 h are too few");
+    settle(&mut fleet, 109 * HOUR, Passes, Passes);
+    assert_eq!(now(&fleet).stage, 1);
+}
+
+#[test]
+fn time_without_a_leader_is_no_soak_time() {
+    let mut fleet = begun();
+    settle(&mut fleet, 40 * HOUR, Passes, Passes);
+    let mut stage_at = |second: u64| {
+        for _ in 0..3 {
+            let seen = Evidence { led_since: at(100 * HOUR), ..evidence(second, Passes, Passes) };
+            for command in rollout::due(&fleet, &seen, &|_| HASH) {
+                accepted(&mut fleet, at(second), &command);
+            }
+        }
+        now(&fleet).stage
+    };
+    assert_eq!([100 * HOUR + 10, 107 * HOUR, 109 * HOUR].map(&mut stage_at), [0, 0, 1]);
+}
+
+#[test]
+fn a_gate_that_fails_during_a_pause_resets_the_soak_time() {
+    let mut fleet = begun();
+    accepted(&mut fleet, at(HOUR), &order(Order::Pause, ""));
+    settle(&mut fleet, 59 * HOUR, Fails, Passes);
+    accepted(&mut fleet, at(60 * HOUR), &order(Order::Resume, ""));
+    settle(&mut fleet, 60 * HOUR, Passes, Passes);
+    assert_eq!((now(&fleet).phase, now(&fleet).stage), (Phase::Soaking, 0));
 }
 
 #[test]

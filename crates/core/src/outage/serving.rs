@@ -1,0 +1,81 @@
+//! The regions that clients depend on, and whether a failure there needs an alert of its own.
+
+use std::collections::BTreeSet;
+
+use crate::detect::{Evidence, SILENCE_MAX};
+use crate::episode::Kind;
+use crate::fleet::{Fleet, Service};
+use crate::ids::RegionId;
+use crate::manifest::WriterMode;
+use crate::plan::{PlanKind, Role, Step};
+use crate::run::{Direction, Run, RunState, WorkState};
+use crate::time::Timestamp;
+
+/// The active region and every region with a share of the traffic, including what a run in progress has changed.
+pub fn serving<'f>(fleet: &'f Fleet, service: &'f Service) -> BTreeSet<&'f RegionId> {
+    let region_of = |destination: &String| service.manifest.region_of(destination);
+    let mut regions: BTreeSet<&RegionId> = service.shares.weights().keys().filter_map(region_of).collect();
+    regions.insert(&service.active);
+    let Some(run) = fleet.changing(service) else { return regions };
+    let is_done = |step: &Step, way| run.work(&step.id, way).is_some_and(|work| work.state == WorkState::Done);
+    let names = run.plan.steps.iter().filter(|step| step.action.role() == Role::Traffic);
+    let changed: Vec<bool> =
+        names.map(|step| is_done(step, Direction::Forward) && !is_done(step, Direction::Undo)).collect();
+    if !changed.contains(&true) {
+        return regions;
+    }
+    if run.plan.kind.moves() {
+        let still_writes = service.authority.get(&run.plan.from).is_some_and(|old| old.state.may_write());
+        if !changed.contains(&false) && !still_writes {
+            regions.clear();
+        }
+        regions.insert(&run.plan.to);
+    }
+    regions.extend(run.plan.shares.weights().keys().filter_map(region_of));
+    regions
+}
+
+/// Whether people were already paged about the failure of `region` that began at `since`, or a move that makes progress
+/// explains it.
+pub(super) fn is_handled(
+    fleet: &Fleet,
+    service: &Service,
+    region: &RegionId,
+    since: Timestamp,
+    evidence: &Evidence,
+) -> bool {
+    let Some(run) = fleet.moving(service) else {
+        let is_paged = Kind::OF_VERDICT.into_iter().any(|kind| service.open_alert(kind).is_some());
+        return *region == service.active && is_paged;
+    };
+    // A page from before the failure does not report it.
+    let mut requests =
+        [Kind::Consent, Kind::Approval, Kind::Decision].into_iter().filter_map(|kind| service.open_alert(kind));
+    let is_paged = requests.any(|alert| alert.subject.split('/').next() == Some(run.id.as_str()) && alert.at >= since);
+    let is_within_rto = evidence.now.since(since.max(run.started_at)) < service.manifest.objectives.rto;
+    explains(service, run, region) && (is_paged || is_within_rto && makes_progress(fleet, run, evidence))
+}
+
+/// A failover leaves a region that fails. A move of the only writer interrupts both regions, from its first change on.
+fn explains(service: &Service, run: &Run, region: &RegionId) -> bool {
+    let interrupts = |step: &Step| {
+        matches!(step.action.role(), Role::Fence | Role::StopRequests | Role::Traffic | Role::Promote)
+            && run.work(&step.id, Direction::Forward).is_some_and(|work| !work.intents.is_empty())
+    };
+    let moves_writer = service.manifest.writer == WriterMode::Single
+        && (service.ending().is_some() || run.plan.steps.iter().any(interrupts));
+    match *region == run.plan.from {
+        true => moves_writer || run.plan.kind == PlanKind::Failover,
+        false => moves_writer && *region == run.plan.to,
+    }
+}
+
+fn makes_progress(fleet: &Fleet, run: &Run, evidence: &Evidence) -> bool {
+    let destination = if run.unwind.is_some() { &run.plan.from } else { &run.plan.to };
+    let mut agents = evidence.observers.values().filter(|observer| observer.region == *destination);
+    let mut work = run.steps.values().flat_map(|step| std::iter::once(&step.forward).chain(&step.undo));
+    matches!(run.state, RunState::Running | RunState::Unwinding)
+        && fleet.halted(run, evidence.now).is_none()
+        && !work.any(|work| work.is_unanswered())
+        && agents.any(|agent| agent.heard_at.is_some_and(|at| evidence.now.since(at) < SILENCE_MAX))
+}
