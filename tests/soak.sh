@@ -5,13 +5,14 @@
 #   LOG_CUTS=500 power cuts of a coordinator's log while commands of up to 100 KB are written
 #   HISTORIES=25 histories of what clients are answered under faults, judged by two checkers (docs/linearizability.md)
 #   STORMS=25    storms between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
+#   SEQUENCES=50 sequences of the random operator on the real programs (root, TUN devices, PostgreSQL and Knot DNS, else skipped)
 #   COPY_ITEMS=1000000 items of a table, and a tenth as many objects, copied and migrated while they are written and processes are killed
 #   SEEDS=100000 seeds of the core simulator, 80 a second on two cores
 #   ROUNDS=3     the whole-mesh suite again and again
 #   SEED=…       where the seeds begin; by default the date
 set -euo pipefail
 cd "$(dirname "$0")/.."
-runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} storms=${STORMS:-25} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
+runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} storms=${STORMS:-25} sequences=${SEQUENCES:-50} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
 waves=$(((runs + services - 1) / services))
 cargo build --locked --workspace --bins
 # All whole-mesh tests share one process and its limit of open files.
@@ -66,6 +67,9 @@ MESH_SOAK_SEED=$seed MESH_SOAK_HISTORIES=$histories suite histories::
 echo "soak: $storms storms: MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms"
 MESH_SOAK_SEED=$seed MESH_SOAK_STORMS=$storms suite storms::
 
+echo "soak: $sequences sequences of the random operator on the real programs: MESH_SOAK_SEED=$seed MESH_SOAK_SEQUENCES=$sequences MESH_SOAK_ACTIONS=16"
+MESH_SOAK_SEED=$seed MESH_SOAK_SEQUENCES=$sequences MESH_SOAK_ACTIONS=16 MESH_SHRINK_REPLAYS=12 suite random_operator::random
+
 echo "soak: a copy of $copy_items items: MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items"
 MESH_SOAK_SEED=$seed COPY_ITEMS=$copy_items suite copies::a_table_and_a_bucket_arrive_whole
 
@@ -95,4 +99,4 @@ for round in $(seq 1 "$rounds"); do
   echo "soak: round $round of $rounds of the whole-mesh suite"
   cargo test --locked -p mesh-suite --no-fail-fast
 done
-echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $rounds rounds of the suite: all passed"
+echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, $sequences sequences on the real programs, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $rounds rounds of the suite: all passed"

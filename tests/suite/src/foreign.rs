@@ -27,7 +27,10 @@ pub struct Foreign {
 
 impl Foreign {
     pub async fn new(rig: &Rig) -> Self {
-        let endpoint = rig.stand.ready.aws.clone();
+        Self::at(rig.stand.ready.aws.clone()).await
+    }
+
+    pub async fn at(endpoint: String) -> Self {
         let config = config(&endpoint, "us-east-1").await;
         Self { route53: aws_sdk_route53::Client::new(&config), endpoint }
     }

@@ -22,6 +22,7 @@ pub mod orders;
 pub mod policies;
 pub mod power;
 pub mod processes;
+pub mod random_operator;
 pub mod relay;
 pub mod rig;
 pub mod steered;

@@ -41,7 +41,9 @@ const COORDINATOR_PORT: u16 = 7001;
 const LEASE_PORT: u16 = 8200;
 const PROMISES_BEYOND: u16 = 100;
 const SERVER_PORT: u16 = 5432;
-const PROXY_PORT: u16 = 6432;
+pub const PROXY_PORT: u16 = 6432;
+/// Of the test itself. No cut separates it from a region.
+pub const OPERATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const SEED: u64 = 4;
 const POLL: Duration = Duration::from_millis(50);
 const UP_WITHIN: Duration = Duration::from_secs(120);
@@ -54,10 +56,10 @@ const STATEMENT_TIMEOUT: &str = "400ms";
 pub struct Orders {
     // Dropped in this order.
     pub applications: [Application; 2],
-    processes: Processes,
+    pub processes: Processes,
     pub pair: Pair,
     pub layout: Layout,
-    programs: Programs,
+    pub programs: Programs,
     _directory: tempfile::TempDir,
     _inside: Entered,
     pub wan: Wan,
@@ -74,7 +76,7 @@ fn coordinators() -> Vec<SocketAddr> {
 
 fn lay(round_trips: [Duration; 3]) -> Result<Wan, String> {
     let site = |name: &str, address| Site { name: name.to_owned(), parties: vec![(name.to_owned(), address)] };
-    let mut sites = vec![site(OPERATOR, Ipv4Addr::new(10, 77, 0, 1))];
+    let mut sites = vec![site(OPERATOR, OPERATOR_ADDRESS)];
     sites.extend(REGIONS.iter().map(|region| site(region, address(region))));
     let wan = Wan::lay(&sites, SEED)?;
     let [a, b, c] = REGIONS;
@@ -325,7 +327,7 @@ fn start_mesh(
 
 /// This service has nothing at AWS.
 fn nowhere() -> Ready {
-    let nobody = SocketAddr::from((Ipv4Addr::new(10, 77, 0, 1), 9));
+    let nobody = SocketAddr::from((OPERATOR_ADDRESS, 9));
     Ready {
         aws: format!("http://{nobody}"),
         dns: nobody.to_string(),

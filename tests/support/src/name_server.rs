@@ -41,22 +41,20 @@ pub struct NameServer {
 impl NameServer {
     /// `None` where it is not installed: the test is skipped, and says so.
     pub async fn start(kind: Kind) -> Option<Self> {
-        let (name, package) = match kind {
-            Kind::Bind => ("named", "bind9"),
-            Kind::Knot => ("knotd", "knot"),
-            Kind::PowerDns => ("pdns_server", "pdns-server, pdns-backend-sqlite3, sqlite3"),
-        };
-        let is_complete = kind != Kind::PowerDns || Path::new(PDNS_SCHEMA).exists() && program("sqlite3").is_some();
-        let Some(server) = program(name).filter(|_| is_complete) else {
+        Self::start_at(kind, Ipv4Addr::LOCALHOST).await
+    }
+
+    pub async fn start_at(kind: Kind, host: Ipv4Addr) -> Option<Self> {
+        let (name, package) = kind.program_and_packages();
+        let Some(server) = kind.server() else {
             eprintln!("SKIPPED: it needs {name} (Debian: {package})");
             return None;
         };
         let mut started = None;
         for _ in 0..ATTEMPTS {
             let directory = tempfile::tempdir().expect("a directory");
-            let port =
-                TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr()).expect("a port").port();
-            let arguments = kind.configure(directory.path(), port).await;
+            let port = TcpListener::bind((host, 0)).and_then(|free| free.local_addr()).expect("a port").port();
+            let arguments = kind.configure(directory.path(), host, port).await;
             let log = std::fs::File::create(directory.path().join("log")).expect("a file");
             let process = Command::new("setpriv")
                 .args(["--pdeathsig", "KILL", "--"])
@@ -68,7 +66,7 @@ impl NameServer {
                 .kill_on_drop(true)
                 .spawn()
                 .expect("it starts");
-            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+            let address = SocketAddr::from((host, port));
             let mut server = Self { address, directory, process };
             if server.answers().await {
                 started = Some(server);
@@ -82,6 +80,20 @@ impl NameServer {
     /// `None` once it has ended.
     pub fn pid(&self) -> Option<u32> {
         self.process.id()
+    }
+
+    /// Changes the address of [`RECORD`] as an administrator of Knot DNS does, without the key.
+    pub async fn set_by_hand(&self, address: Ipv4Addr) {
+        let (socket, address) = (self.directory.path().join("knot.sock").display().to_string(), address.to_string());
+        let commands: [&[&str]; 4] = [
+            &["zone-begin", ZONE],
+            &["zone-unset", ZONE, "api", "A"],
+            &["zone-set", ZONE, "api", "5", "A", &address],
+            &["zone-commit", ZONE],
+        ];
+        for command in commands {
+            run("knotc", &[&["--socket", &socket], command].concat()).await;
+        }
     }
 
     async fn answers(&mut self) -> bool {
@@ -99,8 +111,25 @@ impl NameServer {
 }
 
 impl Kind {
+    pub fn is_installed(self) -> bool {
+        self.server().is_some()
+    }
+
+    fn program_and_packages(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Bind => ("named", "bind9"),
+            Self::Knot => ("knotd", "knot"),
+            Self::PowerDns => ("pdns_server", "pdns-server, pdns-backend-sqlite3, sqlite3"),
+        }
+    }
+
+    fn server(self) -> Option<PathBuf> {
+        let is_complete = self != Self::PowerDns || Path::new(PDNS_SCHEMA).exists() && program("sqlite3").is_some();
+        program(self.program_and_packages().0).filter(|_| is_complete)
+    }
+
     /// Writes the configuration, and says how the server is started with it.
-    async fn configure(self, directory: &Path, port: u16) -> Vec<String> {
+    async fn configure(self, directory: &Path, host: Ipv4Addr, port: u16) -> Vec<String> {
         let here = directory.display();
         let write = |name: &str, text: String| std::fs::write(directory.join(name), text).expect("a file");
         let zone = format!(
@@ -114,7 +143,7 @@ impl Kind {
                 write(
                     "named.conf",
                     format!(
-                        "options {{ directory \"{here}\"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; \
+                        "options {{ directory \"{here}\"; listen-on port {port} {{ {host}; }}; listen-on-v6 {{ none; }}; \
                          pid-file none; lock-file none; session-keyfile none; recursion no; dnssec-validation no; \
                          allow-transfer {{ none; }}; }};\ncontrols {{ }};\n\
                          key mesh {{ algorithm hmac-sha256; secret \"{secret}\"; }};\n\
@@ -128,7 +157,7 @@ impl Kind {
                 write(
                     "knot.conf",
                     format!(
-                        "server:\n  listen: 127.0.0.1@{port}\n  rundir: {here}\ndatabase:\n  storage: {here}\n\
+                        "server:\n  listen: {host}@{port}\n  rundir: {here}\ndatabase:\n  storage: {here}\n\
                          key:\n  - id: mesh\n    algorithm: hmac-sha256\n    secret: {secret}\n\
                          acl:\n  - id: mesh\n    key: mesh\n    action: update\n\
                          zone:\n  - domain: {ZONE}\n    storage: {here}\n    file: zone\n    acl: mesh\n"
@@ -140,7 +169,7 @@ impl Kind {
                 write(
                     "pdns.conf",
                     format!(
-                        "launch=gsqlite3\ngsqlite3-database={here}/db\nlocal-address=127.0.0.1\nlocal-port={port}\n\
+                        "launch=gsqlite3\ngsqlite3-database={here}/db\nlocal-address={host}\nlocal-port={port}\n\
                          socket-dir={here}\ndnsupdate=yes\nallow-dnsupdate-from=127.0.0.0/8\nsecurity-poll-suffix=\n"
                     ),
                 );
@@ -174,7 +203,7 @@ async fn has_zone(server: SocketAddr) -> std::io::Result<bool> {
         question.extend(label.as_bytes());
     }
     question.extend([0, 0, 6, 0, 1]);
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let socket = UdpSocket::bind((server.ip(), 0)).await?;
     socket.connect(server).await?;
     socket.send(&question).await?;
     let mut answer = [0u8; 512];

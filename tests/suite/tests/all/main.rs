@@ -40,6 +40,7 @@ mod postgres;
 mod power_cut;
 mod protection;
 mod random_kills;
+mod random_operator;
 mod recordings;
 mod restore;
 mod returns;

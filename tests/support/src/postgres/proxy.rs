@@ -29,7 +29,7 @@ pub struct Checks {
 
 pub struct Proxy {
     open: watch::Receiver<bool>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Proxy {
@@ -46,7 +46,12 @@ impl Proxy {
         let mut tasks = JoinSet::new();
         tasks.spawn(check(endpoints, path, checks, opens));
         tasks.spawn(serve(listener, server, open.clone()));
-        Ok(Self { open, _tasks: tasks })
+        Ok(Self { open, tasks })
+    }
+
+    /// Ends its checks and its sessions.
+    pub fn halt(&mut self) {
+        self.tasks.abort_all();
     }
 
     pub fn is_open(&self) -> bool {

@@ -121,6 +121,23 @@ impl Server {
         Err(io::Error::other(format!("postgres does not answer: {said}")))
     }
 
+    /// A server on a copy of any data directory, in `scratch`. It replays the directory's own WAL, and follows nobody.
+    pub async fn start_on_copy(bin_dir: &Path, data: &Path, scratch: &Path) -> io::Result<Self> {
+        let mut server = Self::new(bin_dir, scratch.join("copy"), &Place::here()?);
+        hand_over(scratch)?;
+        // Owners and modes are kept: a copy that PostgreSQL's user cannot start is of no use.
+        let copied = std::process::Command::new("cp").arg("-a").arg(data).arg(&server.data).output()?;
+        if !copied.status.success() {
+            return Err(io::Error::other(String::from_utf8_lossy(&copied.stderr).into_owned()));
+        }
+        for name in ["postmaster.pid", "standby.signal"] {
+            let _ = std::fs::remove_file(server.data.join(name));
+        }
+        server.place()?;
+        server.start().await?;
+        Ok(server)
+    }
+
     fn log(&self) -> PathBuf {
         self.data.with_extension("log")
     }

@@ -98,9 +98,14 @@ impl Writer {
         pairs.map(|((_, before, _), (_, after, _))| after.duration_since(*before)).max().unwrap_or_default()
     }
 
+    /// Writes no more, and keeps what was acknowledged.
+    pub fn halt(&self) {
+        self.task.abort();
+    }
+
     /// Writes no more; what was acknowledged.
     pub fn stop(self) -> Written {
-        self.task.abort();
+        self.halt();
         self.acknowledged()
     }
 

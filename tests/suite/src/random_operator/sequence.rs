@@ -1,0 +1,127 @@
+//! Commands and faults, and their text: `leased; cut active; wait; recover; meshctl failback orders`.
+
+use std::fmt;
+use std::str::FromStr;
+
+/// A region by its role when the action is performed, so that a sequence keeps its meaning when it is shrunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Active,
+    Standby,
+    Witness,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Nothing passes between the region and the others. Its processes and its clients continue.
+    Cut,
+    /// The same, and its processes and its database are killed.
+    Lose,
+    KillCoordinator,
+    KillAgent,
+    KillAgents,
+    StopDatabase,
+    StartDatabase,
+    Promote,
+    ReopenFence,
+    /// The DNS record is pointed at the region.
+    MoveRecord,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// The arguments. `ACTIVE` and `STANDBY` are replaced by regions, `RUN` by the current or newest run, and `FAILOVER`
+    /// by the newest failover.
+    Meshctl(String),
+    /// The nth command, in a circle, of those that the last command's output and `meshctl status` advise.
+    Advice(usize),
+    /// Applies the manifest with this key and value under `policy`.
+    Policy(String, String),
+    Fault(Fault, Role),
+    KillLeader,
+    /// Ends all cuts, and starts killed processes and the databases of lost regions.
+    Recover,
+    /// Until no run makes progress and the judge waits for nothing.
+    Wait,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sequence {
+    /// The manifest has a `lease-endpoint` fence, and the application writes through proxies.
+    pub leased: bool,
+    pub actions: Vec<Action>,
+}
+
+const LEASED: &str = "leased";
+const ROLES: [(Role, &str); 3] = [(Role::Active, "active"), (Role::Standby, "standby"), (Role::Witness, "witness")];
+const FAULTS: [(Fault, &str); 10] = [
+    (Fault::Cut, "cut"),
+    (Fault::Lose, "lose"),
+    (Fault::KillCoordinator, "kill-coordinator"),
+    (Fault::KillAgent, "kill-agent"),
+    (Fault::KillAgents, "kill-agents"),
+    (Fault::StopDatabase, "stop-database"),
+    (Fault::StartDatabase, "start-database"),
+    (Fault::Promote, "promote"),
+    (Fault::ReopenFence, "reopen-fence"),
+    (Fault::MoveRecord, "move-record"),
+];
+
+impl FromStr for Action {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let action = match words.as_slice() {
+            ["meshctl", arguments @ ..] => Some(Self::Meshctl(arguments.join(" "))),
+            ["advice", nth] => nth.parse().ok().map(Self::Advice),
+            ["policy", key, value] => Some(Self::Policy((*key).to_owned(), (*value).to_owned())),
+            ["kill-leader"] => Some(Self::KillLeader),
+            ["recover"] => Some(Self::Recover),
+            ["wait"] => Some(Self::Wait),
+            [fault, role] => named(&FAULTS, fault).zip(named(&ROLES, role)).map(|(fault, at)| Self::Fault(fault, at)),
+            _ => None,
+        };
+        action.ok_or_else(|| format!("`{text}` is not an action: see docs/simulation.md"))
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Meshctl(arguments) => write!(f, "meshctl {arguments}"),
+            Self::Advice(nth) => write!(f, "advice {nth}"),
+            Self::Policy(key, value) => write!(f, "policy {key} {value}"),
+            Self::Fault(fault, role) => write!(f, "{} {}", name(&FAULTS, *fault), name(&ROLES, *role)),
+            Self::KillLeader => f.write_str("kill-leader"),
+            Self::Recover => f.write_str("recover"),
+            Self::Wait => f.write_str("wait"),
+        }
+    }
+}
+
+impl FromStr for Sequence {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut parts = text.split(';').map(str::trim).filter(|part| !part.is_empty()).peekable();
+        let leased = parts.next_if_eq(&LEASED).is_some();
+        Ok(Self { leased, actions: parts.map(str::parse).collect::<Result<_, _>>()? })
+    }
+}
+
+impl fmt::Display for Sequence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let leased = self.leased.then(|| LEASED.to_owned());
+        let parts: Vec<String> = leased.into_iter().chain(self.actions.iter().map(Action::to_string)).collect();
+        f.write_str(&parts.join("; "))
+    }
+}
+
+fn named<T: Copy>(table: &[(T, &str)], name: &str) -> Option<T> {
+    table.iter().find(|(_, own)| *own == name).map(|(value, _)| *value)
+}
+
+fn name<T: Copy + PartialEq>(table: &[(T, &'static str)], value: T) -> &'static str {
+    table.iter().find(|(own, _)| *own == value).map(|(_, name)| *name).expect("the table names every value")
+}
