@@ -1,19 +1,21 @@
 #!/usr/bin/env bash
 # One JSON line a figure, each beside a peer or a floor of the same run; docs/benchmarks.md says what they mean.
-#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [protect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
+#   tests/bench.sh [commit] [leader_kill] [footprint] [run_overhead] [protect_overhead] [false_failovers] [many_agents] [switchover_gap] [region_loss] [region_loss_fastest] [fence_reopened] [outage_page] [incident] [names] [aws_events] [patroni] [copy] [cutover_pause] [page]   default: all
 # The peer is Debian's etcd: `apt-get install etcd-server`. fsyncs are counted with perf: `apt-get install linux-perf`.
 # Without them the figures come without the peer or the count, and the line says so. The mesh runs as release builds, which
 # are built here first.
 # region_loss and switchover_gap need PostgreSQL, root and TUN devices; RUNS, RTT, LEADER and SIDE_BY_SIDE choose their runs,
 # BUILT names a directory with all programs, built already, such as the static ones: then nothing is built for them.
 # incident: PROGRAMS names a directory with other builds of the three programs, as those of an earlier commit.
+# BASELINE names such a directory for switchover_gap, region_loss, fence_reopened and outage_page: they measure both builds in turns.
+# fence_reopened and outage_page also need Knot DNS.
 # PROFILE=fastest: region_loss and false_failovers with the times of that profile of the manifest.
 # names has BIND, Knot DNS and PowerDNS beside it: `apt-get install bind9 knot pdns-server pdns-backend-sqlite3 sqlite3`.
 # BUILD=debug takes the debug builds. patroni needs Debian's patroni; its runs are RUNS_PATRONI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
-benches=${*:-commit leader_kill footprint run_overhead protect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest incident names aws_events patroni copy cutover_pause page}
+benches=${*:-commit leader_kill footprint run_overhead protect_overhead false_failovers many_agents switchover_gap region_loss region_loss_fastest fence_reopened outage_page incident names aws_events patroni copy cutover_pause page}
 build=${BUILD:-release}
 skipped=0
 
@@ -46,7 +48,7 @@ mesh_bench() {
   build_programs
   # A killed bench must not leave its processes: they end with it.
   timeout "${BENCH_MAX:-7200}" "$built/mesh-bench" --programs "${PROGRAMS:-$built}" --double "$built/mesh-double" \
-    --scratch "$target/bench" "$@" || status=$?
+    ${BASELINE:+--baseline "$BASELINE"} --scratch "$target/bench" "$@" || status=$?
   rm -rf "$target/bench"
   return "$status"
 }
@@ -144,6 +146,8 @@ for bench in $benches; do
     region_loss) region_loss ;;
     region_loss_fastest) PROFILE=fastest RTT=${RTT:-60} region_loss ;;
     switchover_gap) switchover_gap ;;
+    fence_reopened) mesh_bench fence-reopened --runs "${RUNS:-5}" ;;
+    outage_page) mesh_bench outage-page --runs "${RUNS:-5}" ;;
     patroni) /usr/bin/python3 tests/bench/patroni.py --runs "${RUNS_PATRONI:-5}" ;;
     *) echo "bench: no bench is named $bench" >&2; exit 2 ;;
   esac

@@ -4,6 +4,7 @@
 
 mod commit;
 mod etcd;
+mod fence_reopened;
 mod footprint;
 mod fsyncs;
 mod incident;
@@ -12,6 +13,7 @@ mod load;
 mod many_agents;
 mod mesh;
 mod names;
+mod outage_page;
 mod pair_alone;
 mod procfs;
 mod protect;
@@ -42,6 +44,10 @@ struct Args {
     /// Directory with the release builds of mesh-coordinator, mesh-agent and meshctl.
     #[arg(long)]
     programs: PathBuf,
+    /// Directory with the same programs of another commit. switchover-gap, region-loss, fence-reopened and outage-page
+    /// then measure both builds in turns.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
     /// mesh-double, if it is not beside the others.
     #[arg(long)]
     double: Option<PathBuf>,
@@ -96,15 +102,27 @@ enum Bench {
     RegionLoss(region_loss::Options),
     /// The time without a write while a person moves the service.
     SwitchoverGap(switchover_gap::Options),
+    /// An outsider reopens the fence of a former primary: until its last write.
+    FenceReopened {
+        #[arg(long, default_value_t = 5)]
+        runs: u32,
+    },
+    /// Both PostgreSQL servers are stopped: until a webhook receives a page.
+    OutagePage {
+        #[arg(long, default_value_t = 5)]
+        runs: u32,
+    },
 }
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
-    let site = Site::new(&args.programs, args.double, &args.scratch)?;
+    let site = Site::new(&args.programs, args.baseline.as_deref(), args.double, &args.scratch)?;
     // Their runtimes and network namespaces are each run's own.
     match &args.bench {
         Bench::RegionLoss(options) => return region_loss::run(&site, options),
         Bench::SwitchoverGap(options) => return switchover_gap::run(&site, options),
+        Bench::FenceReopened { runs } => return fence_reopened::run(&site, *runs),
+        Bench::OutagePage { runs } => return outage_page::run(&site, *runs),
         Bench::Commit { .. }
         | Bench::LeaderKill { .. }
         | Bench::Incident { .. }
@@ -125,7 +143,9 @@ fn main() -> anyhow::Result<()> {
             }
             Bench::Names(options) => names::run(&site, options).await,
             Bench::Footprint { seconds } => footprint::run(&site, Duration::from_secs(seconds)).await,
-            Bench::RegionLoss(_) | Bench::SwitchoverGap(_) => Ok(()),
+            Bench::RegionLoss(_) | Bench::SwitchoverGap(_) | Bench::FenceReopened { .. } | Bench::OutagePage { .. } => {
+                Ok(())
+            }
         }
     };
     let ended = runtime.block_on(async { tokio::time::timeout(BENCH_MAX, bench).await });

@@ -86,6 +86,10 @@ enum Times {
 }
 
 impl Options {
+    fn name(&self) -> &'static str {
+        if self.profile == Times::Fastest { "region_loss_fastest" } else { "region_loss" }
+    }
+
     fn terms(&self) -> Fast {
         let ms = Duration::from_millis;
         if self.profile == Times::Fastest {
@@ -106,6 +110,7 @@ struct Trial {
     rtt: Rtt,
     leader: Leader,
     nth: u32,
+    is_baseline: bool,
 }
 
 /// Milliseconds since the cut.
@@ -136,8 +141,20 @@ pub fn run(site: &Site, options: &Options) -> anyhow::Result<()> {
     let results = all(site, options)?;
     for rtt in &options.rtt {
         for leader in &options.leader {
-            let of = results.iter().filter(|(trial, _)| trial.rtt == *rtt && trial.leader == *leader);
-            tell(options, (*rtt, *leader), promotion, &of.map(|(_, seen)| seen).collect::<Vec<_>>());
+            let [own, baseline] = [false, true].map(|is_baseline| {
+                let wanted = (*rtt, *leader, is_baseline);
+                let of = results.iter().filter(|(trial, _)| (trial.rtt, trial.leader, trial.is_baseline) == wanted);
+                of.map(|(_, seen)| seen).collect::<Vec<_>>()
+            });
+            tell(options, (*rtt, *leader), promotion, &own);
+            if site.baseline.is_some() {
+                let first_writes = |all: &[&Result<Seen, String>]| {
+                    all.iter().filter_map(|seen| seen.as_ref().ok()?.first_write).collect::<Vec<f64>>()
+                };
+                let leader = format!("{leader:?}").to_lowercase();
+                let more = json!({ "rtt_ms": rtt.to_string(), "leader": leader, "runs": options.runs });
+                report::beside_baseline(options.name(), &first_writes(&own), &first_writes(&baseline), more);
+            }
         }
     }
     Ok(())
@@ -148,7 +165,10 @@ fn all(site: &Site, options: &Options) -> anyhow::Result<Vec<Done>> {
     let mut trials = Vec::new();
     for nth in 0..options.runs {
         for rtt in &options.rtt {
-            trials.extend(options.leader.iter().map(|leader| Trial { rtt: *rtt, leader: *leader, nth }));
+            for leader in &options.leader {
+                let builds = [false, true].into_iter().take(site.builds().count());
+                trials.extend(builds.map(|is_baseline| Trial { rtt: *rtt, leader: *leader, nth, is_baseline }));
+            }
         }
     }
     let count = trials.len();
@@ -158,12 +178,13 @@ fn all(site: &Site, options: &Options) -> anyhow::Result<Vec<Done>> {
     let mut threads = Vec::new();
     for _ in 0..options.side_by_side.max(1) {
         let (queue, told) = (Arc::clone(&queue), told.clone());
-        let (programs, terms) = (site.programs.clone(), options.terms());
+        let (own, baseline, terms) = (site.programs.clone(), site.baseline.clone(), options.terms());
         let thread = std::thread::Builder::new().name("mesh".to_owned());
         threads.push(thread.spawn(move || {
             let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).pop();
             while let Some(trial) = next() {
-                if told.send((trial, one(&programs, terms, trial))).is_err() {
+                let programs = baseline.as_ref().filter(|_| trial.is_baseline).unwrap_or(&own);
+                if told.send((trial, one(programs, terms, trial))).is_err() {
                     return;
                 }
             }
@@ -290,7 +311,7 @@ fn of_one(trial: Trial, seen: &Result<Seen, String>) -> Value {
             "rtt": trial.rtt.to_string(), "leader": leader, "elected": seen.elected, "verdict": seen.verdict,
             "decision": seen.decision, "closed": seen.closed, "granted": seen.granted, "first_write": seen.first_write,
             "last_write": seen.last_write, "two_writers": seen.two_writers, "lost_rows": seen.lost_rows,
-            "timeline": seen.timeline,
+            "baseline": trial.is_baseline, "timeline": seen.timeline,
         }),
         Err(why) => json!({ "rtt": trial.rtt.to_string(), "leader": leader, "not_raised": why }),
     }
@@ -338,8 +359,7 @@ fn tell(options: &Options, (rtt, leader): (Rtt, Leader), promotion: f64, results
     });
     let peer =
         "floor: the longer of detection window and lease wait, two commits' round trips, PostgreSQL's own promotion";
-    let name = if fastest { "region_loss_fastest" } else { "region_loss" };
-    report::line(name, "ms", at_percent(&first, 50), peer, Some(floor), more);
+    report::line(options.name(), "ms", at_percent(&first, 50), peer, Some(floor), more);
 }
 
 fn smallest(values: &[f64]) -> f64 {

@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::stats::rounded;
+use crate::stats::{median, rounded};
+
+/// The most that a change may add to the time of a move.
+const BASELINE_RATIO_GOAL: f64 = 1.1;
 
 /// A figure beside its peer's of the same run; `more` is an object of further fields.
 pub fn line(bench: &str, unit: &str, value: f64, peer: &str, peer_value: Option<f64>, more: Value) {
@@ -15,4 +18,35 @@ pub fn line(bench: &str, unit: &str, value: f64, peer: &str, peer_value: Option<
         line.extend(more);
     }
     println!("{line}");
+}
+
+/// The median of the programs under test beside that of the baseline, in milliseconds.
+pub fn beside_baseline(bench: &str, own: &[f64], baseline: &[f64], mut more: Value) {
+    if let Value::Object(more) = &mut more {
+        more.insert("goal_ratio".to_owned(), json!(BASELINE_RATIO_GOAL));
+        more.insert("all".to_owned(), whole(own));
+        more.insert("peer_all".to_owned(), whole(baseline));
+    }
+    let [own, baseline] = [own, baseline].map(|all| median(all.iter().copied()));
+    line(&format!("{bench}_beside_baseline"), "ms", own, "the baseline's programs", Some(baseline), more);
+}
+
+/// Milliseconds until something happened, beside the goal: for the programs under test, and for the baseline if there is one.
+/// `None`: it did not happen within the bench's time.
+pub fn until(bench: &str, goal_ms: f64, builds: &[Vec<Option<f64>>]) {
+    let happened = |build: &[Option<f64>]| build.iter().flatten().copied().collect::<Vec<f64>>();
+    let details = |build: &Vec<Option<f64>>| {
+        let all = happened(build);
+        json!({ "runs": build.len(), "never": build.len() - all.len(), "all": whole(&all) })
+    };
+    let Some(own) = builds.first() else { return };
+    let mut more = details(own);
+    if let Value::Object(more) = &mut more {
+        more.insert("baseline".to_owned(), builds.get(1).map(details).unwrap_or_default());
+    }
+    line(bench, "ms", median(happened(own)), "the goal", Some(goal_ms), more);
+}
+
+fn whole(values: &[f64]) -> Value {
+    values.iter().map(|value| rounded(*value, 0)).collect()
 }

@@ -8,6 +8,7 @@
 use mesh_core::plan::PlanKind;
 use mesh_core::run::RunState;
 use mesh_core::time::duration_millis;
+use mesh_demo::child::Programs;
 use mesh_suite::orders::{Fast, Orders, PRIMARY, SERVICE, STANDBY, Setting};
 use mesh_suite::rig::describe;
 use serde_json::json;
@@ -52,10 +53,18 @@ pub fn run(site: &Site, options: &Options) -> anyhow::Result<()> {
             let terms = Fast::default();
             let setting = Setting { round_trips: rtt.round_trips(), automatic: "off", terms, fsync: true, proxied };
             let (mut gaps, mut failed) = (Vec::new(), Vec::new());
+            let (mut baseline_gaps, mut baseline_failed) = (Vec::new(), Vec::new());
             for done in (0..options.runs).step_by(MOVES_OF_A_MESH) {
-                let (more, failure) = moves(site, options, &setting, options.runs - done)?;
-                gaps.extend(more);
-                failed.extend(failure);
+                let results = [(&mut gaps, &mut failed), (&mut baseline_gaps, &mut baseline_failed)];
+                for (programs, (gaps, failed)) in site.builds().zip(results) {
+                    let (more, failure) = moves(programs, options, &setting, options.runs - done)?;
+                    gaps.extend(more);
+                    failed.extend(failure);
+                }
+            }
+            if site.baseline.is_some() {
+                let more = json!({ "rtt_ms": rtt.to_string(), "peer_failed": baseline_failed });
+                report::beside_baseline(name, &gaps, &baseline_gaps, more);
             }
             let goal = goal.map(|(_, goal)| *goal).filter(|_| !proxied);
             let more = json!({
@@ -72,10 +81,15 @@ pub fn run(site: &Site, options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn moves(site: &Site, options: &Options, setting: &Setting, left: u32) -> anyhow::Result<(Vec<f64>, Option<String>)> {
+fn moves(
+    programs: &Programs,
+    options: &Options,
+    setting: &Setting,
+    left: u32,
+) -> anyhow::Result<(Vec<f64>, Option<String>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let orders = Orders::raise(&site.programs, setting).await.map_err(anyhow::Error::msg)?;
+        let orders = Orders::raise(programs, setting).await.map_err(anyhow::Error::msg)?;
         let mut gaps = Vec::new();
         let (mut from, mut to) = (PRIMARY, STANDBY);
         for _ in (0..left).take(MOVES_OF_A_MESH) {
