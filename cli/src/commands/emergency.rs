@@ -72,7 +72,8 @@ async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentA
         ));
     }
     let mut known = known(answer.known.unwrap_or_default())?;
-    for (peer, other) in known_to_peers(context, service, &answer.peers).await {
+    let others = join_all(answer.peers.iter().map(|peer| known_to(context, service, peer))).await;
+    for (peer, other) in others.into_iter().flatten() {
         if other.active == known.active {
             // Only the agents that carried out a run know its generation.
             known.generation = known.generation.max(other.generation);
@@ -104,16 +105,13 @@ async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentA
     Ok(Exit::Ok)
 }
 
-/// What the other agents know of the service, as far as they answer.
-async fn known_to_peers(context: &Context, service: &ServiceId, peers: &[v1::PeerAgent]) -> Vec<(AgentId, Known)> {
-    let ask = async |peer: &v1::PeerAgent| {
-        let at = AgentAt { agent: AgentId::new(peer.agent.as_str()).ok()?, address: peer.address.clone() };
-        let mut client = connect(context, &at).ok()?;
-        let answer = client.look(v1::EmergencyLookRequest { service: service.to_string() });
-        let answer = tokio::time::timeout(PEER_WITHIN, answer).await.ok()?.ok()?.into_inner();
-        Some((at.agent, known(answer.known?).ok()?))
-    };
-    join_all(peers.iter().map(|peer| ask(peer))).await.into_iter().flatten().collect()
+/// What another agent knows of the service, if it answers.
+async fn known_to(context: &Context, service: &ServiceId, peer: &v1::PeerAgent) -> Option<(AgentId, Known)> {
+    let at = AgentAt { agent: AgentId::new(peer.agent.as_str()).ok()?, address: peer.address.clone() };
+    let mut client = connect(context, &at).ok()?;
+    let answer = client.look(v1::EmergencyLookRequest { service: service.to_string() });
+    let answer = tokio::time::timeout(PEER_WITHIN, answer).await.ok()?.ok()?.into_inner();
+    Some((at.agent, known(answer.known?).ok()?))
 }
 
 fn known(watched: v1::WatchedService) -> Result<Known, Failure> {

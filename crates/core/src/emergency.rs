@@ -159,7 +159,7 @@ pub fn check_current(known: &Known, plan: &Plan, begun: bool) -> Result<(), Refu
     if let Some(target) = known.moving_to.as_ref().filter(|target| **target != plan.to && **target != plan.from) {
         return Err(Refused::Moving(target.clone()));
     }
-    let planned = Generation(plan.generation.0.saturating_sub(GENERATION_MARGIN));
+    let planned = Generation(before(plan).0.saturating_sub(GENERATION_MARGIN));
     if known.generation > planned {
         return Err(Refused::ChangedSince { planned, known: known.generation });
     }

@@ -20,7 +20,7 @@ const SHOWN_MAX: usize = 24;
 pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
     if !examination.probe {
         let has_steps = !steps_here(scene, examination).is_empty();
-        return Vec::from_iter(has_steps.then(|| not_probed(format!("{} steps", subject_of_agent(scene)))));
+        return has_steps.then(|| not_probed(format!("{} steps", subject_of_agent(scene)))).into_iter().collect();
     }
     let began = Instant::now();
     let mut findings = Vec::new();

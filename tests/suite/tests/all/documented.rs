@@ -65,6 +65,7 @@ const SPECIAL: &[(&str, How)] = &[
     ("meshctl pki deny", How::Parsed("whoever is denied stays denied")),
     ("meshctl keys revoke ann-2026", How::Parsed("the key stands for the one that was lost")),
     ("meshctl arm maip --writer", How::Parsed("the demo was not restored")),
+    ("meshctl approval sign --subject \"name-writer", How::Parsed("two people have the keys")),
     ("meshctl emergency", How::Parsed("no agent carries an order out while a leader answers")),
     ("meshctl agents retire", How::Parsed("the demo's agents live, and one that lives is not retired")),
     ("meshctl coordinator add 4", How::Parsed("the demo has no fourth host")),
