@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::ids::RegionId;
+use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
+use mesh_core::plan::Step;
+use mesh_core::signal::{FenceState, NameDrift};
 use mesh_core::time::Timestamp;
 use mesh_providers::probe::{Answer, Asks, Question};
 use mesh_providers::{Count, Providers};
@@ -39,8 +41,12 @@ impl Probes for Providers {
         Self::declared_lag(self, resource, region).await
     }
 
-    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
+    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
         Self::records_astray(self, traffic, active).await
+    }
+
+    async fn fence_state(&self, service: &ServiceId, fence: &Step) -> Result<FenceState, String> {
+        Self::fence_state(self, service, fence).await
     }
 
     async fn items(&self, count: &Count) -> Result<(u64, u64), String> {

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::ids::{AgentId, RegionId, ServiceId};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
-use mesh_core::signal::{Reading, Signal};
+use mesh_core::plan::Step;
+use mesh_core::signal::{FenceState, NameDrift, Reading, Signal};
 use mesh_core::time::Timestamp;
 use mesh_providers::Count;
 use mesh_providers::probe::{self, Answer};
@@ -58,8 +59,12 @@ pub trait Probes: Send + Sync {
         Err(format!("this agent cannot measure the lag of {}", resource.key()))
     }
     /// The name's actual answer, if it differs from what the manifest specifies for the active region.
-    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
+    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
         Err(format!("this agent cannot check {} for {active}", traffic.record))
+    }
+    /// The state of the fence that this step closes, in this region.
+    async fn fence_state(&self, _: &ServiceId, fence: &Step) -> Result<FenceState, String> {
+        Err(format!("this agent cannot read the fence {}", fence.id))
     }
     /// Items in the active region, and here.
     async fn items(&self, count: &Count) -> Result<(u64, u64), String> {
@@ -143,6 +148,7 @@ impl Prober {
             rng: StdRng::seed_from_u64(seed),
             trouble: String::new(),
             count: asker::Counting::default(),
+            found_at: None,
         }
     }
 }

@@ -152,7 +152,12 @@ impl Eyes {
             let sight = sight(signal, view(&moment.judgement, signal), at, heard_at);
             match signal.reading {
                 Reading::ReplicaLag { .. } => self.keep(sight),
-                Reading::Passing { .. } | Reading::Failing { .. } | Reading::Items { .. } | Reading::Unknown { .. } => {
+                Reading::Passing { .. }
+                | Reading::Failing { .. }
+                | Reading::Items { .. }
+                | Reading::Fence { .. }
+                | Reading::Drift { .. }
+                | Reading::Unknown { .. } => {
                     sights.push(sight);
                 }
             }

@@ -110,6 +110,8 @@ fn subject(command: &Command) -> Option<String> {
         | Command::NoteAwsEvent { .. }
         | Command::NoteAutomatic { .. }
         | Command::NoteUnprotected { .. }
+        | Command::NoteDrift { .. }
+        | Command::FenceAgain { .. }
         | Command::EndEpisode { .. }
         | Command::NoteReplicas { .. }
         | Command::NoteCertificate { .. }

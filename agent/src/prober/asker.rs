@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use mesh_core::detect::hysteresis::{Hysteresis, Seen};
 use mesh_core::ids::RegionId;
+use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::plan::Step;
 use mesh_core::safety::ITEMS_FRESH;
-use mesh_core::signal::{Reading, Signal};
+use mesh_core::signal::{FenceState, NameDrift, Reading, Signal};
 use mesh_core::time::Timestamp;
 use mesh_providers::Count;
 use mesh_providers::probe::Answer;
@@ -39,6 +41,8 @@ pub(super) struct Asker {
     /// Why the lag could not be read, as it was last logged.
     pub trouble: String,
     pub count: Counting,
+    /// When a fence was first seen open, or a name different, in the current series. By the monotonic clock.
+    pub found_at: Option<Duration>,
 }
 
 /// The times of a table's counts, by the monotonic clock.
@@ -114,17 +118,8 @@ impl Asker {
                 let answer = self.bounded(self.probes.declared_lag(&resource, &self.signal.region)).await;
                 self.lag(&self.signal.subject.clone(), answer)
             }
-            Ask::Records { traffic } => {
-                let began = self.clock.stamp();
-                let answer = match self.bounded(self.probes.records_astray(&traffic, &self.signal.region)).await {
-                    Some(Ok(None)) => Answer::Passed { latency: self.clock.stamp().since(began) },
-                    // Route 53 answered, so this agent is not cut off.
-                    Some(Ok(Some(reason))) => Answer::Failed { reason, answered: true },
-                    Some(Err(reason)) => Answer::Unknown { reason },
-                    None => Answer::Unknown { reason: "Route 53 did not answer".to_owned() },
-                };
-                Some(self.health(answer, hysteresis))
-            }
+            Ask::Records { traffic } => Some(self.records(&traffic).await),
+            Ask::Fence { step } => Some(self.fence(&step).await),
             Ask::Items { count, from } => self.count(&count, from).await,
             Ask::PostgresqlLag { instance, primary } => {
                 let asking = self.probes.postgres_lag(&instance, primary.as_deref(), self.question.timeout);
@@ -133,6 +128,44 @@ impl Asker {
                 self.lag(&instance.address(), answer.map(|answer| answer.map(|lag| lag.map(|lag| (lag, now)))))
             }
         }
+    }
+
+    /// Dated at its start, so that the leader can tell whether it is from before a change.
+    async fn records(&mut self, traffic: &TrafficRecord) -> (Reading, Timestamp, Seen) {
+        let began = self.clock.stamp();
+        let answer = self.bounded(self.probes.records_astray(traffic, &self.signal.region)).await;
+        let now = self.clock.stamp();
+        let differed = self.found_at.is_some();
+        self.found_at = matches!(answer, Some(Ok(Some(_)))).then_some(now.monotonic);
+        let reading = match answer {
+            Some(Ok(None)) => Reading::Passing { latency: now.since(began) },
+            // An agent that has just restarted answers differently for a moment.
+            Some(Ok(Some(NameDrift { reason, .. }))) if traffic.steer == Steer::MeshDns && !differed => {
+                Reading::Unknown { reason }
+            }
+            Some(Ok(Some(NameDrift { reason, leads_to }))) => Reading::Drift { reason, leads_to },
+            Some(Err(reason)) => Reading::Unknown { reason },
+            None => Reading::Unknown { reason: "Route 53 did not answer".to_owned() },
+        };
+        (reading, began.unix(), Seen::measured(began, began.unix()))
+    }
+
+    /// Dated at its start, like [`Self::records`].
+    async fn fence(&mut self, step: &Step) -> (Reading, Timestamp, Seen) {
+        let began = self.clock.stamp();
+        let answer = self.bounded(self.probes.fence_state(&self.signal.service, step)).await;
+        let (state, trouble) = match answer {
+            Some(Ok(state)) => (state, String::new()),
+            Some(Err(reason)) => (FenceState::Unknown, reason),
+            None => (FenceState::Unknown, format!("no answer within {:?}", self.question.timeout)),
+        };
+        if !trouble.is_empty() && trouble != self.trouble {
+            tracing::info!(fence = %step.id, reason = trouble, "the state of a fence is not known");
+        }
+        self.trouble = trouble;
+        self.found_at = state.admits().then(|| self.found_at.unwrap_or_else(|| self.now()));
+        let open_for = self.found_at.map_or(Duration::ZERO, |at| began.monotonic.saturating_sub(at));
+        (Reading::Fence { state, open_for }, began.unix(), Seen::measured(began, began.unix()))
     }
 
     /// Counts the items of a table. A full read costs the table's owner money, so it takes at most one part in

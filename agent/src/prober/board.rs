@@ -51,7 +51,7 @@ struct Posted {
 
 impl Board {
     /// Publishes a signal. A change of kind wakes the session, and so does every failure, since any one may make an
-    /// outage long enough to count. A new value of the same kind is sent with the next round.
+    /// outage long enough to count. So does an open fence: the mesh fences a second writer when it has seen both. A new value of the same kind is sent with the next round.
     pub fn publish(&self, signal: Signal, seen: Seen) {
         let subject =
             Subject { service: signal.service.clone(), region: signal.region.clone(), name: signal.subject.clone() };
@@ -61,13 +61,14 @@ impl Board {
         let former = state.posted.remove(&subject);
         let same = former.as_ref().is_some_and(|it| discriminant(&it.signal.reading) == discriminant(&signal.reading));
         let failing = matches!(signal.reading, Reading::Failing { .. });
+        let is_open = matches!(signal.reading, Reading::Fence { state, .. } if state.admits());
         let lags = former.map(|former| former.earlier(&signal)).unwrap_or_default();
         state.posted.insert(subject, Posted { signal, seen, number, lags });
         let (peers, peers_dead) = state.peers();
         let isolated = SelfReport { peers, peers_dead, ..SelfReport::default() }.most_look_dead();
         state.isolation.note(isolated, seen.at);
         drop(state);
-        if failing || !same {
+        if failing || is_open || !same {
             self.changed.send_replace(());
         }
     }
@@ -116,7 +117,11 @@ impl State {
                 // An agent that gets an answer is not cut off. A standby may fail its checks because it is idle.
                 Reading::Failing { .. } if signal.answered => alive.insert(&signal.region),
                 Reading::Failing { .. } => failing.insert(&signal.region),
-                Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => false,
+                Reading::ReplicaLag { .. }
+                | Reading::Items { .. }
+                | Reading::Fence { .. }
+                | Reading::Drift { .. }
+                | Reading::Unknown { .. } => false,
             };
         }
         (alive.union(&failing).count(), failing.difference(&alive).count())

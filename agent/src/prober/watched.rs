@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use mesh_core::drift;
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::safety::Predicate;
 use mesh_core::manifest::{Check, Manifest, PostgresInstance, ResourceKind, TrafficRecord};
+use mesh_core::plan::Step;
 use mesh_core::signal::RECORDS;
 use mesh_proto::v1;
 use mesh_providers::{Count, probe};
@@ -63,6 +65,10 @@ pub enum Ask {
     Records {
         traffic: Box<TrafficRecord>,
     },
+    /// A fence of the agent's own region.
+    Fence {
+        step: Box<Step>,
+    },
     /// For a safety rule that wants as many items here as in the active region.
     Items {
         count: Count,
@@ -97,7 +103,16 @@ impl Watched {
             Some((self.subject(here, name), lag_question(ask, REPLAY_LAG_EVERY)))
         });
         let lags = self.copies(here).into_iter().chain(lags).chain(replays);
-        checks.chain(lags).chain(self.counts(here)).chain(self.records(here)).collect()
+        checks.chain(lags).chain(self.counts(here)).chain(self.records(here)).chain(self.fences(here)).collect()
+    }
+
+    /// The active region reads its fences too: the mesh fences another region only while this one is seen open.
+    fn fences(&self, here: &RegionId) -> impl Iterator<Item = (Subject, Question)> {
+        drift::watched(&self.manifest, here).into_iter().map(move |step| {
+            let (subject, interval) = (self.subject(here, &drift::subject(&step)), drift::read_every(&step));
+            let ask = Ask::Fence { step: Box::new(step) };
+            (subject, Question { ask, interval, timeout: drift::READ_TIMEOUT, fail_after: 1, pass_after: 1 })
+        })
     }
 
     /// The checks of the DNS records, which only agents of the active region make.

@@ -199,7 +199,9 @@ async fn until_closed(
     service: &Service,
     region: Option<&RegionId>,
 ) -> Result<bool, Failure> {
-    for (closing, by) in service.closing.iter().filter(|(closing, _)| region.is_none_or(|region| region == *closing)) {
+    // The new run ends a run that only closes a reopened fence.
+    let given_up = service.closing.iter().filter(|(_, by)| !by.again);
+    for (closing, by) in given_up.filter(|(closing, _)| region.is_none_or(|region| region == *closing)) {
         context.output.note(&format!("waiting for run {}, which is closing {closing}", by.run));
         if let Followed::Interrupted = follow(mesh, &context.output, std::slice::from_ref(&by.run)).await? {
             return Ok(false);

@@ -49,7 +49,9 @@ pub fn gates(service: &Service, signals: &[&Signal]) -> BTreeMap<String, String>
             Reading::Passing { .. } => "passes".to_owned(),
             Reading::Failing { reason, .. } => format!("FAILS: {}", text::clip(reason, 100)),
             Reading::Unknown { reason } => format!("unknown: {}", text::clip(reason, 100)),
-            Reading::ReplicaLag { .. } | Reading::Items { .. } => "no answer to a health check".to_owned(),
+            Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Fence { .. } | Reading::Drift { .. } => {
+                "no answer to a health check".to_owned()
+            }
         });
         (name.clone(), said.unwrap_or_else(|| "not asked yet".to_owned()))
     };

@@ -271,10 +271,13 @@ fn astray(service: &Service, signals: &[&Signal]) -> BTreeSet<String> {
         is_settled && signal.is_of_records() && signal.region == service.active
     };
     let lines = signals.iter().filter(is_due).filter_map(|signal| match &signal.reading {
-        Reading::Failing { reason, .. } => {
-            Some(format!("{reason}: meshctl traffic repair {}", service.manifest.service))
-        }
-        Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => None,
+        Reading::Drift { reason, .. } => Some(format!("{reason}: meshctl traffic repair {}", service.manifest.service)),
+        Reading::Passing { .. }
+        | Reading::Failing { .. }
+        | Reading::ReplicaLag { .. }
+        | Reading::Items { .. }
+        | Reading::Fence { .. }
+        | Reading::Unknown { .. } => None,
     });
     lines.collect()
 }
@@ -297,7 +300,11 @@ fn health(signals: &[&Signal]) -> String {
         let passing = match signal.reading {
             Reading::Passing { .. } => 1,
             Reading::Failing { .. } => 0,
-            Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => continue,
+            Reading::ReplicaLag { .. }
+            | Reading::Items { .. }
+            | Reading::Fence { .. }
+            | Reading::Drift { .. }
+            | Reading::Unknown { .. } => continue,
         };
         let entry = regions.entry(signal.region.as_str()).or_default();
         *entry = (entry.0 + passing, entry.1 + 1);
@@ -452,6 +459,8 @@ fn signal_table(signals: &[&Signal], now: Timestamp, paint: Paint) -> String {
             }
             Reading::ReplicaLag { lag } => format!("lag {}", text::duration(*lag)),
             Reading::Items { from, there, here } => format!("{here} items, {there} in {from}"),
+            Reading::Fence { state, .. } => state.name().to_owned(),
+            Reading::Drift { reason, .. } => format!("DRIFT: {}", text::clip(reason, 80)),
             Reading::Unknown { reason } => format!("unknown: {}", text::clip(reason, 80)),
         };
         table.row(vec![

@@ -17,7 +17,7 @@ use mesh_core::fleet::Command;
 use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::outage::Monitor;
 use mesh_core::time::Timestamp;
-use mesh_core::{drill, rollout};
+use mesh_core::{drift, drill, rollout};
 use tokio::time::{Instant, sleep};
 
 use super::proposals::Proposals;
@@ -88,7 +88,7 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     }
 }
 
-/// Judges every service whose turn it is. Returns the commands for its alerts and its drill, which need the same evidence.
+/// Judges every service whose turn it is. Returns the commands for its alerts, fences, names and drill, which need the same evidence.
 async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions, monitor: &mut Monitor) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut services: BTreeSet<ServiceId> = node.signals.take_changed();
@@ -103,6 +103,7 @@ async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions, monito
             let stored = fleet.services.get(&service)?;
             let (judgement, evidence) = judge_in(node, &seen, fleet, stored, None);
             commands.extend(monitor.due(fleet, &judgement, &evidence, &|plan| mesh_proto::plan_hash(plan)));
+            commands.extend(drift::due(fleet, stored, &evidence, &|plan| mesh_proto::plan_hash(plan)));
             commands.extend(drill::stay(stored, &evidence));
             Some(judgement)
         });

@@ -90,7 +90,9 @@ impl Signals {
     /// Records a signal. Signals must be recorded in the order in which the observer sent them.
     pub fn record(&self, mut signal: Signal, age: Age, now: Instant) {
         shorten(&mut signal.subject);
-        if let Reading::Failing { reason, .. } | Reading::Unknown { reason } = &mut signal.reading {
+        if let Reading::Failing { reason, .. } | Reading::Drift { reason, .. } | Reading::Unknown { reason } =
+            &mut signal.reading
+        {
             shorten(reason);
         }
         let service = signal.service.clone();

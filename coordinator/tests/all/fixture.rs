@@ -199,3 +199,14 @@ pub fn report(job: &v1::Job) -> v1::OutcomeReport {
         outcome: Some(done()),
     }
 }
+
+/// A service like `maip`, with databases of its own.
+pub fn maip_named(name: &str) -> Manifest {
+    let mut manifest = maip();
+    manifest.service = name.parse().expect("a name");
+    for resource in &mut manifest.resources {
+        let ResourceKind::Rds { instances, .. } = &mut resource.kind else { continue };
+        instances.values_mut().for_each(|one| one.instance = format!("{name}-{}", one.instance));
+    }
+    manifest
+}

@@ -121,8 +121,7 @@ impl Disk {
 
     fn services(&mut self, count: usize) {
         for number in 0..count {
-            let mut manifest = fixture::maip();
-            manifest.service = ServiceId::new(format!("service-{number:03}")).expect("a name");
+            let manifest = fixture::maip_named(&format!("service-{number:03}"));
             let id = manifest.service.clone();
             let source = "# as long as a manifest with comments is\n".repeat(60);
             self.commit(&Command::ApplyManifest {

@@ -11,8 +11,10 @@ use crate::time::Timestamp;
 mod alerts;
 mod aws_events;
 mod certificate;
+mod drift;
 mod drills;
 mod erasure;
+mod exclusive;
 mod guarded;
 mod identities;
 mod journals;
@@ -103,6 +105,13 @@ impl Fleet {
         touched.extend(retired.iter().map(|run| Entity::Run(run.id.clone())));
         for service in self.services_of(&touched) {
             touched.extend(self.follow_other_runs(&service));
+        }
+        let concerned = match matches!(command, Command::Freeze { service: None, .. }) && !refused {
+            true => self.services.keys().cloned().collect(),
+            false => self.services_of(&touched),
+        };
+        for service in concerned {
+            touched.extend(self.end_blocked_fences(&service));
         }
         for service in self.services_of(&touched) {
             if self.follow_episodes(&service) {
@@ -200,6 +209,12 @@ impl Fleet {
                 self.raise_alert(service, *kind, subjects, to, text)
             }
             Command::NoteAutomatic { service, to, text } => self.note_automatic(service, to, text),
+            Command::NoteDrift { service, kind, region, phase, text } => {
+                self.note_drift(service, *kind, region, *phase, text)
+            }
+            Command::FenceAgain { service, region, generation, steps } => {
+                self.fence_again(service, region, *generation, steps)
+            }
             Command::NoteUnprotected { service, to, since, cause, text } => {
                 self.note_unprotected(service, to, *since, *cause, text)
             }
@@ -286,6 +301,8 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::RaiseAlert { service, .. } => (mesh(), "raise-alert", Some(service.clone()), None),
         Command::NoteAutomatic { service, .. } => (mesh(), "note-automatic", Some(service.clone()), None),
         Command::NoteUnprotected { service, .. } => (mesh(), "note-unprotected", Some(service.clone()), None),
+        Command::NoteDrift { service, .. } => (mesh(), "note-drift", Some(service.clone()), None),
+        Command::FenceAgain { service, .. } => (mesh(), "fence-again", Some(service.clone()), None),
         Command::EndEpisode { service, .. } => (mesh(), "end-episode", Some(service.clone()), None),
         Command::NoteReplicas { .. } => (mesh(), "note-replicas", None, None),
         Command::NoteCertificate { .. } => (mesh(), "note-certificate", None, None),

@@ -15,6 +15,7 @@ use crate::run::Run;
 use crate::time::Timestamp;
 
 pub mod aws_events;
+mod drift;
 pub mod drills;
 mod held;
 mod missed;
@@ -138,6 +139,7 @@ pub(crate) fn noted_remedies(kind: Kind, state: &Service, episode: &Episode) -> 
         Kind::Replica => vec![Remedy::new("See which coordinators differ, and how to fix it", "meshctl doctor")],
         Kind::Certificate => vec![Remedy::new("See how to renew it", "meshctl doctor")],
         Kind::Overdue | Kind::Unprotected => unprotected::remedies(service, &episode.subject),
+        Kind::SecondWriter | Kind::Unfenced | Kind::DnsDrift => drift::remedies(kind, service, episode),
         Kind::Began => vec![
             Remedy::new("Follow it", format!("meshctl watch {}", episode.subject)),
             Remedy::new("See the reason", format!("meshctl why {}", episode.subject)),

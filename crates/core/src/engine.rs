@@ -175,7 +175,10 @@ pub fn needless(fleet: &Fleet) -> Vec<(ServiceId, AgentId, IntentSeq)> {
         run.state == RunState::Running && steps.all(|step| run.work(&step.id, Direction::Forward).is_some_and(is_over))
     };
     // Another run has ended these runs, and their agents may not know that yet.
-    let may_be_left = |run: &&Run| !matches!(run.plan.kind, PlanKind::Fence | PlanKind::Procedure);
+    let may_be_left = |run: &&Run| {
+        run.plan.kind != PlanKind::Procedure
+            && (run.plan.kind != PlanKind::Fence || matches!(run.state, RunState::Refused { .. }))
+    };
     let overridden = fleet.runs.values().filter(|run| run.state.is_terminal()).filter(may_be_left);
     let runs = fleet.live_runs().map(|(_, run)| run).filter(settled).chain(overridden);
     let open = runs.flat_map(|run| {

@@ -11,6 +11,10 @@ use crate::manifest::{Channel, Manifest, Notice, Outlet, Severity};
 use crate::plan::Action;
 use crate::time::{Timestamp, duration_millis};
 
+mod drift;
+
+pub use drift::DriftPhase;
+
 /// A restarted agent resumes its notice within this time.
 pub(crate) const HANDED_ON_AFTER: Duration = Duration::from_secs(20);
 /// A FIFO topic drops repeats for five minutes. By clocks that may be wrong an agent repeats a notice for two
@@ -58,6 +62,8 @@ impl<'a> Delivery<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
+    /// A database accepts writes outside the region that has write authority.
+    SecondWriter,
     /// No region may write until a person names the writer.
     Unconfirmed,
     /// The old region is not proven closed, and the run needs two people for it: now, or soon.
@@ -74,6 +80,10 @@ pub enum Kind {
     RollbackBlocked,
     /// No agent has a result for a region that serves.
     Unobserved,
+    /// A hook, a throttle or an event source mapping is open in a region that is not active.
+    Unfenced,
+    /// A DNS name does not lead where the committed state sends clients.
+    DnsDrift,
     /// The service is down, and a rule keeps the mesh from moving it.
     Blocked,
     /// Mode `notify`: the service is down, and a person moves it.
@@ -115,7 +125,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 29] = [
+        Self::SecondWriter,
         Self::Unconfirmed,
         Self::Consent,
         Self::Approval,
@@ -124,6 +135,8 @@ impl Kind {
         Self::Outage,
         Self::RollbackBlocked,
         Self::Unobserved,
+        Self::Unfenced,
+        Self::DnsDrift,
         Self::Blocked,
         Self::ShouldMove,
         Self::Down,
@@ -157,6 +170,9 @@ impl Kind {
             Self::Outage => "outage",
             Self::RollbackBlocked => "rollback-blocked",
             Self::Unobserved => "unobserved",
+            Self::SecondWriter => "second-writer",
+            Self::Unfenced => "unfenced",
+            Self::DnsDrift => "dns-drift",
             Self::Blocked => "blocked",
             Self::ShouldMove => "should-move",
             Self::Down => "down",
@@ -189,7 +205,10 @@ impl Kind {
             | Self::Unclosed
             | Self::Missed
             | Self::Drill => true,
-            Self::Blocked
+            Self::SecondWriter
+            | Self::Unfenced
+            | Self::DnsDrift
+            | Self::Blocked
             | Self::Outage
             | Self::RollbackBlocked
             | Self::Unobserved
@@ -218,6 +237,9 @@ impl Kind {
             | Self::Approval
             | Self::Decision
             | Self::Unclosed
+            | Self::SecondWriter
+            | Self::Unfenced
+            | Self::DnsDrift
             | Self::Blocked
             | Self::Outage
             | Self::RollbackBlocked

@@ -15,7 +15,7 @@ use crate::access::denied::{Denied, Holder};
 use crate::audit::AuditNote;
 use crate::aws_event::{Ask, AwsFacts, Events};
 pub use crate::episode::Episodes;
-use crate::episode::{Kind, Telling};
+use crate::episode::{DriftPhase, Kind, Telling};
 use crate::fitness;
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId};
 use crate::judgement::record::RuleRecord;
@@ -217,6 +217,9 @@ pub struct Closing {
     pub run: RunId,
     /// When another region got the authority.
     pub since: Timestamp,
+    /// The run closes a fence that agents saw open (invariant FenceStays). Unlike the fence of a region that was given
+    /// up, it ends when people stop the mesh or another run needs the region.
+    pub again: bool,
 }
 
 /// Writes that the old region accepted and that its successor does not have.
@@ -616,6 +619,21 @@ pub enum Command {
         since: Timestamp,
         cause: fitness::Cause,
         text: String,
+    },
+    /// Leader: a fence or a DNS name differs from the committed state, or its correction has advanced.
+    NoteDrift {
+        service: ServiceId,
+        kind: Kind,
+        region: RegionId,
+        phase: DriftPhase,
+        text: String,
+    },
+    /// Leader: agents saw these fences of `region` open at this generation. Starts a run that closes them.
+    FenceAgain {
+        service: ServiceId,
+        region: RegionId,
+        generation: Generation,
+        steps: BTreeSet<StepId>,
     },
     /// Leader: ends the episode that [`Command::NoteAutomatic`] or [`Command::NoteUnprotected`] started.
     EndEpisode {

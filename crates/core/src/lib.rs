@@ -16,6 +16,7 @@ pub mod check;
 pub mod clients;
 pub mod decide;
 pub mod detect;
+pub mod drift;
 pub mod drill;
 pub mod emergency;
 pub mod engine;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::attention::{self, Item};
 use crate::aws_event::{self, Ask, AwsEvent};
 use crate::engine::{AgentPresence, View};
-use crate::episode::{HANDED_ON_AFTER, IN_DOUBT, Kind, ROUND, closes, is_settled, reminds, times_passed};
+use crate::episode::{DriftPhase, HANDED_ON_AFTER, IN_DOUBT, Kind, ROUND, closes, is_settled, reminds, times_passed};
 use crate::execute::Job;
 use crate::fleet::{Command, Fleet, Service};
 use crate::ids::{AgentId, IntentSeq, RegionId, ServiceId, StepId, Token};
@@ -277,6 +277,15 @@ fn subject(kind: Kind, service: &ServiceId, episode: &Episode) -> String {
         Kind::Consent => format!("{service} needs two approvals to move to {}", episode.to),
         Kind::Approval => format!("{service} needs an approval to move to {}", episode.to),
         Kind::Decision => format!("{service}: a run is held and needs a decision"),
+        Kind::SecondWriter if episode.is_in(DriftPhase::NoWriter) => {
+            format!("{service}: a database accepts writes outside the active region")
+        }
+        Kind::SecondWriter if episode.is_in(DriftPhase::Corrected) => {
+            format!("{service}: a database accepted writes outside the active region")
+        }
+        Kind::SecondWriter => format!("{service}: two databases accept writes"),
+        Kind::Unfenced => format!("{service}: a fence in {} was found open", episode.to),
+        Kind::DnsDrift => format!("{service}: a DNS name does not lead to {}", episode.to),
         Kind::Unclosed => format!("{service}: the old region may still accept writes"),
         Kind::Outage => format!("{service} is FAILING in {}", episode.subject),
         Kind::RollbackBlocked => format!("{service}: a rollback is BLOCKED"),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::closing::closing_plan;
+pub use self::closing::fence_steps;
 use crate::detect;
 use crate::fleet::Service;
 use crate::ids::{RegionId, ServiceId, StepId};

@@ -96,6 +96,8 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::StartRun { plan, .. } => ("start-run", format!("{}/start", plan.service)),
         Command::NoteAutomatic { service, .. } => ("note-automatic", format!("{service}/note")),
         Command::NoteUnprotected { service, .. } => ("note-unprotected", format!("{service}/protection")),
+        Command::NoteDrift { service, kind, .. } => ("note-drift", format!("{service}/{}/note", kind.name())),
+        Command::FenceAgain { service, region, .. } => ("fence-again", format!("{service}/{region}/fence")),
         Command::EndEpisode { service, kind } => ("end-episode", format!("{service}/{}/end", kind.name())),
         Command::AskNotice { service, kind, event, step, .. } => {
             ("ask-notice", format!("{service}/{}/{}/{step}/ask", kind.name(), event.as_deref().unwrap_or_default()))

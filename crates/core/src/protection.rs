@@ -73,7 +73,7 @@ pub fn fitness(
         Err(error) => return Fitness::Unfit(Obstacle { cause: Cause::Manifest, text: error.to_string() }),
     };
     let (mut obstacles, mut unknown) = (Vec::new(), Vec::new());
-    if let Some(closing) = service.closing.get(to) {
+    if let Some(closing) = service.closing.get(to).filter(|closing| !closing.again) {
         let text = format!("{to} is not proven closed since {}, and may still accept writes", closing.since);
         obstacles.push(Obstacle { cause: Cause::Unclosed, text });
     }

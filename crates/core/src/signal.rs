@@ -11,6 +11,9 @@ use crate::time::Timestamp;
 /// and these signals do not count for a verdict.
 pub const RECORDS: &str = "records/";
 
+/// Prefix of the subject of a fence's state; the id of the step that closes the fence follows.
+pub const FENCES: &str = "fence/";
+
 /// One agent's present view of one subject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signal {
@@ -56,8 +59,62 @@ pub enum Reading {
         there: u64,
         here: u64,
     },
+    /// The state of a fence in the observer's own region, whether or not that region is active.
+    Fence {
+        state: FenceState,
+        /// How long the observer has seen it open or partial without interruption.
+        open_for: Duration,
+    },
+    /// A DNS name does not have the committed record sets.
+    Drift {
+        reason: String,
+        /// See [`NameDrift::leads_to`].
+        leads_to: Option<RegionId>,
+    },
     /// The observer could not determine a result.
     Unknown {
         reason: String,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FenceState {
+    /// The resource accepts no writes: it is fenced, or a replica.
+    Closed,
+    /// The fence is not intact, but the service's own clients may be unable to write.
+    Partial,
+    Open,
+    Unknown,
+}
+
+impl FenceState {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Closed => "closed",
+            Self::Partial => "partial",
+            Self::Open => "open",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    /// Whether somebody can get past the fence.
+    pub const fn admits(self) -> bool {
+        matches!(self, Self::Open | Self::Partial)
+    }
+}
+
+/// How a DNS name differs from its committed record sets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NameDrift {
+    pub reason: String,
+    /// The region whose record sets the name has, apart from their TTL. `None` if they are those of no region, or if a
+    /// repair would not last.
+    pub leads_to: Option<RegionId>,
+}
+
+impl From<String> for NameDrift {
+    fn from(reason: String) -> Self {
+        Self { reason, leads_to: None }
+    }
 }

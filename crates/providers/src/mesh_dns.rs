@@ -11,6 +11,7 @@ use mesh_core::execute::{Job, Observation, WARNINGS};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{RecordSet, TrafficRecord};
 use mesh_core::plan::{Action, DnsStep};
+use mesh_core::signal::NameDrift;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -82,14 +83,15 @@ impl Zones {
         Observation::Satisfied { read_back: read_back.to_string() }
     }
 
-    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
+    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
         let wanted = traffic.active.get(active).map(|sets| mark(sets));
         let Shown { marks, silent } = self.ask(&traffic.zone_id, &traffic.record).await?;
         if marks.is_empty() {
             return Err(silent.join("; "));
         }
         let other = marks.iter().find(|(_, shown)| **shown != wanted);
-        Ok(other.map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record)))
+        Ok(other
+            .map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record).into()))
     }
 
     async fn ask(&self, zone: &str, record: &str) -> Result<Shown, String> {

@@ -5,6 +5,7 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{Steer, TrafficRecord};
 use mesh_core::plan::DnsStep;
+use mesh_core::signal::NameDrift;
 
 use crate::aws::config::for_route53;
 use crate::aws::error::ReadError;
@@ -36,7 +37,7 @@ impl Names {
         }
     }
 
-    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
+    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
         match traffic.steer {
             Steer::Route53Records | Steer::Route53Health => {
                 self.records.astray(traffic, active).await.map_err(ReadError::reason)

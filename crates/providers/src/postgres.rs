@@ -26,6 +26,7 @@ mod clients;
 mod connect;
 mod count;
 mod fence;
+mod fence_state;
 mod logins;
 mod notes;
 mod origin;

@@ -9,6 +9,7 @@ use mesh_core::ids::RegionId;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
 use mesh_core::plan::Action;
+use mesh_core::signal::NameDrift;
 use mesh_core::time::Timestamp;
 
 use crate::aws::apigateway::ApiGateway;
@@ -31,6 +32,8 @@ use crate::sns::Notices;
 use crate::trouble::Trouble;
 use crate::verify::{self, Question};
 use crate::{Provider, ServerSeen, aws, clients, kinds, resolvers};
+
+mod fences;
 
 pub struct Providers {
     region: RegionId,
@@ -95,7 +98,11 @@ impl Providers {
     }
 
     /// Describes the mismatch, if a name does not answer what the manifest says for the active region.
-    pub async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, String> {
+    pub async fn records_astray(
+        &self,
+        traffic: &TrafficRecord,
+        active: &RegionId,
+    ) -> Result<Option<NameDrift>, String> {
         self.names.astray(traffic, active).await
     }
 

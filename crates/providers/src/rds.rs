@@ -1,5 +1,6 @@
 //! Database instances: what is observed of one, for each action on it. The decisions are functions of plain values.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mesh_core::execute::{CallResult, Job, Observation};
@@ -7,6 +8,7 @@ use mesh_core::facts::rds::DbStatus;
 use mesh_core::ids::StepId;
 use mesh_core::plan::{FormerInstance, RdsStep, SecurityGroupPurpose};
 use mesh_core::run::Direction;
+use mesh_core::signal::FenceState;
 use mesh_core::time::Timestamp;
 use serde::Deserialize;
 
@@ -46,6 +48,18 @@ impl Databases {
     pub(crate) async fn lag(&self, instance: &str, now: Timestamp) -> Result<Option<(Duration, Timestamp)>, ReadError> {
         let (points, ()) = tokio::join!(self.cloudwatch.replica_lag(instance, now), self.look_for_origin(instance));
         Ok(points?.last().map(|point| (point.lag, point.at)))
+    }
+
+    /// `closed` and `open` are the security groups with and without the fence.
+    pub(crate) async fn fence_state(
+        &self,
+        instance: &str,
+        closed: &BTreeSet<String>,
+        open: &BTreeSet<String>,
+    ) -> Result<FenceState, ReadError> {
+        let Some(found) = self.find(instance).await? else { return Ok(FenceState::Closed) };
+        self.origins.note(&found);
+        Ok(security_groups::state(&found, closed, open))
     }
 
     /// Records the replica's source while it still replicates. After a promotion RDS no longer reports it.
@@ -276,7 +290,7 @@ fn had_caught_up(job: &Job) -> bool {
 /// The part of the fence's read-back that the reboot uses.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 struct Fenced {
-    security_groups: std::collections::BTreeSet<String>,
+    security_groups: BTreeSet<String>,
     provider_time_ms: Timestamp,
     /// The times of the restart events that RDS listed right after the fence was seen, from that second on. `None` if
     /// an agent of an older version made the fence.

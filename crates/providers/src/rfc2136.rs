@@ -13,6 +13,7 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
 use mesh_core::plan::{Action, DnsStep};
+use mesh_core::signal::NameDrift;
 use serde_json::json;
 
 pub use crate::config::ZoneConfig;
@@ -155,7 +156,7 @@ impl Zones {
     }
 
     /// Describes the mismatch, if the name does not answer what the manifest says for the active region.
-    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, Fault> {
+    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, Fault> {
         let mut link = self.link(&traffic.zone_id).await?;
         Ok(astray::astray(traffic, active, &listing(&mut link, &traffic.record).await?))
     }

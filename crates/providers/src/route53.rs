@@ -10,6 +10,7 @@ use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{RegionId, StepId, Token};
 use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
 use mesh_core::plan::{Action, DnsStep};
+use mesh_core::signal::NameDrift;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -119,11 +120,15 @@ impl Records {
         }
     }
 
-    pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<String>, ReadError> {
+    pub(crate) async fn astray(
+        &self,
+        traffic: &TrafficRecord,
+        active: &RegionId,
+    ) -> Result<Option<NameDrift>, ReadError> {
         let listing = self.route53.list(&traffic.zone_id, &traffic.record).await?;
         let found = match traffic.steer {
             Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => astray::astray(traffic, active, &listing),
-            Steer::Route53Health => health::not_set_up(traffic, &listing),
+            Steer::Route53Health => health::not_set_up(traffic, &listing).map(NameDrift::from),
         };
         let Some(found) = found else { return Ok(None) };
         // The name is wrong whether or not the cause can be read.

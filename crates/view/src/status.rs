@@ -253,6 +253,8 @@ fn signal_json(signal: &Signal) -> Value {
         Reading::Failing { reason, since } => ("failing", json!({ "reason": reason, "since": since })),
         Reading::ReplicaLag { lag } => ("replica-lag", json!({ "lag_ms": duration_millis(*lag) })),
         Reading::Items { from, there, here } => ("items", json!({ "from": from, "there": there, "here": here })),
+        Reading::Fence { state, .. } => ("fence", json!({ "fence": state })),
+        Reading::Drift { reason, leads_to } => ("drift", json!({ "reason": reason, "leads_to": leads_to })),
         Reading::Unknown { reason } => ("unknown", json!({ "reason": reason })),
     };
     json!({

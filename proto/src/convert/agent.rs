@@ -3,7 +3,7 @@ use std::time::Duration;
 use mesh_core::detect::SelfReport;
 use mesh_core::execute::{CallResult, Job};
 use mesh_core::ids::{Generation, IntentSeq, ServiceId, Token};
-use mesh_core::signal::{Reading, Signal};
+use mesh_core::signal::{FenceState, Reading, Signal};
 use mesh_core::time::duration_millis;
 
 use super::prelude::*;
@@ -37,12 +37,18 @@ messages! {
     };
 }
 
+enums! {
+    v1::FenceState, "FenceState" => FenceState { Closed, Partial, Open, Unknown }
+}
+
 oneofs! {
     Reading => signal::Reading {
         Passing as PassingMs(latency: MEASURED),
         Failing { reason: Clipped(TEXT_BYTES_MAX), since },
         ReplicaLag as ReplicaLagMs(lag: MEASURED),
         Items { from, there, here } in ItemsCounted,
+        Fence { state, open_for as open_for_ms: MEASURED } in FenceReading,
+        Drift { reason: Clipped(TEXT_BYTES_MAX), leads_to } in NameDrift,
         Unknown(reason: Clipped(TEXT_BYTES_MAX)),
     };
 }

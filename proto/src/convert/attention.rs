@@ -2,6 +2,7 @@
 
 use mesh_core::attention::wait::Then;
 use mesh_core::attention::{Item, Kind, Remedy, Wait};
+use mesh_core::episode::DriftPhase;
 use mesh_core::run::{Stall, StallKind};
 
 use super::prelude::*;
@@ -22,10 +23,12 @@ const THEN: Custom<Then, Option<On>> = Custom {
 
 enums! {
     v1::AttentionKind, "AttentionKind" => Kind {
+        SecondWriter, Unfenced, DnsDrift,
         Consent, Approval, Decision, Blocked, ShouldMove, Began, Unclosed, Unprotected, Overdue, ProtectedAgain, Unconfirmed, Missed,
         Replica, Moved, RolledBack, Health, Test, Drill, Down, Recovered, Certificate,
         Outage, RollbackBlocked, Unobserved, TrafficReverted, Shifted
     }
+    v1::DriftPhase, "DriftPhase" => DriftPhase { NoWriter, Blocked, Correcting, Corrected }
     v1::StallKind, "StallKind" => StallKind { Unanswered, Pending }
 }
 

@@ -48,6 +48,8 @@ oneofs! {
         RaiseAlert { service, kind, subjects, to, text: COMPOSED },
         NoteAutomatic { service, to, text: COMPOSED },
         NoteUnprotected { service, to, since, cause, text: COMPOSED },
+        NoteDrift { service, kind, region, phase, text: COMPOSED },
+        FenceAgain { service, region, generation, steps },
         EndEpisode { service, kind },
         NoteStall { run, step, direction, seq, stall },
         NoteAwsEvent { id, region, facts, sent_by, asks },

@@ -61,7 +61,7 @@ messages! {
         ttls as short_ttls & unwritten_ttls: TTLS,
     };
     Authority => Authority { generation, state };
-    Closing => Closing { run, since };
+    Closing => Closing { run, since, again };
     Unheard => Unheard { agents, ruled_out };
     SpentApprovals => SpentApprovals { approvals: HISTORY, last_membership };
     SpentApproval => SpentApproval { key, subject: COMPOSED, expires_at };

@@ -21,7 +21,7 @@ enums! {
     v1::WriterMode, "WriterMode" => WriterMode { Single, Multi }
     v1::RegionRole, "RegionRole" => RegionRole { Primary, Standby }
     v1::AutomaticMode, "AutomaticMode" => AutomaticMode { Off, Notify, Fence, Full }
-    v1::Risk, "Risk" => Risk { Route53HealthFailOpen, LateArcCall }
+    v1::Risk, "Risk" => Risk { Route53HealthFailOpen, LateArcCall, OtherDnsZone }
 }
 
 flag!(ProtectPolicy { false => Manual, true => Automatic });

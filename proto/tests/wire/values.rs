@@ -1043,7 +1043,10 @@ pub fn service() -> Service {
         authority: authorities,
         current_run: Some(id("maip-g7")),
         procedure: None,
-        closing: BTreeMap::from([(region("us-east-1"), Closing { run: id("maip-g6-fence"), since: at(3_000) })]),
+        closing: BTreeMap::from([(
+            region("us-east-1"),
+            Closing { run: id("maip-g6-fence"), since: at(3_000), again: false },
+        )]),
         left_behind: vec![left_behind(None), left_behind(Some("entered again"))],
         unconfirmed: true,
         unheard: None,
@@ -1282,6 +1285,8 @@ pub fn signals() -> Vec<Signal> {
         Reading::ReplicaLag { lag: ms(14) },
         Reading::Unknown { reason: "no answer".to_owned() },
         Reading::Items { from: region("us-east-1"), there: 120, here: 118 },
+        Reading::Fence { state: mesh_core::signal::FenceState::Partial, open_for: ms(15) },
+        Reading::Drift { reason: "it answers us-east-1".to_owned(), leads_to: Some(region("us-east-1")) },
     ];
     let signal = |reading| Signal {
         observer: id::<AgentId>("usw2-a"),
@@ -1498,6 +1503,25 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 since: at(11),
                 cause: protection::Cause::Replica,
                 text: "it has no replica".to_owned(),
+            },
+        ),
+        (
+            "note-drift",
+            Command::NoteDrift {
+                service: id("maip"),
+                kind: Kind::SecondWriter,
+                region: region("us-east-1"),
+                phase: mesh_core::episode::DriftPhase::Correcting,
+                text: "two databases accept writes".to_owned(),
+            },
+        ),
+        (
+            "fence-again",
+            Command::FenceAgain {
+                service: id("maip"),
+                region: region("us-east-1"),
+                generation: Generation(7),
+                steps: [id("rds-fence-database")].into(),
             },
         ),
         ("end-episode", Command::EndEpisode { service: id("maip"), kind: Kind::Blocked }),

@@ -30,7 +30,9 @@ impl Signals {
 
 impl<'a> Views<'a> {
     fn from_subject(subject: &'a Subject) -> Self {
-        let ails = |held: &&Held| matches!(held.signal().reading, Reading::Failing { .. } | Reading::Unknown { .. });
+        let ails = |held: &&Held| {
+            matches!(held.signal().reading, Reading::Failing { .. } | Reading::Drift { .. } | Reading::Unknown { .. })
+        };
         let (ailing, well) = subject.by_observer.values().partition(ails);
         Self { ailing, well }
     }

@@ -23,7 +23,7 @@ use mesh_proto::v1;
 use mesh_proto::v1::raft_entry::Payload;
 
 use super::{MARKS, OPTIONS, mark, values};
-use crate::fixture::{EAST, WEST, maip, region};
+use crate::fixture::{EAST, WEST, maip_named, region};
 
 const BY: &str = "spiffe://demo/region/us-east-1/operator/ada";
 const ROUNDS_MAX: usize = 200;
@@ -105,8 +105,7 @@ impl Recorder {
 
     fn service(&mut self, name: &str, fences: Vec<Fence>) -> ServiceId {
         let service = ServiceId::new(name).expect("a name");
-        let mut manifest = maip();
-        manifest.service = service.clone();
+        let mut manifest = maip_named(name);
         manifest.fence = Fencing { fences, ..Fencing::default() };
         let (manifest, source, by) = (Box::new(manifest), format!("# {name}\n"), BY.to_owned());
         self.accepted(&Command::ApplyManifest { manifest, source, by: by.clone(), expected_version: 0 });

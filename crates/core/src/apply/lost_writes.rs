@@ -79,6 +79,16 @@ impl Service {
         }
     }
 
+    /// A database of `region` was seen to accept writes, and `run` fences it again. The amount is no longer known.
+    pub(super) fn record_reopened(&mut self, run: &RunId, region: &RegionId, closed_at: Option<Timestamp>) {
+        let is_known =
+            |left: &&mut LeftBehind| left.run == *run || (left.region == *region && left.reconciled.is_none());
+        match self.left_behind.iter_mut().rfind(is_known) {
+            Some(left) => (left.closed_at, left.bytes, left.reconciled) = (closed_at, None, None),
+            None => self.add_lost_writes(LeftBehind { closed_at, ..unmeasured(run.clone(), region.clone()) }),
+        }
+    }
+
     fn replace_lost_writes(&mut self, failover: &RunId, found: Option<LeftBehind>) {
         let known = self.left_behind.iter_mut().find(|left| left.run == *failover);
         match (known, found) {

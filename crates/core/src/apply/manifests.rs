@@ -52,6 +52,7 @@ impl Fleet {
                  manifest of {other} first; until this manifest is applied, clients cannot resolve it"
             )));
         }
+        self.check_exclusive(manifest)?;
         let checks_since = match current {
             Some(former) if asks_the_same(&former.manifest, manifest) => former.checks_since,
             Some(_) | None => self.now,

@@ -45,7 +45,7 @@ impl Fleet {
         note(&mut closing, self.now, None, text);
         self.runs.insert(id.clone(), closing);
         if let Some(service) = self.services.get_mut(&service) {
-            service.closing.insert(region, Closing { run: id.clone(), since: self.now });
+            service.closing.insert(region, Closing { run: id.clone(), since: self.now, again: false });
         }
         vec![Entity::Run(id.clone()), Entity::Service(service)]
     }
@@ -73,7 +73,7 @@ impl Fleet {
         prepare_undo(run, now);
         self.keep_open_calls(&service, open);
         if let Some(known) = self.services.get_mut(&service) {
-            known.closing.insert(region, Closing { run: id.clone(), since: now });
+            known.closing.insert(region, Closing { run: id.clone(), since: now, again: false });
         }
         let mut touched = self.settle(&id);
         touched.push(Entity::Service(service));
@@ -86,7 +86,7 @@ impl Fleet {
         let Some(run) = self.runs.get_mut(id) else { return };
         let Some(service) = self.services.get_mut(&run.plan.service) else { return };
         let region = run.plan.from.clone();
-        let unproven = service.closing.get(&region).is_some_and(|closing| closing.run == *id)
+        let unproven = service.closing.get(&region).is_some_and(|closing| closing.run == *id && !closing.again)
             && service.authority.get(&region).is_some_and(|authority| authority.state.is_unproven());
         if run.state != RunState::Running || !unproven || !shows_closed(run) {
             return;
@@ -118,7 +118,8 @@ impl Fleet {
     /// Refuses a run that involves a region which is being closed or reopened: a rebuild, which would overwrite data
     /// that only this region has, or a failover to or from it.
     pub(super) fn check_closed(&self, service: &Service, plan: &Plan) -> Result<(), Refusal> {
-        let closes = |region: &RegionId| service.closing.get(region).and_then(|closing| self.runs.get(&closing.run));
+        let closes =
+            |region: &RegionId| self.runs.get(&service.closing.get(region).filter(|closing| !closing.again)?.run);
         let in_the_way = |region: &RegionId| match (plan.kind, closes(region)) {
             (PlanKind::Rejoin | PlanKind::Protect, Some(run)) => Some(run),
             (PlanKind::Failover | PlanKind::Switchover, Some(run)) => {

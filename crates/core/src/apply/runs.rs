@@ -192,9 +192,8 @@ impl Fleet {
         let Some(run) = self.runs.get_mut(id) else { return touched };
         let service = self.services.get(&run.plan.service);
         let unproven = service.and_then(crate::fleet::Service::ending).is_some();
-        let state = service.and_then(|service| service.authority.get(&run.plan.from)).map(|authority| &authority.state);
         super::procedures::keep_repeats(run, now);
-        let unclosed = state.is_some_and(crate::fleet::AuthorityState::is_unproven);
+        let unclosed = service.is_some_and(|service| service.unclosed().any(|(_, closing)| closing.run == *id));
         crate::progress::measured::measure(run, service, now);
         let ended = match run.state {
             RunState::Running if unclosed && crate::progress::fence::needs_a_proof(&run.plan) => false,
@@ -211,6 +210,7 @@ impl Fleet {
         if ended {
             let active = (run.plan.kind.moves() && run.state == RunState::Done).then(|| run.plan.to.clone());
             let arrived = active.as_ref().is_some_and(|to| service_is_in(service, to));
+            self.note_fenced_again(id);
             touched.push(self.end_run(id, active));
             if !arrived {
                 self.note_ended(id);

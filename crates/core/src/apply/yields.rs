@@ -14,7 +14,7 @@ use crate::run::{Run, RunState, WorkState};
 
 /// How long an agent that has not learned of its step's end may still start a call: 5 s after its last answered ping,
 /// plus a margin.
-const STOPS_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const STOPS_WITHIN: Duration = Duration::from_secs(10);
 
 impl Fleet {
     /// Ends the current run without undoing it, if it yields to the new one. DNS names are safe: their providers refuse

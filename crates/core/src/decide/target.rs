@@ -23,7 +23,7 @@ pub(super) fn unfit(
     evidence: &Evidence,
 ) -> Vec<String> {
     let mut against = Vec::new();
-    if service.closing.contains_key(to) {
+    if service.closing.get(to).is_some_and(|closing| !closing.again) {
         against.push("it was given up earlier, and is not proven closed yet".to_owned());
     }
     let current = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));

@@ -151,7 +151,11 @@ fn is_unbroken(signal: &Signal, age: Age) -> bool {
     match signal.reading {
         Reading::Passing { .. } => true,
         Reading::Failing { .. } => age.failing == Some(Duration::ZERO),
-        Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => false,
+        Reading::ReplicaLag { .. }
+        | Reading::Items { .. }
+        | Reading::Fence { .. }
+        | Reading::Drift { .. }
+        | Reading::Unknown { .. } => false,
     }
 }
 
@@ -161,9 +165,15 @@ fn failing_since(signal: &Signal, age: Age, before: Option<Moment>, now: Mono) -
         (Reading::Failing { .. }, Some(Duration::ZERO)) => None,
         (Reading::Failing { .. }, Some(failing)) => Some(Moment::before(now, failing)),
         (Reading::Failing { .. }, None) => Some(before.unwrap_or(Moment::before(now, Duration::ZERO))),
-        (Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. }, _) => {
-            None
-        }
+        (
+            Reading::Passing { .. }
+            | Reading::ReplicaLag { .. }
+            | Reading::Items { .. }
+            | Reading::Fence { .. }
+            | Reading::Drift { .. }
+            | Reading::Unknown { .. },
+            _,
+        ) => None,
     }
 }
 

@@ -113,7 +113,9 @@ fn unobserved<'v, 'a: 'v>(
         | Reading::Passing { .. }
         | Reading::Failing { .. }
         | Reading::ReplicaLag { .. }
-        | Reading::Items { .. } => None,
+        | Reading::Items { .. }
+        | Reading::Fence { .. }
+        | Reading::Drift { .. } => None,
     });
     let reason = error.unwrap_or_else(|| "no agent reports a result of its checks".to_owned());
     Impact::Unobserved { since: last_seen.max(evidence.led_since).max(expected), reason }

@@ -49,7 +49,10 @@ impl<'a> Vote<'a> {
         service: &Service,
         evidence: &'a Evidence,
     ) -> Option<Self> {
-        if matches!(sight.signal.reading, Reading::ReplicaLag { .. } | Reading::Items { .. }) {
+        if matches!(
+            sight.signal.reading,
+            Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Fence { .. } | Reading::Drift { .. }
+        ) {
             return None;
         }
         let region = observer.map_or(&sight.signal.observer_region, |observer| &observer.region);
@@ -109,7 +112,11 @@ impl<'a> Vote<'a> {
         let sees = match &self.sight.signal.reading {
             Reading::Failing { reason, .. } => Sees::Failing { since: self.since(), reason: reason.clone() },
             Reading::Unknown { reason } => Sees::Unknown { reason: reason.clone() },
-            Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } => Sees::Passing,
+            Reading::Passing { .. }
+            | Reading::ReplicaLag { .. }
+            | Reading::Items { .. }
+            | Reading::Fence { .. }
+            | Reading::Drift { .. } => Sees::Passing,
         };
         View {
             observer: self.observer().clone(),

@@ -65,7 +65,7 @@ impl Service {
     /// Regions that may still accept writes.
     pub fn unclosed(&self) -> impl Iterator<Item = (&RegionId, &Closing)> {
         let unproven = |region: &RegionId| self.authority.get(region).is_some_and(|it| it.state.is_unproven());
-        self.closing.iter().filter(move |(region, _)| unproven(region))
+        self.closing.iter().filter(move |(region, closing)| !closing.again && unproven(region))
     }
 
     /// Writes that a failover left behind, and that no person has resolved yet.

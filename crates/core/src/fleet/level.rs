@@ -90,6 +90,8 @@ impl Command {
             | Self::NoteLoss { .. }
             | Self::RemoveService { .. }
             | Self::NoteUnprotected { .. }
+            | Self::NoteDrift { .. }
+            | Self::FenceAgain { .. }
             | Self::EndEpisode { .. }
             | Self::NoteReplicas { .. }
             | Self::NoteCertificate { .. }

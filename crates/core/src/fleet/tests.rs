@@ -22,6 +22,7 @@ mod clients;
 mod content;
 mod continuity;
 mod despite;
+mod drift;
 mod drills;
 mod history;
 mod identities;

@@ -12,17 +12,21 @@ pub enum Risk {
     Route53HealthFailOpen,
     /// Routing controls of ARC have no fencing token.
     LateArcCall,
+    /// Some resolvers may answer a name from a zone that the mesh does not change.
+    OtherDnsZone,
 }
 
 impl Risk {
-    pub const ALL: &[Self] = &[Self::Route53HealthFailOpen, Self::LateArcCall];
+    pub const ALL: &[Self] = &[Self::Route53HealthFailOpen, Self::LateArcCall, Self::OtherDnsZone];
     /// The names of [`Self::ALL`].
-    pub const NAMES: &[&str] = &[Self::Route53HealthFailOpen.name(), Self::LateArcCall.name()];
+    pub const NAMES: &[&str] =
+        &[Self::Route53HealthFailOpen.name(), Self::LateArcCall.name(), Self::OtherDnsZone.name()];
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::Route53HealthFailOpen => "route53-health-fail-open",
             Self::LateArcCall => "late-arc-call",
+            Self::OtherDnsZone => "other-dns-zone",
         }
     }
 

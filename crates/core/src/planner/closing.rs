@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::ids::StepId;
-use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Step};
+use crate::ids::{RegionId, StepId};
+use crate::manifest::Manifest;
+use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Role, Step};
 use crate::progress::fence::leaves_old_region;
 
 /// How often a silent region is asked. After the region returns, its writer stays open for at most this pause plus the
@@ -17,11 +18,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 /// The steps that close the old region, and that keep a copy of the data that only it has.
 pub(crate) fn closing_plan(failover: &Plan) -> Plan {
     let given_up = |step: &&Step| leaves_old_region(failover, step) && step.region == failover.from;
-    let mut steps: Vec<Step> = failover.steps.iter().filter(given_up).cloned().collect();
-    let kept: BTreeSet<StepId> = steps.iter().map(|step| step.id.clone()).collect();
+    let mut steps = detached(failover.steps.iter().filter(given_up).cloned().collect());
     for step in &mut steps {
-        step.after.retain(|id| kept.contains(id));
-        step.retry = LOOK;
         if let Action::Postgres(PostgresStep::Fence { replica_ok, .. }) = &mut step.action {
             *replica_ok = true;
         }
@@ -35,6 +33,26 @@ pub(crate) fn closing_plan(failover: &Plan) -> Plan {
         loss: PredictedLoss::Nothing,
         ..failover.clone()
     }
+}
+
+/// The steps that fence `region` in a failover, changed so that they leave a replica as it is. A step has the same id in
+/// every region.
+pub fn fence_steps(manifest: &Manifest, region: &RegionId) -> Vec<Step> {
+    let mut others = manifest.regions.keys().filter(|other| *other != region && manifest.regions.contains_key(region));
+    let mut steps = others.find_map(|other| super::built_in(manifest, region, other).ok()).unwrap_or_default();
+    steps.retain(|step| step.region == *region && matches!(step.action.role(), Role::Fence | Role::StopRequests));
+    steps.iter_mut().for_each(|step| step.action.spare_replica());
+    detached(steps)
+}
+
+/// Makes steps of a failover independent of its other steps.
+fn detached(mut steps: Vec<Step>) -> Vec<Step> {
+    let kept: BTreeSet<StepId> = steps.iter().map(|step| step.id.clone()).collect();
+    for step in &mut steps {
+        step.after.retain(|id| kept.contains(id));
+        step.retry = LOOK;
+    }
+    steps
 }
 
 /// The snapshot after a reboot. Nothing writes by then, so it has every write.

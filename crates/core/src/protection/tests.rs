@@ -86,7 +86,7 @@ fn every_obstacle_makes_a_region_unfit_even_if_something_else_is_unknown() {
     assert_eq!(cause(&seen(&maip(), &[], &[lag(30, NOW)])), None, "the objective itself is met");
     let mut given_up = maip();
     let run = RunId::new("maip-g1-fence").expect("a name");
-    given_up.closing.insert(region(WEST), Closing { run, since: at(7) });
+    given_up.closing.insert(region(WEST), Closing { run, since: at(7), again: false });
     assert_eq!(cause(&seen(&given_up, &[("rds", stops())], &fresh)), Some(Cause::Unclosed), "the first to mend");
 }
 

@@ -256,7 +256,12 @@ fn agents_answer_the_new_region_with_the_intent_that_moves_the_name_and_not_befo
 fn a_name_that_agents_answer_for_one_service_cannot_be_taken_by_another() {
     let mut fleet = applied(fixtures::elsewhere(Steer::MeshDns));
     let copy = |steer| {
-        let manifest = Box::new(Manifest { service: service("copy"), ..fixtures::elsewhere(steer) });
+        let manifest = Box::new(Manifest {
+            service: service("copy"),
+            writer: crate::manifest::WriterMode::Multi,
+            resources: Vec::new(),
+            ..fixtures::elsewhere(steer)
+        });
         Command::ApplyManifest { manifest, source: "c".to_owned(), by: "admin".to_owned(), expected_version: 0 }
     };
     let reply = fleet.apply(at(1), &copy(Steer::MeshDns)).reply;

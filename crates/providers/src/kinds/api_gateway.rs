@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::api_gateway::Throttle;
 use mesh_core::plan::{Action, StageStep};
+use mesh_core::signal::FenceState;
 use serde_json::json;
 
 use crate::aws::apigateway::{ApiGateway, Change, Limits, Stage};
@@ -36,6 +37,17 @@ impl Stages {
             },
             Err(error) => error.into(),
         }
+    }
+
+    pub(crate) async fn fence_state(&self, step: &StageStep) -> Result<FenceState, ReadError> {
+        let (api, stage) = step.target();
+        let found = self.0.stage(api, stage).await?;
+        let is_closed = found.default.is_closed() && found.routes.values().all(Limits::is_closed);
+        Ok(match (is_closed, found.default.is_stopped()) {
+            (true, _) => FenceState::Closed,
+            (false, true) => FenceState::Partial,
+            (false, false) => FenceState::Open,
+        })
     }
 
     pub(crate) async fn call(&self, step: &StageStep, before: &str) -> CallResult {

@@ -10,6 +10,7 @@ use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::aurora::{Aurora, Does};
 use mesh_core::planner::LAG_MAX;
+use mesh_core::signal::FenceState;
 use mesh_core::survey::{THINGS_MAX, Thing};
 use mesh_core::time::{Timestamp, duration_millis};
 use serde::{Deserialize, Serialize};
@@ -105,6 +106,21 @@ impl Provided for Aurora {
         let items = found.into_iter().filter(here).take(THINGS_MAX).map(thing).collect();
         Ok(Listed { items, more })
     }
+}
+
+/// Whether the cluster of the region that `deed` leaves accepts writes. One that has left its global cluster does.
+pub(crate) async fn fence_state(aws: &Aws, deed: &Deed<Aurora, Does>) -> Result<FenceState, ReadError> {
+    let rds = Rds::new(&aws.config(&aws.region));
+    let global = rds.global_cluster(&deed.resource.global_cluster).await?;
+    Ok(match (Clusters::for_step(deed, &global).source, deed.resource.clusters.get(&deed.from)) {
+        _ if global.moving.is_some() => FenceState::Unknown,
+        (Some(member), _) if member.writes => FenceState::Open,
+        (Some(_), _) | (None, None) => FenceState::Closed,
+        (None, Some(name)) => match DbStatus::of(&rds.db_cluster(name).await?.status) {
+            DbStatus::Available | DbStatus::Busy | DbStatus::Changing => FenceState::Open,
+            DbStatus::Down | DbStatus::Stuck | DbStatus::Unknown => FenceState::Unknown,
+        },
+    })
 }
 
 fn thing(global: GlobalCluster) -> Thing {

@@ -20,7 +20,7 @@ pub(super) const LATE: &str = "ME002";
 const KEPT: &str = "(SELECT setting FROM pg_file_settings WHERE name = 'default_transaction_read_only' \
                     AND sourcefile LIKE '%postgresql.auto.conf' ORDER BY seqno DESC LIMIT 1)";
 /// Databases that can take sessions at all; PostgreSQL marks a half-dropped one with -2.
-const DATABASES: &str = "FROM pg_database WHERE datallowconn AND datconnlimit > -2";
+pub(super) const DATABASES: &str = "FROM pg_database WHERE datallowconn AND datconnlimit > -2";
 
 const TABLE: &str = "CREATE SCHEMA IF NOT EXISTS mesh;
 CREATE TABLE IF NOT EXISTS mesh.fence (

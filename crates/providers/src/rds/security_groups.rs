@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use mesh_core::execute::Observation;
+use mesh_core::facts::rds::DbStatus;
+use mesh_core::signal::FenceState;
 use serde_json::json;
 
 use super::reboot::is_of_a_restart;
@@ -56,6 +58,21 @@ pub(super) fn left_to_readers(instance: &Instance) -> Option<Observation> {
             Observation::Satisfied { read_back: read_back.to_string() }
         }
     })
+}
+
+/// A group that is being removed does not count: the fence is already on its way.
+pub(super) fn state(instance: &Instance, closed: &BTreeSet<String>, open: &BTreeSet<String>) -> FenceState {
+    let groups = || instance.security_groups.iter().filter(|(_, state)| *state != "removing");
+    if instance.source.is_some() || groups().all(|(id, _)| closed.contains(id)) {
+        return FenceState::Closed;
+    }
+    match DbStatus::of(&instance.status) {
+        DbStatus::Down | DbStatus::Stuck | DbStatus::Unknown => FenceState::Unknown,
+        DbStatus::Available | DbStatus::Busy | DbStatus::Changing => {
+            let serves = groups().any(|(id, state)| open.contains(id) && state == "active");
+            if serves { FenceState::Open } else { FenceState::Partial }
+        }
+    }
 }
 
 /// Is the step done?

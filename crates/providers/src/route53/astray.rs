@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 
 use mesh_core::ids::RegionId;
-use mesh_core::manifest::{RecordSet, TrafficRecord};
+use mesh_core::manifest::{RecordData, RecordSet, TrafficRecord};
+use mesh_core::signal::NameDrift;
 
 use crate::zone::Listing;
 use crate::zone::name::normal_set;
 
 /// Describes the mismatch, if the name does not answer for the active region.
-pub(crate) fn astray(traffic: &TrafficRecord, active: &RegionId, listing: &Listing) -> Option<String> {
+pub(crate) fn astray(traffic: &TrafficRecord, active: &RegionId, listing: &Listing) -> Option<NameDrift> {
     let normal = |sets: &[RecordSet]| sets.iter().map(normal_set).collect::<BTreeSet<RecordSet>>();
     let found = normal(&listing.sets);
     let is_of = |region: &RegionId| traffic.active.get(region).is_some_and(|sets| normal(sets) == found);
@@ -18,29 +19,42 @@ pub(crate) fn astray(traffic: &TrafficRecord, active: &RegionId, listing: &Listi
         return None;
     }
     let record = &traffic.record;
-    Some(match traffic.active.keys().find(|region| *region != active && is_of(region)) {
+    let reason = match traffic.active.keys().find(|region| *region != active && is_of(region)) {
         Some(other) => format!("{record} answers {other}, and {active} is active"),
         None => format!("{record} does not answer what the manifest says for {active}"),
-    })
+    };
+    let targets = |sets: &[RecordSet]| sets.iter().map(normal_set).map(without_ttl).collect::<BTreeSet<RecordSet>>();
+    let alike =
+        traffic.active.iter().filter(|(_, sets)| listing.foreign.is_empty() && targets(sets) == targets(&listing.sets));
+    let leads_to = alike.map(|(region, _)| region).min_by_key(|region| *region != active).cloned();
+    Some(NameDrift { reason, leads_to })
+}
+
+fn without_ttl(mut set: RecordSet) -> RecordSet {
+    if let RecordData::Values { ttl_seconds, .. } = &mut set.data {
+        *ttl_seconds = 0;
+    }
+    set
 }
 
 /// `owners`: DNS controllers that have marked the name as theirs.
-pub(super) fn with_cause(astray: String, owners: &[String]) -> String {
+pub(super) fn with_cause(astray: NameDrift, owners: &[String]) -> NameDrift {
     if owners.is_empty() {
         return astray;
     }
-    format!(
-        "{astray}. A DNS controller ({}) owns the name and undoes every repair. First take the name away from it, as \
+    NameDrift::from(format!(
+        "{}. A DNS controller ({}) owns the name and undoes every repair. First take the name away from it, as \
          `meshctl doctor` describes, then run",
+        astray.reason,
         owners.join(", ")
-    )
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
-    use mesh_core::manifest::{RecordData, RecordKind, Routing, Steer};
+    use mesh_core::manifest::{RecordKind, Routing, Steer};
 
     use super::*;
 
@@ -69,7 +83,14 @@ mod tests {
             astray(&traffic, &region("west"), &listing)
         };
         assert_eq!(seen("192.0.2.2"), None);
-        assert_eq!(seen("192.0.2.1").as_deref(), Some("api.example.com answers east, and west is active"));
-        assert!(seen("192.0.2.3").is_some_and(|text| text.contains("does not answer what the manifest says")));
+        let back = seen("192.0.2.1").expect("it differs");
+        assert_eq!(back.reason, "api.example.com answers east, and west is active");
+        assert_eq!(back.leads_to, Some(region("east")));
+        assert_eq!(with_cause(back, &["external-dns".to_owned()]).leads_to, None, "a repair would not last");
+        let other = seen("192.0.2.3").expect("it differs");
+        assert!(other.reason.contains("does not answer what the manifest says") && other.leads_to.is_none());
+        let listing = Listing { sets: vec![without_ttl(set("192.0.2.2"))], ..Listing::default() };
+        let shorter = astray(&traffic, &region("west"), &listing).expect("it differs");
+        assert_eq!(shorter.leads_to, Some(region("west")), "only the TTL differs");
     }
 }

@@ -287,7 +287,12 @@ fn concluded(judged: &JudgementRecord) -> Markup {
 fn failing(signals: &[&Signal], now: Timestamp) -> Markup {
     let seen = signals.iter().filter_map(|signal| match &signal.reading {
         Reading::Failing { reason, since } => Some((signal, reason, since)),
-        Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Unknown { .. } => None,
+        Reading::Passing { .. }
+        | Reading::ReplicaLag { .. }
+        | Reading::Items { .. }
+        | Reading::Fence { .. }
+        | Reading::Drift { .. }
+        | Reading::Unknown { .. } => None,
     });
     let seen: Vec<_> = seen.collect();
     if seen.is_empty() {

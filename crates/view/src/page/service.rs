@@ -104,9 +104,9 @@ fn rules(rules: &[RuleRecord]) -> Markup {
 fn seen(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup {
     let mut sorted = signals.to_vec();
     let order = |signal: &Signal| match signal.reading {
-        Reading::Failing { .. } => 0,
+        Reading::Failing { .. } | Reading::Drift { .. } => 0,
         Reading::Unknown { .. } => 1,
-        Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } => 2,
+        Reading::Passing { .. } | Reading::ReplicaLag { .. } | Reading::Items { .. } | Reading::Fence { .. } => 2,
     };
     sorted.sort_by(|a, b| {
         (order(a), &a.region, &a.subject, &a.observer).cmp(&(order(b), &b.region, &b.subject, &b.observer))
@@ -141,6 +141,8 @@ fn reading(reading: &Reading, now: Timestamp) -> Markup {
         },
         Reading::ReplicaLag { lag } => html! { "replica lag " (text::duration(*lag)) },
         Reading::Items { from, there, here } => html! { (here) " items, " (there) " in " (from) },
+        Reading::Fence { state, .. } => html! { (state.name()) },
+        Reading::Drift { reason, .. } => html! { (Mark::Bad.word("DRIFT")) ": " (text::clip(reason, REASON_MAX)) },
         Reading::Unknown { reason } => html! { (Mark::Unknown.word("unknown")) ": " (text::clip(reason, REASON_MAX)) },
     }
 }

@@ -128,6 +128,13 @@ async fn the_dry_run_and_the_report_name_what_a_failover_leaves_at_the_old_regio
         let said = until_said(&rig, command, "exists in the private zone ZPRIVATE, too").await;
         assert!(words(&said).contains("has an SVCB record"), "{said:?}");
     }
+    rig.ctl(&["disarm", "maip"]).await.expect(0);
+    let refused = words(&rig.ctl(&["arm", "maip", "--yes"]).await.expect(3));
+    assert!(refused.contains("`accepted-risks: [other-dns-zone]`"), "{refused}");
+    let stored = std::fs::read_to_string(rig.stand.layout.manifest()).expect("the rig's manifest");
+    rig.adopt("maip", &format!("{stored}\naccepted-risks: [other-dns-zone]\n")).await;
+    let accepted = words(&until_said(&rig, &["doctor", "maip"], "exists in the private zone ZPRIVATE, too").await);
+    assert!(!accepted.contains("accepted-risks"), "{accepted}");
     let run = rig.begin_failover().await;
     assert_eq!(rig.until_settled(&run).await.state, RunState::Done);
     for format in [&[][..], &["--format", "md"], &["--format", "html"]] {

@@ -172,6 +172,16 @@ async fn requests_stop_beside_the_fence_and_come_back_with_their_limits_there_an
     let told: Vec<(&str, &str)> = ran.iter().map(|(verb, region, _, _)| (verb.as_str(), region.as_str())).collect();
     assert_eq!(told, [("fence", EAST), ("unfence", WEST), ("fence", WEST), ("unfence", EAST)]);
     assert!(ran[2].3 <= ran[3].3 && ran[3].2 == back.plan.generation.0, "{ran:?}");
+
+    let gate = rig.path("gates").join(format!("closed-{WEST}"));
+    std::fs::remove_file(&gate).expect("somebody opens the gate");
+    let deadline = std::time::Instant::now() + mesh_suite::rig::LONG;
+    while !gate.exists() {
+        assert!(std::time::Instant::now() < deadline, "the hook was not run again: {:?}", hooks(&rig));
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    rig.ctl(&["status"]).await.says("Needs a person");
+    assert_eq!(changes(&rig).await.len(), 4, "the stage stayed closed");
     let effects = rig.get("effects").await;
     let denied = |one: &&Value| one["error"].as_str().is_some_and(|error| error.contains("Denied"));
     let denied: Vec<&Value> = effects.as_array().expect("effects").iter().filter(denied).collect();

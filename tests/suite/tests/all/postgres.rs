@@ -11,7 +11,7 @@ use mesh_core::run::{Cause, Run, RunState};
 use mesh_demo::child::Programs;
 use mesh_suite::orders::{Orders, PRIMARY, SERVICE, STANDBY, Setting, service};
 use mesh_suite::rig::describe;
-use mesh_support::postgres::{Pair, Server, Written};
+use mesh_support::postgres::{APP, Pair, Server, Written};
 
 const FAR: [Duration; 3] = [Duration::from_millis(60), Duration::from_millis(100), Duration::from_millis(150)];
 const SETTLES_WITHIN: Duration = Duration::from_secs(120);
@@ -56,6 +56,7 @@ async fn what_was_acknowledged_outlives_a_planned_move_and_the_way_back() {
     move_to(&orders, "switchover", PRIMARY, STANDBY).await;
     let there = orders.application(PRIMARY).writer.acknowledged();
     assert_eq!(missing(&there, &orders.pair.replica).await, [0u64; 0], "acknowledged in {PRIMARY}, not in {STANDBY}");
+    reopen_and_see_it_fenced(&orders).await;
     orders.ctl(&["protect", SERVICE, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
     orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
     move_to(&orders, "failover", STANDBY, PRIMARY).await;
@@ -64,6 +65,29 @@ async fn what_was_acknowledged_outlives_a_planned_move_and_the_way_back() {
     assert_eq!(missing(&all, &orders.pair.primary).await, [0u64; 0], "acknowledged, and not there after the way back");
     orders.ctl(&["rejoin", STANDBY, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
     orders.ctl(&["audit", "verify"]).await.unwrap_or_else(|why| panic!("{why}"));
+}
+
+/// Waits until the old primary admits no application, and `status` says that it had to be fenced.
+async fn until_fenced_again(orders: &Orders) {
+    let deadline = Instant::now() + SETTLES_WITHIN;
+    loop {
+        let status = orders.ctl(&["--json", "status"]).await.unwrap_or_default();
+        if status.contains("two databases accepted writes") {
+            return assert!(orders.pair.primary.connect(APP).await.is_err(), "it admits the application: {status}");
+        }
+        assert!(Instant::now() < deadline, "{PRIMARY} was not fenced again: {status}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Somebody lifts the fence's limits. The read-only default stays, but any session can override that.
+async fn reopen_and_see_it_fenced(orders: &Orders) {
+    let lift = "BEGIN READ WRITE; ALTER DATABASE postgres CONNECTION LIMIT -1; COMMIT";
+    orders.pair.primary.sql(lift).await.expect("a superuser can");
+    until_fenced_again(orders).await;
+    let service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
+    let left = service.unreconciled().next().expect("it may have accepted writes");
+    orders.ctl(&["reconcile", left.run.as_str(), "--note", "none"]).await.unwrap_or_else(|why| panic!("{why}"));
 }
 
 /// What a step read back when it was done.
@@ -129,6 +153,8 @@ async fn come_home(orders: &Orders, kept: Written) {
     orders.wan.heal();
     orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
     assert_eq!(home.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
+    // The lease closed only the proxy.
+    until_fenced_again(orders).await;
 
     let entries = async || {
         let known = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");

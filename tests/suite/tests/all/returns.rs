@@ -8,6 +8,7 @@ use mesh_core::ids::RunId;
 use mesh_core::plan::Step;
 use mesh_core::run::{Need, Run, RunState, WorkState};
 use mesh_suite::Rig;
+use mesh_suite::foreign::Foreign;
 use mesh_suite::policies::limit;
 
 const EAST: &str = "us-east-1";
@@ -56,6 +57,30 @@ async fn a_lost_region_that_two_people_gave_up_is_fenced_when_it_is_back() {
     left.says("us-east-1 may have accepted writes").says("snapshot maip-prod-postgres-left-at-g");
     rig.ctl(&["reconcile", run.as_str(), "--note", "two orders entered again"]).await.expect(0);
     rig.ctl(&["reconcile"]).await.expect(0).says("No failover has left unresolved writes behind");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_security_group_that_somebody_restores_is_closed_again_and_needs_a_person() {
+    const INSTANCE: &str = "maip-prod-postgres";
+    let rig = Rig::raise().await;
+    limit(&rig, &["agent-observe.json", "agent-act.json"]).await;
+    let stored = rig.mesh().find_service(&"maip".parse().expect("a name")).await.expect("it answers").expect("stored");
+    let instances = stored.manifest.databases().flat_map(|(_, instances, _)| instances.values());
+    let open = instances.filter(|one| one.instance == INSTANCE).find_map(|one| one.security_groups.first());
+    let run = rig.begin_failover().await;
+    assert_eq!(rig.until_settled(&run).await.state, RunState::Done);
+
+    Foreign::new(&rig).await.security_groups(EAST, INSTANCE, open.expect("it has a group")).await;
+    let until = Instant::now() + WITHIN;
+    while !rig.ctl(&["--json", "status"]).await.stdout.contains("two databases accepted writes") {
+        assert!(Instant::now() < until, "{:?}", rig.ctl(&["service", "maip"]).await);
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+    assert!(!rig.writes(EAST).await && rig.writes("us-west-2").await, "one writer");
+    let applied = rig.applied().await;
+    assert_eq!(applied.get(&("RebootDBInstance".to_owned(), EAST.to_owned())), Some(&2), "{applied:?}");
+    rig.ctl(&["status"]).await.says("Needs a person").says("meshctl notices ack maip");
+    rig.ctl(&["reconcile"]).await.expect(0).says("us-east-1 may have accepted writes");
 }
 
 /// The other region's database is promoted by consent, while the old region and its agents are dead.

@@ -213,7 +213,7 @@ async fn a_replica_that_somebody_promoted_already_is_a_step_that_is_done() {
     assert!(!report.stdout.contains("had every write"), "nobody compared it with the old primary: {}", report.stdout);
 }
 
-/// RDS forgets a source with the promotion. Each agent looks once a minute, so two looks are those of both.
+/// RDS forgets a source with the promotion.
 async fn until_both_agents_saw_the_replica(rig: &Rig) {
     let deadline = Instant::now() + LONG;
     let is_look = |effect: &&Value| {
@@ -221,7 +221,14 @@ async fn until_both_agents_saw_the_replica(rig: &Rig) {
             && effect["region"] == "us-west-2"
             && effect["outcome"] == "applied"
     };
-    while rig.get("effects").await.as_array().is_none_or(|all| all.iter().filter(is_look).count() < 2) {
+    let agents = |all: &Vec<Value>| {
+        all.iter()
+            .filter(is_look)
+            .map(|effect| effect["access_key"].to_string())
+            .collect::<std::collections::BTreeSet<_>>()
+            .len()
+    };
+    while rig.get("effects").await.as_array().is_none_or(|all| agents(all) < 2) {
         assert!(Instant::now() < deadline, "the agents of us-west-2 never looked at the replica");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
+use mesh_core::plan::Step;
+use mesh_core::signal::{FenceState, NameDrift};
 use mesh_core::survey;
 use mesh_core::time::Timestamp;
 
@@ -78,7 +80,11 @@ impl Providers {
         match *self {}
     }
 
-    pub async fn records_astray(&self, _: &TrafficRecord, _: &RegionId) -> Result<Option<String>, String> {
+    pub async fn records_astray(&self, _: &TrafficRecord, _: &RegionId) -> Result<Option<NameDrift>, String> {
+        match *self {}
+    }
+
+    pub async fn fence_state(&self, _: &ServiceId, _: &Step) -> Result<FenceState, String> {
         match *self {}
     }
 

@@ -34,6 +34,7 @@ fn asked(fleet: &mut Fleet, second: u64) -> Vec<String> {
 fn with_another_service(change: impl FnOnce(&mut Vec<Notice>)) -> Fleet {
     let (mut fleet, mut manifest) = (fleet(), maip());
     manifest.service = service("shop");
+    (manifest.writer, manifest.resources) = (crate::manifest::WriterMode::Multi, Vec::new());
     change(&mut manifest.notices);
     let manifest = Box::new(manifest);
     let apply =

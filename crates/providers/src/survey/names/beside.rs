@@ -1,6 +1,6 @@
 //! Finds what else answers for a name or writes its records: other zones, other record types, other controllers.
 
-use mesh_core::manifest::{Manifest, TrafficRecord};
+use mesh_core::manifest::{Manifest, Risk, TrafficRecord};
 use mesh_core::survey::{Finding, Zone};
 
 use crate::aws::dynamodb::Dynamodb;
@@ -99,9 +99,18 @@ pub(super) fn other_zone(
     Some(match remark {
         Remark::AnsweredFrom { zone, .. } | Remark::AlsoIn { zone, .. } if is_moved(zone) => return None,
         Remark::AnsweredFrom { .. } => Finding::problem(subject, text, remedy),
-        Remark::Undecided { is_hidden: false, .. } => Finding::unknown(subject, text, remedy),
         Remark::Unread(error) => failed(subject, error.clone()),
-        Remark::Undecided { is_hidden: true, .. } | Remark::NotShown | Remark::AlsoIn { .. } | Remark::Cut(_) => {
+        Remark::Undecided { .. } | Remark::NotShown | Remark::AlsoIn { .. }
+            if !manifest.accepts(Risk::OtherDnsZone) =>
+        {
+            // A failover does not stop for a doubt, so the doubt keeps the service from being armed.
+            let remedy = format!("{remedy}; or {}", Risk::OtherDnsZone.how_to_accept());
+            match matches!(remark, Remark::AlsoIn { .. }) {
+                true => Finding::problem(subject, text, remedy),
+                false => Finding::unknown(subject, text, remedy),
+            }
+        }
+        Remark::Undecided { .. } | Remark::NotShown | Remark::AlsoIn { .. } | Remark::Cut(_) => {
             Finding::warning(subject, text, remedy)
         }
     })

@@ -1,0 +1,192 @@
+//! Invariant FenceStays: the alerts about drift, and the runs that close a fence again. [`crate::drift`] decides what is
+//! due.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::notices::changed;
+use super::runs::note;
+use super::yields::STOPS_WITHIN;
+use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use crate::drift::{kind_of, obstacle, open_alert};
+use crate::episode::{DriftPhase, Episode, Kind};
+use crate::fleet::{Closing, Entity, Fleet, Refusal, Reply, Service};
+use crate::ids::{Generation, Hash32, IntentSeq, RegionId, RunId, ServiceId, StepId};
+use crate::notice;
+use crate::plan::{Plan, PlanKind, PredictedLoss, Step};
+use crate::planner::fence_steps;
+use crate::run::{BY_MESH, Cause, Run, RunState, WorkState};
+use crate::shift::Shares;
+use crate::time::Timestamp;
+
+/// A fence that a program keeps reopening pages people at most this often.
+const PAGES_APART: Duration = Duration::from_secs(60);
+
+impl Fleet {
+    /// Begins the alert, or updates the open one without a new notification.
+    pub(super) fn note_drift(
+        &mut self,
+        id: &ServiceId,
+        kind: Kind,
+        region: &RegionId,
+        phase: DriftPhase,
+        text: &str,
+    ) -> Outcome {
+        if !matches!(kind, Kind::SecondWriter | Kind::Unfenced | Kind::DnsDrift) {
+            return Err(invalid(format!("{} is not an alert about drift", kind.name())));
+        }
+        let now = self.now;
+        let service = self.noting(id)?;
+        let is_corrected = phase == DriftPhase::Corrected;
+        let is_new = |alert: &Episode| {
+            let has_returned = alert.is_in(DriftPhase::Corrected) && !is_corrected;
+            has_returned && (alert.acknowledged.is_some() || now.since(alert.at) >= PAGES_APART)
+        };
+        match service.episodes.get_mut(&kind).filter(|alert| alert.ended.is_none() && !is_new(alert)) {
+            Some(alert) => {
+                (alert.subject, alert.to, alert.text) = (phase.name().to_owned(), region.clone(), text.to_owned())
+            }
+            None if is_corrected => return Err(conflict(format!("{id}: {} is over already", kind.name()))),
+            None => {
+                notice::begin(service, kind, Episode::new(kind, now, phase.name(), region, text, &service.manifest))
+            }
+        }
+        Ok(changed(id, text.to_owned()))
+    }
+
+    /// Repeats these fence steps, and those that follow them. If a run is already closing the region, it gets the steps.
+    pub(super) fn fence_again(
+        &mut self,
+        id: &ServiceId,
+        region: &RegionId,
+        generation: Generation,
+        open: &BTreeSet<StepId>,
+    ) -> Outcome {
+        let now = self.now;
+        let steps = self.steps_to_repeat(id, region, generation, open)?;
+        let service = self.noting(id)?;
+        let is_unproven = service.unclosed().any(|(unclosed, _)| unclosed == region);
+        let (run_id, reply) = match service.closing.get(region).map(|closing| closing.run.clone()) {
+            Some(run) => (run, Reply::Ok),
+            None => {
+                let run = new_run(service, region, now)?;
+                let run_id = run.id.clone();
+                self.runs.insert(run_id.clone(), run);
+                (run_id.clone(), Reply::RunStarted { run: run_id, existing: false })
+            }
+        };
+        let has_database = steps.iter().any(|step| kind_of(step) == Kind::SecondWriter);
+        let run = self.live_run(&run_id)?;
+        for step in steps {
+            let work = &mut run.steps.entry(step.id.clone()).or_default().forward;
+            if work.state.is_settled() {
+                (work.state, work.ended_at) = (WorkState::Waiting, None);
+            }
+            if run.plan.step(&step.id).is_none() {
+                run.plan.steps.push(step);
+            }
+        }
+        let text = format!("agents saw a fence of {region} open: the mesh closes it again");
+        note(run, now, None, text.clone());
+        // The fence of a region that was given up records its writes itself.
+        if has_database && !is_unproven {
+            self.noting(id)?.record_reopened(&run_id, region, None);
+        }
+        Ok(Change { reply, touched: vec![Entity::Run(run_id), Entity::Service(id.clone())], text })
+    }
+
+    fn steps_to_repeat(
+        &self,
+        id: &ServiceId,
+        region: &RegionId,
+        generation: Generation,
+        open: &BTreeSet<StepId>,
+    ) -> Result<Vec<Step>, Refusal> {
+        let service = self.services.get(id).ok_or_else(|| not_found(format!("no service {id}")))?;
+        if generation != service.generation {
+            return Err(conflict(format!("{id} has changed since the fence of {region} was seen open")));
+        }
+        if let Some(obstacle) = obstacle(self, service, region, self.now) {
+            return Err(precondition(obstacle));
+        }
+        let closing = service.closing.get(region).map(|closing| self.runs.get(&closing.run));
+        if closing.is_some_and(|run| run.is_none_or(|run| run.state != RunState::Running)) {
+            return Err(conflict(format!("{region} is being reopened")));
+        }
+        let mut steps = fence_steps(&service.manifest, region);
+        let is_fence = |id: &StepId| steps.iter().any(|step| step.id == *id && step.after.is_empty());
+        if open.is_empty() || !open.iter().all(is_fence) {
+            return Err(invalid(format!("these steps are not fences of {id} in {region}")));
+        }
+        steps.retain(|step| open.contains(&step.id) || !step.after.is_disjoint(open));
+        // The fence removes the evidence, so a leader that is lost after it could not page anybody.
+        if steps.iter().any(|step| open_alert(service, kind_of(step)).is_none()) {
+            return Err(precondition(format!("the alert about the open fence of {region} is not committed yet")));
+        }
+        Ok(steps)
+    }
+
+    /// Call it when a run is done. A database that it fenced again accepted writes until now.
+    pub(super) fn note_fenced_again(&mut self, id: &RunId) {
+        let now = self.now;
+        let Some(run) = self.runs.get(id) else { return };
+        let Some(service) = self.services.get_mut(&run.plan.service) else { return };
+        let region = &run.plan.from;
+        let is_again = service.closing.get(region).is_some_and(|closing| closing.again && closing.run == *id);
+        if is_again && run.plan.steps.iter().any(|step| kind_of(step) == Kind::SecondWriter) {
+            service.record_reopened(id, region, Some(now));
+        }
+    }
+
+    /// Ends the runs that close a fence again and may no longer do so. A run that only waited would act on an old
+    /// reading later. The leader starts a new one if the fence is still open then.
+    pub(super) fn end_blocked_fences(&mut self, id: &ServiceId) -> Vec<Entity> {
+        let now = self.now;
+        let Some(service) = self.services.get(id) else { return Vec::new() };
+        let blocked = |(region, closing): (&RegionId, &Closing)| {
+            let run = self.runs.get(&closing.run).filter(|_| closing.again)?;
+            let is_outdated = run.plan.manifest_version != service.version;
+            let reason = obstacle(self, service, region, now)
+                .or_else(|| is_outdated.then(|| "the manifest has changed".to_owned()))?;
+            Some((run.id.clone(), reason))
+        };
+        let blocked: Vec<(RunId, String)> = service.closing.iter().filter_map(blocked).collect();
+        let mut touched = Vec::new();
+        for (run_id, reason) in blocked {
+            let Some(run) = self.runs.get_mut(&run_id) else { continue };
+            let in_flight: Vec<String> =
+                run.open_intents().map(|(step, _, _)| step.action.resource(&step.region)).collect();
+            note(run, now, None, format!("ended: {reason}"));
+            run.state = RunState::Refused { reason };
+            touched.extend([self.end_run(&run_id, None), Entity::Run(run_id)]);
+            let calls = self.services.get_mut(id).into_iter().flat_map(|service| &mut service.open_calls);
+            for call in calls.filter(|call| in_flight.contains(&call.resource)) {
+                call.until = call.until.plus(STOPS_WITHIN);
+            }
+        }
+        touched
+    }
+}
+
+/// A run without steps that closes `region`. It takes no generation, so its id has the number of an intent.
+fn new_run(service: &mut Service, region: &RegionId, now: Timestamp) -> Result<Run, Refusal> {
+    let number = IntentSeq(service.intent.0.saturating_add(1));
+    let id = RunId::new(format!("{}-refence-{number}", service.manifest.service))
+        .map_err(|error| invalid(error.to_string()))?;
+    let plan = Plan {
+        service: service.manifest.service.clone(),
+        kind: PlanKind::Fence,
+        from: region.clone(),
+        to: region.clone(),
+        manifest_version: service.version,
+        generation: service.generation,
+        steps: Vec::new(),
+        warnings: Vec::new(),
+        loss: PredictedLoss::Nothing,
+        shares: Shares::default(),
+        procedure: None,
+    };
+    service.intent = number;
+    service.closing.insert(region.clone(), Closing { run: id.clone(), since: now, again: true });
+    Ok(Run::new(id, &plan, Hash32::default(), BY_MESH, &Cause::Asked, now))
+}

@@ -1,0 +1,124 @@
+//! A resource that a move fences belongs to one service. With two owners, each would open what the other has fenced.
+
+use std::collections::BTreeSet;
+
+use super::precondition;
+use crate::fleet::{Fleet, Refusal};
+use crate::kinds::Declared;
+use crate::manifest::Manifest;
+
+impl Fleet {
+    pub(super) fn check_exclusive(&self, manifest: &Manifest) -> Result<(), Refusal> {
+        let (id, own) = (&manifest.service, exclusive(manifest));
+        let others = self.services.iter().filter(|(other, _)| *other != id && !own.is_empty());
+        for (other, service) in others {
+            if let Some(shared) = exclusive(&service.manifest).intersection(&own).next() {
+                return Err(precondition(format!(
+                    "{shared} already belongs to {other}, and two services that move it could leave two writers: put both \
+                     into one manifest, or remove it from this one and add `depends-on: [{other}]`"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The identity of each such resource: kind, region and name. Any agent of a region may get any step, so all use one
+/// account. A PostgreSQL server is fenced as a whole, whichever database the manifest connects to.
+fn exclusive(manifest: &Manifest) -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for (region, one) in manifest.databases().flat_map(|(_, instances, _)| instances) {
+        all.insert(format!("RDS instance {} in {region}", one.instance.to_ascii_lowercase()));
+    }
+    for (region, one) in manifest.postgres().flat_map(|(_, instances)| instances) {
+        let host = one.host.trim_end_matches('.').to_ascii_lowercase();
+        all.insert(format!("PostgreSQL server {host}:{} in {region}", one.port));
+    }
+    for (region, stage) in manifest.fence.throttled().flat_map(|(_, stages)| stages) {
+        all.insert(stage.closing().resource(region));
+    }
+    for (_, declared) in manifest.declared().filter(|(_, declared)| declared.is_taken()) {
+        let noun = declared.noun();
+        all.extend(declared.shared().map(|name| format!("{noun} {}", name.to_ascii_lowercase())));
+        let names: Vec<_> = if let Declared::LambdaEventSource(sources) = declared {
+            sources
+                .mappings
+                .iter()
+                .flat_map(|(region, uuids)| uuids.iter().map(move |uuid| (region, uuid.clone())))
+                .collect()
+        } else {
+            declared.names().into_iter().collect()
+        };
+        all.extend(names.into_iter().map(|(region, name)| format!("{noun} {} in {region}", name.to_ascii_lowercase())));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fixtures::{EAST, WEST, at, maip, region, service};
+    use crate::fleet::{Command, Fleet, Reply};
+    use crate::kinds::Declared;
+    use crate::kinds::aurora::Aurora;
+    use crate::manifest::{Manifest, PostgresInstance, RdsInstance, Resource, ResourceKind};
+
+    fn rds([east, west]: [&str; 2]) -> ResourceKind {
+        let one = |name: &str| RdsInstance {
+            instance: name.to_owned(),
+            security_groups: ["sg-1".to_owned()].into(),
+            closed_security_group: "sg-0".to_owned(),
+            placement: Default::default(),
+        };
+        ResourceKind::Rds {
+            instances: [(region(EAST), one(east)), (region(WEST), one(west))].into(),
+            backup_retention_days: 7,
+        }
+    }
+
+    fn postgres(database: &str, port: u16) -> ResourceKind {
+        let one = |host: &str| PostgresInstance {
+            host: host.to_owned(),
+            port,
+            database: database.to_owned(),
+            user: "mesh".to_owned(),
+            password_file: None,
+            ca_file: None,
+            data_directory: None,
+        };
+        ResourceKind::Postgresql {
+            instances: [(region(EAST), one("e.example.com")), (region(WEST), one("w.example.com"))].into(),
+        }
+    }
+
+    fn aurora(global: &str, cluster: &str) -> ResourceKind {
+        let clusters = [EAST, WEST].map(|name| (region(name), cluster.to_owned())).into();
+        ResourceKind::Declared(Declared::Aurora(Aurora { global_cluster: global.to_owned(), clusters }))
+    }
+
+    #[test]
+    fn a_database_of_another_service_is_refused_by_its_exact_identity() {
+        for (first, second, is_same) in [
+            (rds(["orders", "copy"]), rds(["Orders", "other"]), true),
+            (rds(["orders", "copy"]), rds(["copy", "orders"]), false),
+            (postgres("orders", 5432), postgres("ledger", 5432), true),
+            (postgres("orders", 5432), postgres("orders", 5433), false),
+            (aurora("shop", "a"), aurora("Shop", "b"), true),
+            (aurora("shop", "a"), aurora("ledger", "a"), true),
+            (aurora("shop", "a"), rds(["a", "shop"]), false),
+        ] {
+            let mut fleet = Fleet::default();
+            let mut apply = |name: &str, kind: &ResourceKind, expected_version: u64| {
+                let resources = vec![Resource { name: "database".to_owned(), kind: kind.clone() }];
+                let manifest = Box::new(Manifest { service: service(name), resources, ..maip() });
+                let (source, by) = (expected_version.to_string(), "admin".to_owned());
+                fleet.apply(at(1), &Command::ApplyManifest { manifest, source, by, expected_version }).reply
+            };
+            assert_eq!(apply("one", &first, 0), Reply::ManifestApplied { version: 1 });
+            assert_eq!(apply("one", &first, 1), Reply::ManifestApplied { version: 2 }, "a service keeps its own");
+            match apply("two", &second, 0) {
+                Reply::Refused(why) => assert!(is_same && why.message.contains("already belongs to one"), "{why}"),
+                reply => assert!(!is_same, "{second:?}: {reply:?}"),
+            }
+        }
+    }
+}
