@@ -1,5 +1,6 @@
 //! The rules, as functions of a [`History`]. NothingDestroyed needs the disks, and is checked at the end of a sequence.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::history::{Conditions, History, Span, spans};
@@ -78,15 +79,17 @@ impl Judge<'_> {
                 let (opened, open) = (REGIONS[opened], REGIONS[1 - opened]);
                 self.violate(Rule::OneWriter, format!("at {from:.1?} the mesh opened {opened} while {open} was open"));
             }
-            let reprieves = || self.history.reprieves.values().filter(|(start, end)| *start <= until && from <= *end);
-            let (due, is_reprieved) = (reprieves().map(|(_, end)| *end).max().unwrap_or(from), reprieves().count() > 0);
-            if due <= until {
-                let overdue = Period { from: due, ..period };
-                self.require(Rule::FenceStays, overdue, can_fence_both, "two servers accepted writes");
+            let reprieves = self.history.reprieves.values().filter(|(start, end)| *start <= until && from <= *end);
+            let reprieves: BTreeSet<(Duration, Duration)> = reprieves.copied().collect();
+            for part in period.without(&reprieves) {
+                self.require(Rule::FenceStays, part, can_fence_both, "two servers accepted writes");
             }
             periods.push(period);
             let lasted = self.history.longest(from, until, can_fence_both);
-            if !period.has_ended || lasted > NOTICED_AFTER || (is_by_outsider && !is_reprieved && !lasted.is_zero()) {
+            if !period.has_ended
+                || lasted > NOTICED_AFTER
+                || (is_by_outsider && reprieves.is_empty() && !lasted.is_zero())
+            {
                 let page = self.first_page(&periods, |subject| subject.contains("write") || subject.contains("fence"));
                 let unpaged = self.until_page(from, page);
                 self.require(Rule::FenceStays, unpaged, can_fence_both, "nobody was paged about two writers");
@@ -176,6 +179,20 @@ impl Judge<'_> {
 
     fn violate(&mut self, rule: Rule, text: String) {
         self.judgement.violations.push(Violation { rule, text });
+    }
+}
+
+impl Period {
+    /// Its parts outside these times.
+    fn without(self, times: &BTreeSet<(Duration, Duration)>) -> Vec<Self> {
+        let (mut parts, mut from) = (Vec::new(), self.from);
+        for (start, end) in times {
+            parts.push(Self { from, until: *start, has_ended: true });
+            from = from.max(*end);
+        }
+        parts.push(Self { from, ..self });
+        parts.retain(|part| part.from < part.until);
+        parts
     }
 }
 

@@ -60,6 +60,8 @@ fn a_freeze_delays_the_fence_but_not_the_page() {
     assert_eq!(broken(&history), [Rule::FenceStays]);
     notify(&mut history, 12, true, "two databases accept writes");
     assert_eq!(broken(&history), []);
+    history.reprieves.insert("freeze".to_owned(), (at(40), at(50)));
+    assert_eq!(broken(&history), [Rule::FenceStays], "the fence was overdue before the freeze");
 }
 
 #[test]
