@@ -1,7 +1,8 @@
 //! Other zones that answer for a name: a public one that resolvers are led to instead, or a private one inside its VPCs. Route 53
 //! accepts a change in any zone, so only DNS shows whether clients will see it.
 //!
-//! Only [`Remark::AnsweredFrom`] is proof. Every other remark is a doubt, and a doubt never stops a failover.
+//! Only [`Remark::AnsweredFrom`] is proof. Every other remark is a doubt, and a doubt never stops a failover: it
+//! keeps the service from being armed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -35,11 +36,9 @@ pub(crate) enum Remark {
         zone: Zone,
         has_token: bool,
     },
-    /// Other public zones cover the name, and DNS does not show which one is asked. `is_hidden`: a private zone may answer the
-    /// agent instead, so asking again does not help.
+    /// Other public zones cover the name, and DNS does not show which one is asked.
     Undecided {
         zones: Vec<Zone>,
-        is_hidden: bool,
     },
     /// Resolvers show neither the zone's token nor, before there is one, its name servers.
     NotShown,
@@ -66,7 +65,7 @@ impl Remark {
                 ),
                 format!("write `zone-id: {}`", zone.id),
             ),
-            Self::Undecided { zones, .. } => (
+            Self::Undecided { zones } => (
                 format!(
                     "lies in several public zones, and it is not known which one resolvers ask: {own}, {}",
                     zones.iter().map(named).collect::<Vec<_>>().join(", ")
@@ -166,12 +165,13 @@ impl Zones {
     }
 }
 
-/// `is_own`: do resolvers answer from the manifest's zone? `None`: they could not be asked.
+/// `is_own`: do resolvers answer from the manifest's zone? `None`: they could not be asked. `is_hidden`: a private
+/// zone may answer the agent instead.
 fn doubt(is_own: Option<bool>, rivals: Vec<Zone>, is_hidden: bool) -> Option<Remark> {
     match (is_own, rivals.is_empty()) {
         (Some(true), _) | (None, true) => None,
         (Some(false), true) => (!is_hidden).then_some(Remark::NotShown),
-        (Some(false) | None, false) => Some(Remark::Undecided { zones: rivals, is_hidden }),
+        (Some(false) | None, false) => Some(Remark::Undecided { zones: rivals }),
     }
 }
 
