@@ -248,7 +248,8 @@ async fn the_watchlist_comes_with_the_session_and_again_with_a_new_manifest() {
     let mut agent = world.connect(1, EAST, "use1-a").await;
     agent.hello(EAST, "use1-a").await;
     let description = |message| match message {
-        Hear::Watchlist(watchlist) => {
+        // The first agent's registration gives the mesh its instance, so one list without it may come first.
+        Hear::Watchlist(watchlist) if watchlist.mesh_instance != 0 => {
             let services: Vec<String> =
                 watchlist.services.into_iter().filter_map(|watched| Some(watched.manifest?.description)).collect();
             Some(services)

@@ -104,7 +104,7 @@ impl Watch<'_> {
                 Some(there) if there.state == FenceState::Open => {}
                 None if evidence.now.since(evidence.led_since) < SETTLE => return Some(Response::Wait),
                 // The region may be the right writer, and people are already asked about that.
-                Some(_) | None if claimed.is_some() || service.unconfirmed => return None,
+                Some(_) | None if claimed.is_some() || service.awaits_writer() => return None,
                 Some(_) | None => return Some(self.closing(fence).unwrap_or(Response::NoWriter)),
             }
         }

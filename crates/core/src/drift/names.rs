@@ -45,7 +45,7 @@ pub(super) fn due(
     let (id, alert) = (&service.manifest.service, open_alert(service, Kind::DnsDrift));
     let drifts = |sight: &Sight| matches!(sight.signal.reading, Reading::Drift { .. });
     let is_quiet = alert.is_none() && !evidence.of_service(id).iter().any(drifts);
-    if is_quiet || !has_run(service) || service.unconfirmed || fleet.changing(service).is_some() {
+    if is_quiet || !has_run(service) || service.awaits_writer() || fleet.changing(service).is_some() {
         return Vec::new();
     }
     let newest: Vec<Option<&Sight>> =

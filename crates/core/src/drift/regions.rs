@@ -38,7 +38,7 @@ pub(crate) fn obstacle(fleet: &Fleet, service: &Service, region: &RegionId, now:
 /// Why people allow no change of the service now (invariant HumanWins).
 pub(super) fn stopped(fleet: &Fleet, service: &Service, now: Timestamp) -> Option<String> {
     let id = &service.manifest.service;
-    if service.unconfirmed {
+    if service.awaits_writer() {
         return Some(format!("the writer of {id} is not confirmed (`meshctl arm {id} --writer REGION`)"));
     }
     if !service.armed {
