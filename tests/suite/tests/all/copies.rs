@@ -248,7 +248,7 @@ async fn a_bucket_has_a_way_back_although_its_copies_have_other_etags() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_that_is_emptied_at_once_or_in_parts_does_not_empty_the_target() {
-    for followed in [0, 12] {
+    for followed in [0, 8] {
         let site = Site::raise(None, &json!({})).await;
         let write = |keys: std::ops::Range<usize>, value| {
             for key in keys.map(|at| format!("key-{at}")) {
@@ -260,12 +260,12 @@ async fn a_source_that_is_emptied_at_once_or_in_parts_does_not_empty_the_target(
             let (table, bucket) = (with(&COPY_TABLE, more), with(&COPY_BUCKET, more));
             <[_; 2]>::from(tokio::join!(site.run(&table), site.run(&bucket)))
         };
-        write(0..30, Some("1"));
+        write(0..20, Some("1"));
         assert_eq!(copy(&[]).await.map(|said| said.code), [0, 0]);
         write(0..followed, None);
         assert_eq!(copy(&[]).await.map(|said| said.code), [0, 0]);
-        // In parts: 6 of 18 are less than half, but 18 of 30 are more.
-        let last = if followed == 0 { 30 } else { 18 };
+        // In parts: 4 of 12 are less than half, but 12 of 20 are more.
+        let last = if followed == 0 { 20 } else { 12 };
         write(followed..last, None);
         for said in copy(&[]).await {
             assert!(said.code == 3 && said.stderr.contains("--allow-deletions"), "{said:?}");
