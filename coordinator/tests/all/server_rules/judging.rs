@@ -20,7 +20,7 @@ pub const WITNESS: &str = "eu-central-1";
 pub const SUSTAINED: Duration = Duration::from_secs(3);
 
 /// Without a database, so that nothing but the verdict stands in the way.
-fn web(automatic: AutomaticMode) -> Manifest {
+pub fn web(automatic: AutomaticMode) -> Manifest {
     let mut manifest = maip();
     manifest.service = ServiceId::new("web").expect("a name");
     (manifest.writer, manifest.resources) = (WriterMode::Multi, Vec::new());
@@ -49,7 +49,11 @@ fn web(automatic: AutomaticMode) -> Manifest {
 }
 
 pub fn adopt(world: &World, automatic: AutomaticMode) {
-    let manifest = Box::new(web(automatic));
+    adopt_manifest(world, web(automatic));
+}
+
+pub fn adopt_manifest(world: &World, manifest: Manifest) {
+    let manifest = Box::new(manifest);
     let service = manifest.service.clone();
     let by = "test".to_owned();
     world.shared.apply(&Command::ApplyManifest {

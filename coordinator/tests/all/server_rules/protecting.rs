@@ -14,9 +14,16 @@ use v1::from_agent::Message as Say;
 use v1::protection::State;
 use v1::to_agent::Message as Hear;
 
-use super::judging::adopt;
+use super::judging::{adopt_manifest, web};
 use super::world::{Agent, PATIENCE, World};
 use crate::fixture::{WEST, failover};
+
+/// The agents of these tests report no probes. That raises an alert of its own after `sustained`.
+fn adopt(world: &World) {
+    let mut manifest = web(AutomaticMode::Off);
+    manifest.policy.sustained = Duration::from_secs(3600);
+    adopt_manifest(world, manifest);
+}
 
 /// Answers every look with what stands in `verdict`.
 async fn answer(mut agent: Agent, verdict: Arc<AtomicI32>) {
@@ -55,7 +62,7 @@ fn attention(status: &v1::GetStatusResponse) -> Vec<v1::AttentionKind> {
 async fn a_standby_that_could_not_take_over_is_noted_once_and_so_is_its_recovery() {
     let timing = Timing { agent_silence: PATIENCE, protection: Duration::from_secs(1) };
     let world = World::start_with(1, timing).await;
-    adopt(&world, AutomaticMode::Off);
+    adopt(&world);
     let nobody = until(&world, "nobody is there", |web| matches!(state(web), Some(State::Unknown(_)))).await;
     assert_eq!(attention(&nobody), [], "unknown is no alarm");
     let verdict = Arc::new(AtomicI32::new(CheckVerdict::Blocked.into()));
@@ -79,7 +86,7 @@ async fn a_standby_that_could_not_take_over_is_noted_once_and_so_is_its_recovery
 async fn a_denied_look_raises_no_alarm_but_blocks_a_dry_run() {
     let timing = Timing { agent_silence: PATIENCE, protection: Duration::from_secs(1) };
     let world = World::start_with(1, timing).await;
-    adopt(&world, AutomaticMode::Off);
+    adopt(&world);
     let agent = world.agent(1, WEST, "usw2-a").await;
     let _answering = tokio::spawn(answer(agent, Arc::new(AtomicI32::new(CheckVerdict::Denied.into()))));
     let has_looked = |web: &v1::ServiceStatus| format!("{:?}", state(web)).contains("as it is");
