@@ -128,7 +128,7 @@ async fn the_dry_run_and_the_report_name_what_a_failover_leaves_at_the_old_regio
         let said = until_said(&rig, command, "exists in the private zone ZPRIVATE, too").await;
         assert!(words(&said).contains("has an SVCB record"), "{said:?}");
     }
-    rig.ctl(&["disarm", "maip"]).await.expect(0);
+    rig.ctl(&["disarm", "maip", "--yes"]).await.expect(0);
     let refused = words(&rig.ctl(&["arm", "maip", "--yes"]).await.expect(3));
     assert!(refused.contains("`accepted-risks: [other-dns-zone]`"), "{refused}");
     let stored = std::fs::read_to_string(rig.stand.layout.manifest()).expect("the rig's manifest");
