@@ -7,9 +7,10 @@
     reason = "a helper that finds something else fails its test"
 )]
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use mesh_demo::maip::NEW;
+use mesh_demo::maip::{NEW, WITNESS};
 use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;
 use mesh_suite::by_itself::{WEB, policy};
@@ -23,6 +24,11 @@ const QUIET: Duration = Duration::from_secs(10);
 /// The service without a database, with the notices of the demo's.
 async fn raise(mode: &str) -> Rig {
     let rig = Rig::raise_by_itself("").await;
+    adopt(&rig, &rig.stand.ready.apps, mode).await;
+    rig
+}
+
+async fn adopt(rig: &Rig, addresses: &BTreeMap<String, String>, mode: &str) {
     let demo = std::fs::read_to_string(rig.path("maip.yaml")).expect("the demo's manifest");
     let topics: String = demo
         .lines()
@@ -33,8 +39,7 @@ async fn raise(mode: &str) -> Rig {
         .collect();
     assert!(topics.contains("arn:aws:sns:"), "{demo}");
     let policy = format!("{}notices:\n  - name: oncall\n    sns:\n{topics}", policy(mode));
-    rig.adopt_web(&rig.stand.ready.apps, &policy).await;
-    rig
+    rig.adopt_web(addresses, &policy).await;
 }
 
 /// What has arrived in the on-call queue, about the service.
@@ -132,27 +137,32 @@ async fn what_only_a_person_can_move_is_told_as_down_until_somebody_deals_with_i
 
 #[tokio::test]
 async fn an_outage_without_a_verdict_pages_and_a_dead_region_s_share_goes_back() {
-    let rig = raise("full").await;
+    let rig = Rig::raise_by_itself("").await;
+    let network = rig.network().await;
+    adopt(&rig, &network.addresses, "full").await;
+    // Only the applications are lost, so the topics of their regions still deliver.
+    let lose = |regions: &[&str]| {
+        let links = regions.iter().flat_map(|to| [LOST, NEW, WITNESS].map(|from| (from.to_owned(), (*to).to_owned())));
+        network.set_cut(links.collect());
+    };
     let needs_a_person = async || {
         let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
         status["attention"].as_array().is_some_and(|items| items.iter().any(|item| item["service"] == WEB))
     };
-    // The standby fails first, so that no failover can start.
-    rig.region(NEW, "down").await;
-    rig.region(LOST, "down").await;
+    lose(&[LOST, NEW]);
     let episode = until_notified(&rig, "outage").await;
     assert_eq!(episode["subject"], LOST, "{episode}");
     assert!(needs_a_person().await && rig.failovers(WEB).await.is_empty());
     assert!(arrived(&rig).await.iter().any(|message| message.contains("web is FAILING")));
 
-    rig.region(LOST, "up").await;
+    lose(&[NEW]);
     rig.until_judged(WEB, "the alert is resolved", |judged| judged["episodes"]["outage"]["ended"].is_u64()).await;
-    rig.region(NEW, "up").await;
+    lose(&[]);
     rig.until_judged(WEB, "the standby is healthy", |judged| judged["regions"][NEW]["verdict"] == "healthy").await;
     assert!(!needs_a_person().await);
 
     rig.ctl(&["shift", WEB, &format!("{LOST}=50"), &format!("{NEW}=50"), "--yes"]).await.expect(0);
-    rig.region(NEW, "down").await;
+    lose(&[NEW]);
     until_notified(&rig, "traffic-reverted").await;
     let deadline = Instant::now() + LONG;
     while rig.ctl(&["--json", "service", WEB]).await.expect(0).json()["shares"][LOST] != 100 {
