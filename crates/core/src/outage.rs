@@ -88,10 +88,11 @@ impl Timers {
         let serving = serving(fleet, service);
         self.regions.retain(|region, _| serving.contains(region));
         for region in serving {
-            let impact = match is_healthy(judgement, region) || !service.is_managed() {
+            let by_checks = || match is_healthy(judgement, region) || !service.is_managed() {
                 true => Impact::None,
                 false => detect::impact(service, region, evidence),
             };
+            let impact = serving::left_fenced(fleet, service, region, now).unwrap_or_else(by_checks);
             let new =
                 RegionTimer { serves_since, evaluated_at: now, impact: Impact::None, impaired_for: Duration::ZERO };
             self.regions.entry(region.clone()).or_insert(new).record(impact, alert_after(service), now);

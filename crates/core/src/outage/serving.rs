@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::detect::{Evidence, SILENCE_MAX};
+use crate::detect::{Evidence, Impact, SILENCE_MAX};
 use crate::episode::Kind;
 use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
@@ -33,6 +33,22 @@ pub fn serving<'f>(fleet: &'f Fleet, service: &'f Service) -> BTreeSet<&'f Regio
     }
     regions.extend(run.plan.shares.weights().keys().filter_map(region_of));
     regions
+}
+
+/// The failure of a region that a move has fenced before a pause or a freeze stopped it. Health checks can miss that: a
+/// fenced PostgreSQL server still answers the mesh's own user.
+pub(super) fn left_fenced(fleet: &Fleet, service: &Service, region: &RegionId, now: Timestamp) -> Option<Impact> {
+    let run = fleet.moving(service).filter(|run| run.plan.from == *region)?;
+    let halted = fleet.halted(run, now)?;
+    let done = |step: &Step, way| run.work(&step.id, way).filter(|work| work.state == WorkState::Done);
+    let steps = |role| run.plan.steps.iter().filter(move |step| step.action.role() == role);
+    let has_arrived = steps(Role::Promote).chain(steps(Role::Traffic)).all(|it| done(it, Direction::Forward).is_some());
+    let fences = steps(Role::Fence).filter(|step| step.region == *region && done(step, Direction::Undo).is_none());
+    // The result of a call that was sent just before the pause may not be recorded yet.
+    let sent = fences.filter_map(|step| run.work(&step.id, Direction::Forward));
+    let fenced_at = sent.filter(|work| !work.intents.is_empty()).filter_map(|work| work.started_at).min();
+    let since = fenced_at.or(service.ending().map(|_| run.started_at)).filter(|_| !has_arrived)?;
+    Some(Impact::Failing { since, reason: format!("its fence has begun, and the move has stopped ({halted})") })
 }
 
 /// Whether people were already paged about the failure of `region` that began at `since`, or a move that makes progress

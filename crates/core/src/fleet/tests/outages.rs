@@ -307,6 +307,23 @@ fn the_gap_of_a_switchover_pages_only_if_it_is_paused_or_exceeds_the_rto() {
 }
 
 #[test]
+fn a_move_that_is_stopped_after_its_fence_pages_although_the_checks_pass() {
+    for is_frozen in [false, true] {
+        let mut world = World::with_database(AutomaticMode::Off);
+        world.fence_for_switchover();
+        world.probes.failing.clear();
+        world.pass(BOUND);
+        assert_eq!(world.pages(), [""; 0]);
+        match is_frozen {
+            true => world.freeze(),
+            false => world.commit(&Command::Pause { run: super::run_id(), by: "ann".to_owned() }),
+        }
+        world.pass(BOUND);
+        assert_eq!(world.pages(), ["maip is FAILING in us-east-1"]);
+    }
+}
+
+#[test]
 fn a_failover_that_a_person_has_paused_does_not_hide_the_outage() {
     let mut world = World::new(AutomaticMode::Off);
     let failover = start(&world.fleet, WEST);
