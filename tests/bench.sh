@@ -43,12 +43,23 @@ false_failovers() {
   "$target/release/mesh-sim" noise "${options[@]}"
 }
 
+# Prints a directory with the programs of BASELINE. Its coordinator starts without `accepted_risks`, which older ones refuse.
+baseline() {
+  local from directory=$target/bench/baseline
+  from=$(realpath "$BASELINE")
+  mkdir -p "$directory"
+  ln -sf "$from/meshctl" "$from/mesh-agent" "$directory"
+  printf '#!/bin/sh\nsed -i /^accepted_risks/d "$2"\nexec "%s" "$@"\n' "$from/mesh-coordinator" >"$directory/mesh-coordinator"
+  chmod +x "$directory/mesh-coordinator"
+  echo "$directory"
+}
+
 mesh_bench() {
   local status=0
   build_programs
   # A killed bench must not leave its processes: they end with it.
   timeout "${BENCH_MAX:-7200}" "$built/mesh-bench" --programs "${PROGRAMS:-$built}" --double "$built/mesh-double" \
-    ${BASELINE:+--baseline "$BASELINE"} --scratch "$target/bench" "$@" || status=$?
+    ${BASELINE:+--baseline "$(baseline)"} --scratch "$target/bench" "$@" || status=$?
   rm -rf "$target/bench"
   return "$status"
 }
