@@ -1,18 +1,16 @@
 //! `MakePlan` shows what would be done, and `StartRun` does it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use mesh_core::access::Identity;
-use mesh_core::decide::{self, RuleRecord};
+use mesh_core::decide::RuleRecord;
 use mesh_core::detect;
 use mesh_core::fleet::{Command, Fleet, Reply, Service, WAVE_SIZE};
 use mesh_core::ids::{Hash32, RegionId, RunId, ServiceId};
-use mesh_core::loss;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
-use mesh_core::planner::{self, Evidence, PlanError};
+use mesh_core::planner;
+use mesh_core::request::{self, FENCE_BEGINS, RunRequest};
 use mesh_core::run::Cause;
-use mesh_core::safety;
 use mesh_core::shift::Shares;
 use mesh_core::time::Timestamp;
 use mesh_proto::v1;
@@ -26,17 +24,10 @@ use crate::refusal;
 
 const ALTERED: &str = "the plan does not fit the present state of the service: make the plan again";
 
-const FENCE_BEGINS: &str = "the mesh automatically fences a region that may still accept writes";
-
 /// A request, decoded.
 struct Wanted {
-    kind: PlanKind,
-    to: Option<RegionId>,
-    from: Option<RegionId>,
     services: BTreeSet<ServiceId>,
-    /// The traffic shares, for a shift.
-    shares: Shares,
-    procedure: Option<String>,
+    run: RunRequest,
 }
 
 /// Why a service is left out.
@@ -96,85 +87,24 @@ fn plan_each(fleet: &Fleet, wanted: &Wanted, seen: &detect::Evidence) -> (BTreeM
         if !wanted.services.is_empty() && !wanted.services.contains(id) {
             continue;
         }
-        match plan_one(fleet, service, wanted, seen) {
+        match plan_one(fleet, service, &wanted.run, seen) {
             Ok(plan) => drop(planned.insert(id.clone(), plan)),
-            Err((code, reason)) => skipped.push(Skip { service: id.clone(), code, reason }),
+            Err(status) => {
+                skipped.push(Skip { service: id.clone(), code: status.code(), reason: status.message().to_owned() })
+            }
         }
     }
     (planned, skipped)
 }
 
-fn plan_one(
-    fleet: &Fleet,
-    service: &Service,
-    wanted: &Wanted,
-    seen: &detect::Evidence,
-) -> Result<Planned, (Code, String)> {
-    if let Some(from) = wanted.from.as_ref().filter(|from| service.active != **from) {
-        return Err((Code::FailedPrecondition, format!("it is active in {}, not in {from}", service.active)));
-    }
-    let procedure = service.procedure.as_ref().filter(|_| wanted.kind == PlanKind::Procedure);
-    if let Some(run) = procedure.or(service.current_run.as_ref()).and_then(|run| fleet.runs.get(run)) {
-        let same = run.plan.procedure == wanted.procedure && run.plan.shares == wanted.shares;
-        if same && service.does_already(run, wanted.kind, wanted.to.as_ref()) {
-            return Ok(Planned { plan: run.plan.clone(), hash: run.plan_hash, existing_run: Some(run.id.clone()) });
+fn plan_one(fleet: &Fleet, service: &Service, wanted: &RunRequest, seen: &detect::Evidence) -> Result<Planned, Status> {
+    match request::plan(fleet, service, wanted, seen).map_err(|refused| refusal::to_status(&refused))? {
+        request::Planned::New(plan) => {
+            Ok(Planned { hash: mesh_proto::plan_hash(&plan), plan: *plan, existing_run: None })
         }
-        if !service.gives_up(run, wanted.kind) {
-            let (id, kind, to) = (&run.id, run.plan.kind, &run.plan.to);
-            return Err((
-                Code::Aborted,
-                format!("run {id} ({kind} to {to}) is still in progress: `meshctl watch {id}`"),
-            ));
+        request::Planned::Existing(run) => {
+            Ok(Planned { plan: run.plan.clone(), hash: run.plan_hash, existing_run: Some(run.id.clone()) })
         }
-    }
-    let made = match (wanted.kind, &wanted.to) {
-        (PlanKind::Failover, Some(to)) => planner::plan_failover(service, to, &Evidence::of(service, seen)),
-        (PlanKind::Failover, None) => {
-            let to = decide::recommended(fleet, service, seen).map_err(|reason| (Code::FailedPrecondition, reason))?;
-            planner::plan_failover(service, &to, &Evidence::of(service, seen))
-        }
-        (PlanKind::Switchover, Some(to)) => planner::plan_switchover(service, to),
-        (PlanKind::Switchover, None) => return Err((Code::InvalidArgument, "no target region is given".to_owned())),
-        (PlanKind::TrafficSetup, _) => planner::plan_traffic_setup(service),
-        (PlanKind::TrafficRepair, _) => planner::plan_traffic_repair(service),
-        (PlanKind::Shift, _) => planner::plan_shift(service, &wanted.shares),
-        (PlanKind::Procedure, to) if wanted.procedure.as_deref() == Some(MIGRATION) => {
-            let to = to.as_ref().or_else(|| service.manifest.only_other(&service.active));
-            let several = "it has several other regions: name the one that it moves to with `--to`";
-            planner::plan_migration(service, to.ok_or_else(|| (Code::InvalidArgument, several.to_owned()))?)
-        }
-        (PlanKind::Procedure, _) => planner::plan_procedure(service, wanted.procedure.as_deref().unwrap_or_default()),
-        (PlanKind::Rejoin, Some(region)) => planner::plan_rejoin(service, region),
-        (PlanKind::Rejoin, None) => return Err((Code::InvalidArgument, "no region is given".to_owned())),
-        (PlanKind::Protect, region) => planner::plan_protect(service, region.as_ref()),
-        (PlanKind::Fence, _) => return Err((Code::InvalidArgument, FENCE_BEGINS.to_owned())),
-    };
-    let mut plan = made.map_err(|error| (code_of(&error), error.to_string()))?;
-    let current = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
-    plan.warnings.extend(current.map(|run| run.ends_in_words(&plan.to)));
-    plan.warnings.extend(advice(service, &plan, seen).map_err(|reason| (Code::FailedPrecondition, reason))?);
-    let hash = mesh_proto::plan_hash(&plan);
-    Ok(Planned { plan, hash, existing_run: None })
-}
-
-/// The command that fits the active region better, if there is one.
-fn advice(service: &Service, plan: &Plan, seen: &detect::Evidence) -> Result<Option<String>, String> {
-    let verdicts = detect::assess(service, seen);
-    let active = verdicts.get(&service.active).map(|active| active.verdict);
-    planner::advice(plan.kind, &plan.service, &plan.from, &plan.to, active)
-}
-
-fn code_of(error: &PlanError) -> Code {
-    match error {
-        PlanError::UnknownRegion { .. } => Code::InvalidArgument,
-        PlanError::AlreadyActive { .. }
-        | PlanError::NothingToMove { .. }
-        | PlanError::NothingToProtect { .. }
-        | PlanError::NoTraffic { .. }
-        | PlanError::NoProcedure { .. }
-        | PlanError::NoMigration { .. }
-        | PlanError::Circle { .. }
-        | PlanError::Unfit { .. } => Code::FailedPrecondition,
     }
 }
 
@@ -245,13 +175,11 @@ pub async fn schedule(
 
 /// Plans and starts a run that is due automatically, under the same rules as a run that a person starts.
 pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionId, by: &str) -> Result<(), Status> {
-    let services = BTreeSet::from([id.clone()]);
-    let (to, shares) = (Some(to.clone()), Shares::default());
-    let wanted = Wanted { kind, to, from: None, services, shares, procedure: None };
+    let wanted = RunRequest::new(kind, Some(to.clone()));
     let seen = seen(node, std::slice::from_ref(id));
     let planned = node.replica.with_fleet(|fleet| {
         let service = fleet.services.get(id).ok_or_else(|| reads::no_service(id))?;
-        plan_one(fleet, service, &wanted, &seen).map_err(|(code, reason)| Status::new(code, reason))
+        plan_one(fleet, service, &wanted, &seen)
     })?;
     let Planned { plan, hash: plan_hash, .. } = planned;
     let (loss, safety) = measure(node, &plan);
@@ -261,33 +189,9 @@ pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionI
         .map(drop)
 }
 
-/// How long a stated loss stays valid: the time that people may take to read a plan before they start it.
-const STATED_HOLDS_FOR: Duration = Duration::from_secs(120);
-
-/// The expected loss, and the safety rules that need measurements, as they stand now.
 fn measure(node: &Node, plan: &Plan) -> (Option<PredictedLoss>, Vec<RuleRecord>) {
     let seen = seen(node, std::slice::from_ref(&plan.service));
-    node.replica.with_fleet(|fleet| {
-        let Some(service) = fleet.services.get(&plan.service).filter(|_| plan.kind.moves()) else {
-            return (None, Vec::new());
-        };
-        let verdicts = detect::assess(service, &seen);
-        let Evidence { onset, lag } = Evidence::of(service, &seen);
-        if plan.kind == PlanKind::Switchover {
-            let safety = safety::evaluate(fleet, service, &plan.to, onset, &verdicts, &seen);
-            return (Some(PredictedLoss::Nothing), safety);
-        }
-        let loss = loss::expected(&service.manifest, &plan.to, onset, &lag);
-        let loss = if loss == PredictedLoss::Unknown { lately_stated(&plan.loss, seen.now) } else { loss };
-        (Some(loss), safety::evaluate(fleet, service, &plan.to, onset, &verdicts, &seen))
-    })
-}
-
-/// A new leader has measured nothing yet, so the loss that the previous leader stated in a plan stays valid for a
-/// while.
-fn lately_stated(loss: &PredictedLoss, now: Timestamp) -> PredictedLoss {
-    let is_recent = loss.counted_to().is_some_and(|at| at <= now && now.since(at) <= STATED_HOLDS_FOR);
-    if is_recent { loss.clone() } else { PredictedLoss::Unknown }
+    node.replica.with_fleet(|fleet| request::measure(fleet, plan, &seen))
 }
 
 /// Refuses a plan that the planner would not make, whatever its hash. Its steps are neither run nor checked, because
@@ -307,7 +211,7 @@ fn refuse_altered(fleet: &Fleet, plan: &Plan) -> Result<(), Status> {
         Ok(true) => Ok(()),
         Ok(false) => Err(Status::invalid_argument(ALTERED)),
         // If the planner can make no plan for this request, the submitted plan is not one of its plans.
-        Err(error) => Err(Status::new(code_of(&error), error.to_string())),
+        Err(error) => Err(refusal::to_status(&request::refusal(&error))),
     }
 }
 
@@ -372,7 +276,7 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
     let shares = if kind == PlanKind::Shift { Shares::new(request.shares) } else { Shares::read(request.shares) };
     let shares = shares.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let services = request.services.into_iter().map(ServiceId::new).collect::<Result<_, _>>().map_err(invalid)?;
-    Ok(Wanted { kind, to, from: region(&request.from)?, services, shares, procedure })
+    Ok(Wanted { services, run: RunRequest { kind, to, from: region(&request.from)?, shares, procedure } })
 }
 
 #[cfg(test)]

@@ -49,6 +49,7 @@ pub mod profile;
 pub mod progress;
 pub mod proposals;
 pub mod protection;
+pub mod request;
 pub mod resource_id;
 pub mod role;
 pub mod rollout;

@@ -1,0 +1,145 @@
+//! Turns a request for a run into its plan. Requests of people and of the leader follow the same rules.
+
+use std::time::Duration;
+
+use crate::decide::{self, RuleRecord};
+use crate::fleet::{Fleet, Refusal, RefusalCode, Service};
+use crate::ids::RegionId;
+use crate::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
+use crate::planner::{self, Evidence, PlanError};
+use crate::run::Run;
+use crate::shift::Shares;
+use crate::time::Timestamp;
+use crate::{detect, loss, safety};
+
+/// Why nobody can request a run of the kind [`PlanKind::Fence`].
+pub const FENCE_BEGINS: &str = "the mesh automatically fences a region that may still accept writes";
+
+/// How long a stated loss stays valid: the time that people may take to read a plan before they start it.
+const STATED_HOLDS_FOR: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug)]
+pub struct RunRequest {
+    pub kind: PlanKind,
+    pub to: Option<RegionId>,
+    /// The request is refused unless the service is active in this region.
+    pub from: Option<RegionId>,
+    /// The traffic shares, for a shift.
+    pub shares: Shares,
+    pub procedure: Option<String>,
+}
+
+#[derive(Debug)]
+pub enum Planned<'f> {
+    New(Box<Plan>),
+    /// This run is already doing what was requested.
+    Existing(&'f Run),
+}
+
+impl RunRequest {
+    pub fn new(kind: PlanKind, to: Option<RegionId>) -> Self {
+        Self { kind, to, from: None, shares: Shares::default(), procedure: None }
+    }
+}
+
+pub fn plan<'f>(
+    fleet: &'f Fleet,
+    service: &Service,
+    wanted: &RunRequest,
+    seen: &detect::Evidence,
+) -> Result<Planned<'f>, Refusal> {
+    if let Some(from) = wanted.from.as_ref().filter(|from| service.active != **from) {
+        return Err(precondition(format!("it is active in {}, not in {from}", service.active)));
+    }
+    let procedure = service.procedure.as_ref().filter(|_| wanted.kind == PlanKind::Procedure);
+    if let Some(run) = procedure.or(service.current_run.as_ref()).and_then(|run| fleet.runs.get(run)) {
+        let same = run.plan.procedure == wanted.procedure && run.plan.shares == wanted.shares;
+        if same && service.does_already(run, wanted.kind, wanted.to.as_ref()) {
+            return Ok(Planned::Existing(run));
+        }
+        if !service.gives_up(run, wanted.kind) {
+            let (id, kind, to) = (&run.id, run.plan.kind, &run.plan.to);
+            let message = format!("run {id} ({kind} to {to}) is still in progress: `meshctl watch {id}`");
+            return Err(Refusal { code: RefusalCode::Conflict, message });
+        }
+    }
+    let made = match (wanted.kind, &wanted.to) {
+        (PlanKind::Failover, Some(to)) => planner::plan_failover(service, to, &Evidence::of(service, seen)),
+        (PlanKind::Failover, None) => {
+            let to = decide::recommended(fleet, service, seen).map_err(precondition)?;
+            planner::plan_failover(service, &to, &Evidence::of(service, seen))
+        }
+        (PlanKind::Switchover, Some(to)) => planner::plan_switchover(service, to),
+        (PlanKind::Switchover, None) => return Err(invalid("no target region is given")),
+        (PlanKind::TrafficSetup, _) => planner::plan_traffic_setup(service),
+        (PlanKind::TrafficRepair, _) => planner::plan_traffic_repair(service),
+        (PlanKind::Shift, _) => planner::plan_shift(service, &wanted.shares),
+        (PlanKind::Procedure, to) if wanted.procedure.as_deref() == Some(MIGRATION) => {
+            let to = to.as_ref().or_else(|| service.manifest.only_other(&service.active));
+            let several = "it has several other regions: name the one that it moves to with `--to`";
+            planner::plan_migration(service, to.ok_or_else(|| invalid(several))?)
+        }
+        (PlanKind::Procedure, _) => planner::plan_procedure(service, wanted.procedure.as_deref().unwrap_or_default()),
+        (PlanKind::Rejoin, Some(region)) => planner::plan_rejoin(service, region),
+        (PlanKind::Rejoin, None) => return Err(invalid("no region is given")),
+        (PlanKind::Protect, region) => planner::plan_protect(service, region.as_ref()),
+        (PlanKind::Fence, _) => return Err(invalid(FENCE_BEGINS)),
+    };
+    let mut plan = made.map_err(|error| refusal(&error))?;
+    let current = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
+    plan.warnings.extend(current.map(|run| run.ends_in_words(&plan.to)));
+    plan.warnings.extend(advice(service, &plan, seen).map_err(precondition)?);
+    Ok(Planned::New(Box::new(plan)))
+}
+
+/// The expected loss, and the safety rules that need measurements, at the time of the start.
+pub fn measure(fleet: &Fleet, plan: &Plan, seen: &detect::Evidence) -> (Option<PredictedLoss>, Vec<RuleRecord>) {
+    let Some(service) = fleet.services.get(&plan.service).filter(|_| plan.kind.moves()) else {
+        return (None, Vec::new());
+    };
+    let verdicts = detect::assess(service, seen);
+    let Evidence { onset, lag } = Evidence::of(service, seen);
+    let safety = safety::evaluate(fleet, service, &plan.to, onset, &verdicts, seen);
+    if plan.kind == PlanKind::Switchover {
+        return (Some(PredictedLoss::Nothing), safety);
+    }
+    let loss = loss::expected(&service.manifest, &plan.to, onset, &lag);
+    let loss = if loss == PredictedLoss::Unknown { lately_stated(&plan.loss, seen.now) } else { loss };
+    (Some(loss), safety)
+}
+
+pub fn refusal(error: &PlanError) -> Refusal {
+    match error {
+        PlanError::UnknownRegion { .. } => invalid(&error.to_string()),
+        PlanError::AlreadyActive { .. }
+        | PlanError::NothingToMove { .. }
+        | PlanError::NothingToProtect { .. }
+        | PlanError::NoTraffic { .. }
+        | PlanError::NoProcedure { .. }
+        | PlanError::NoMigration { .. }
+        | PlanError::Circle { .. }
+        | PlanError::Unfit { .. } => precondition(error.to_string()),
+    }
+}
+
+/// The command that fits the active region better, if there is one.
+fn advice(service: &Service, plan: &Plan, seen: &detect::Evidence) -> Result<Option<String>, String> {
+    let verdicts = detect::assess(service, seen);
+    let active = verdicts.get(&service.active).map(|active| active.verdict);
+    planner::advice(plan.kind, &plan.service, &plan.from, &plan.to, active)
+}
+
+/// A new leader has measured nothing yet, so the loss that the previous leader stated in a plan stays valid for a
+/// while.
+fn lately_stated(loss: &PredictedLoss, now: Timestamp) -> PredictedLoss {
+    let is_recent = loss.counted_to().is_some_and(|at| at <= now && now.since(at) <= STATED_HOLDS_FOR);
+    if is_recent { loss.clone() } else { PredictedLoss::Unknown }
+}
+
+fn invalid(message: &str) -> Refusal {
+    Refusal { code: RefusalCode::Invalid, message: message.to_owned() }
+}
+
+const fn precondition(message: String) -> Refusal {
+    Refusal { code: RefusalCode::Precondition, message }
+}
