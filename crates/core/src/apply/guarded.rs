@@ -9,7 +9,7 @@ use crate::findings::Findings;
 use crate::fleet::{Entity, Fleet, Reconciled, Reply, Service};
 use crate::guard::{self, Decision};
 use crate::ids::{RegionId, RunId, StepId};
-use crate::plan::{Action, PlanKind, Step};
+use crate::plan::{Action, PlanKind, Role, Step, System};
 use crate::progress::consent::{Approved, keys};
 use crate::progress::fence::{before_grant, was_given_up};
 use crate::progress::successors;
@@ -111,6 +111,7 @@ impl Service {
 pub(super) fn after_recheck(run: &mut Run, step: &Step, direction: Direction, now: Timestamp) {
     match direction {
         Direction::Forward if guard::writer::is_fence(run, step) => catch_up_again(run, step, now),
+        Direction::Forward if run.plan.kind == PlanKind::Switchover => require_catch_up(run, step),
         Direction::Undo if step.action.checks_replica() => require_replica(run, step),
         Direction::Forward | Direction::Undo => {}
     }
@@ -145,9 +146,21 @@ fn was_reopened(fence: &Work) -> bool {
 /// A check accepts a target that was promoted by hand. The old region must then stay fenced.
 fn require_replica(run: &mut Run, check: &Step) {
     let Some(work) = run.steps.get_mut(&check.id).and_then(|step| step.undo.as_mut()) else { return };
+    refuse_standalone(work, check);
+}
+
+/// RDS does not show which writes a promoted instance lacks. A failover adopts it and lists the loss; a switchover accepts
+/// no loss.
+fn require_catch_up(run: &mut Run, step: &Step) {
+    let is_catch_up = (step.action.role(), step.action.system()) == (Role::CatchUp, System::Rds);
+    let Some(work) = run.steps.get_mut(&step.id).map(|step| &mut step.forward).filter(|_| is_catch_up) else { return };
+    refuse_standalone(work, step);
+}
+
+fn refuse_standalone(work: &mut Work, step: &Step) {
     let last = work.intents.last().and_then(|intent| intent.outcome.as_ref());
     if work.state == WorkState::Done && last.is_some_and(|last| Findings::read(&last.read_back).standalone) {
-        work.state = WorkState::Failed { reason: format!("the database in {} accepts writes", check.region) };
+        work.state = WorkState::Failed { reason: format!("the database in {} accepts writes", step.region) };
     }
 }
 

@@ -1,6 +1,7 @@
 //! Invariant NothingDestroyed: no step deletes or overwrites anything in a region that serves, or the only copy of a write.
 
 use super::Decision;
+use crate::episode::{DriftPhase, Kind};
 use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
 use crate::progress::other_runs::wanted;
@@ -51,10 +52,24 @@ pub(super) fn removable(fleet: &Fleet, service: &Service, run: &Run, region: &Re
         (decision, _) => decision,
     };
     let arrived = if *region == run.plan.from { in_target(service, run) } else { Decision::Allow };
-    [not_active(fleet, service, run, region), idle, shifting, kept, arrived]
+    [not_active(fleet, service, run, region), idle, shifting, kept, arrived, not_writing(service, region)]
         .into_iter()
         .max()
         .unwrap_or(Decision::Allow)
+}
+
+/// The writes of a database that somebody has opened are recorded as lost only when the mesh fences it.
+fn not_writing(service: &Service, region: &RegionId) -> Decision {
+    let alert = service.open_alert(Kind::SecondWriter).filter(|alert| alert.to == *region);
+    if alert.is_none_or(|alert| alert.is_in(DriftPhase::Corrected)) {
+        return Decision::Allow;
+    }
+    let id = &service.manifest.service;
+    Decision::Deny {
+        reason: format!(
+            "a database of {id} in {region} accepts writes, and this step would remove it: `meshctl status {id}` shows when the mesh fences it"
+        ),
+    }
 }
 
 /// A migration gives up its old region only while the service is in the new one.
