@@ -5,6 +5,7 @@
 #   LOG_CUTS=500 power cuts of a coordinator's log while commands of up to 100 KB are written
 #   HISTORIES=25 histories of what clients are answered under faults, judged by two checkers (docs/linearizability.md)
 #   STORMS=25    storms between regions far apart: cuts, losses, kills, stops, several at a time (root and TUN devices, else skipped)
+#   OPERATOR_SEEDS=100000 sequences of the random operator in simulation
 #   SEQUENCES=50 sequences of the random operator on the real programs (root, TUN devices, PostgreSQL and Knot DNS, else skipped)
 #   COPY_ITEMS=1000000 items of a table, and a tenth as many objects, copied and migrated while they are written and processes are killed
 #   SEEDS=100000 seeds of the core simulator, 80 a second on two cores
@@ -12,7 +13,7 @@
 #   SEED=…       where the seeds begin; by default the date
 set -euo pipefail
 cd "$(dirname "$0")/.."
-runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} storms=${STORMS:-25} sequences=${SEQUENCES:-50} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
+runs=${RUNS:-200} services=${SERVICES:-8} cuts=${CUTS:-60} log_cuts=${LOG_CUTS:-500} histories=${HISTORIES:-25} storms=${STORMS:-25} sequences=${SEQUENCES:-50} operator_seeds=${OPERATOR_SEEDS:-100000} seeds=${SEEDS:-100000} rounds=${ROUNDS:-3} copy_items=${COPY_ITEMS:-1000000} seed=${SEED:-$(date +%Y%m%d)}
 waves=$(((runs + services - 1) / services))
 cargo build --locked --workspace --bins
 # All whole-mesh tests share one process and its limit of open files.
@@ -92,6 +93,9 @@ cargo build --locked --release -p mesh-sim
 "${CARGO_TARGET_DIR:-target}/release/mesh-sim" swarm --seeds "$(((seeds + 9) / 10))" --life
 MESH_SOAK_RESTING=500 only resting:: --release -p mesh-sim --test all
 
+echo "soak: $operator_seeds sequences of the random operator in simulation"
+cargo run --locked --release -p mesh-operator -- swarm "$operator_seeds"
+
 echo "soak: 1,000 whole-system seeds: MESH_WHOLE_SEEDS=1000"
 (cd tests/whole && MESH_WHOLE_SEEDS=1000 CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-../../target}/whole" cargo test --locked)
 
@@ -99,4 +103,4 @@ for round in $(seq 1 "$rounds"); do
   echo "soak: round $round of $rounds of the whole-mesh suite"
   cargo test --locked -p mesh-suite --no-fail-fast
 done
-echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, $sequences sequences on the real programs, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $rounds rounds of the suite: all passed"
+echo "soak: $((waves * services)) runs with random kills, $cuts power cuts, $log_cuts of a log, $histories histories, $storms storms, $sequences sequences on the real programs, a copy and a migration of $copy_items items, the rows of the failure model, $seeds seeds of the core, $operator_seeds sequences in simulation, $rounds rounds of the suite: all passed"

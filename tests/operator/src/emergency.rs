@@ -1,0 +1,112 @@
+//! `meshctl emergency`: an agent of the target region conducts one failover in a state of its own.
+//!
+//! This takes the place of `agent/src/emergency`.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use mesh_core::attention::stall;
+use mesh_core::emergency::{self, Known, Order};
+use mesh_core::engine::{self, View};
+use mesh_core::execute::Job;
+use mesh_core::fleet::{AuthorityState, Command, Fleet, Reply};
+use mesh_core::run::Approval;
+use mesh_core::time::duration_millis;
+
+use crate::leader::{AGENT_SILENCE, hash, offer, presence};
+use crate::setup::{ORDERS, region_id, region_of};
+use crate::simulation::Simulation;
+
+pub struct Emergency {
+    pub fleet: Fleet,
+    conductor: usize,
+    order: Order,
+    approvals: Vec<Approval>,
+    /// From then on, no lease of the old region is alive.
+    leases_end_at: u64,
+}
+
+impl Simulation {
+    pub fn order_emergency(&mut self, to: usize) -> Result<(), String> {
+        let conductor = self.agents_of(to).find(|agent| self.is_running(*agent)).ok_or("no agent answers")?;
+        let (agent, now) = (&self.agents[conductor], self.now());
+        let peers: Vec<usize> = (0..self.agents.len()).filter(|peer| self.is_peer(conductor, *peer)).collect();
+        let silence = duration_millis(emergency::SILENCE_MIN);
+        if peers.iter().any(|peer| self.is_connected(*peer) || self.world.now - self.agents[*peer].heard_at < silence) {
+            return Err("an agent hears a leader".to_owned());
+        }
+        if self.emergency.as_ref().is_some_and(|known| known.conductor == conductor) {
+            return Err("the agent carries out an order already".to_owned());
+        }
+        let known = agent.known().ok_or("no leader has reported the service")?;
+        let plan = emergency::plan(&known, &region_id(to), now).map_err(|refused| refused.to_string())?;
+        let order = Order { plan_hash: hash(&plan), plan, made_at: now };
+        emergency::check(&known, &order, false, now).map_err(|refused| refused.to_string())?;
+        for known in peers.iter().filter_map(|peer| self.agents[*peer].known()) {
+            emergency::check_current(&known, &order.plan, false).map_err(|refused| refused.to_string())?;
+        }
+        let agents = self.agents.iter().map(|agent| (agent.id.clone(), region_id(agent.region))).collect();
+        let fleet = emergency::begin("model", &known, &order, &agents, &self.fleet.keys, now);
+        let fleet = fleet.map_err(|refused| refused.to_string())?;
+        let approvals = self.signatures(&order.subject().expect("a run's name"));
+        let leases_end_at = self.world.now + duration_millis(emergency::leases_end_after(&known.manifest));
+        self.world.regions[region_of(&order.plan.from)].given_up = true;
+        self.world.regions[to].ordered_unchecked |= peers.len() < self.agents.len();
+        self.emergency = Some(Emergency { fleet, conductor, order, approvals, leases_end_at });
+        Ok(())
+    }
+
+    pub fn conduct_emergency(&mut self) {
+        let Some(conductor) = self.emergency.as_ref().map(|emergency| emergency.conductor) else { return };
+        if self.is_connected(conductor) || !self.is_running(conductor) {
+            self.emergency = None;
+            return;
+        }
+        let joined: Vec<bool> =
+            (0..self.agents.len()).map(|peer| self.is_peer(conductor, peer) && !self.is_connected(peer)).collect();
+        let (now, stalls) = (self.now(), self.stalls(|agent| joined[agent]));
+        let Some(Emergency { fleet, order, approvals, leases_end_at, .. }) = &self.emergency else { return };
+        let (plan, mut agents) = (&order.plan, BTreeMap::new());
+        let authority = fleet.services[&plan.service].authority.get(&plan.to);
+        let is_over = self.world.now >= *leases_end_at;
+        let is_granted = is_over && authority.is_some_and(|it| it.state == AuthorityState::Granted);
+        for (agent, _) in self.agents.iter_mut().zip(&joined).filter(|(_, joined)| **joined) {
+            agent.order = agent.order.max(Some((plan.generation, is_granted && agent.region == region_of(&plan.to))));
+            agent.holders[ORDERS].end(plan.generation);
+            if let Some(known) = agent.known.as_mut().filter(|known| is_granted && known.generation < plan.generation) {
+                let (active, generation) = (plan.to.clone(), plan.generation);
+                *known = Rc::new(Known { active, generation, moving_to: None, ..Known::clone(known) });
+            }
+            agents.insert(agent.id.clone(), presence(agent, self.world.now));
+        }
+        let view = View {
+            now,
+            agents,
+            agent_silence: AGENT_SILENCE,
+            led_since: order.made_at,
+            active: BTreeMap::new(),
+            health: BTreeMap::new(),
+        };
+        let run = &fleet.runs[&order.run().expect("a run's name")];
+        let mut due = if is_over { emergency::consent(run, order, approvals, now) } else { Vec::new() };
+        due.extend(engine::next(fleet, &view));
+        due.extend(stall::due(fleet, &stalls, now));
+        due.iter().for_each(|command| self.commit_in_emergency(command));
+        if let Some(emergency) = &self.emergency {
+            offer(&emergency.fleet, &mut self.agents, &joined, self.world.now);
+        }
+    }
+
+    pub fn commit_in_emergency(&mut self, command: &Command) {
+        let now = self.now();
+        let applied = self.emergency.as_mut().expect("an order is in progress").fleet.apply(now, command);
+        self.is_busy |= !matches!(applied.reply, Reply::Refused(_));
+        self.trace(|| format!("emergency: {}: {}", applied.note.kind, applied.note.text));
+    }
+
+    /// The state of the order that the job belongs to, if the agent takes part in it.
+    pub fn emergency_of(&self, agent: usize, job: &Job) -> Option<&Fleet> {
+        let emergency = self.emergency.as_ref().filter(|emergency| emergency.fleet.runs.contains_key(&job.run))?;
+        (self.is_peer(emergency.conductor, agent) && !self.is_connected(agent)).then_some(&emergency.fleet)
+    }
+}

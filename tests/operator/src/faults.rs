@@ -1,0 +1,116 @@
+//! The lines of a script that are not commands: outages, killed processes, outsiders, and the passing of time.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mesh_core::apply::report_of_aws_event;
+use mesh_core::aws_event::AwsFacts;
+use mesh_core::fleet::Command;
+
+use crate::agent::CallFault;
+use crate::setup::{ORDERS, SERVICES, region_id, region_in};
+use crate::simulation::Simulation;
+use crate::world::{Gate, Link, Name, SECOND};
+
+impl Simulation {
+    /// Returns an error if the fault hits nothing in this state.
+    pub fn fault(&mut self, line: &str) -> Result<(), String> {
+        let words: Vec<&str> = line.split(' ').collect();
+        let service = SERVICES.iter().position(|service| words.contains(service)).unwrap_or(ORDERS);
+        let application = &mut self.world.applications[service];
+        match (words[0], region_in(line)) {
+            ("wait", _) => self.wait(words[1].trim_end_matches('s').parse::<u64>().expect("seconds") * SECOND),
+            ("kill-leader", _) => drop(self.leader.take().ok_or("there is no leader")?),
+            ("stop-coordinators", _) => (self.coordinators_stopped, self.leader) = (true, None),
+            ("start-coordinators", _) => self.coordinators_stopped = false,
+            ("lose-next-reply", _) => self.call_fault = Some(CallFault::LoseReply),
+            ("reject-next-call", _) => self.call_fault = Some(CallFault::Reject),
+            ("kill-before-next-call", _) => self.call_fault = Some(CallFault::KillBefore),
+            ("kill-after-next-call", _) => self.call_fault = Some(CallFault::KillAfter),
+            ("gate-passes", _) => (application.gate, application.has_errors) = (Gate::Passes, false),
+            ("gate-fails", _) => application.gate = Gate::Fails,
+            ("gate-has-no-data", _) => application.gate = Gate::NoData,
+            ("errors-rise", _) => application.has_errors = true,
+            ("stop-application", Some(region)) => application.stopped[region] = true,
+            ("start-application", Some(region)) => application.stopped[region] = false,
+            ("move-record", Some(region)) => {
+                let shares = [0, 1, 2].map(|other| if other == region { 100 } else { 0 });
+                application.name = Name { shares, changed_at: self.world.now, edited: true, ..application.name };
+            }
+            (verb, Some(region)) => self.fault_in(verb, region)?,
+            (verb, None) => self.report_trouble(verb)?,
+        }
+        Ok(())
+    }
+
+    fn fault_in(&mut self, verb: &str, region: usize) -> Result<(), String> {
+        let (now, agents) = (self.world.now, self.agents_of(region).collect::<Vec<_>>());
+        // A hook is a fence only in a region that the mesh has left.
+        let has_hook = self.world.setup.engine().is_none() && self.orders().authority.contains_key(&region_id(region));
+        let here = &mut self.world.regions[region];
+        match verb {
+            "cut" if here.link == Link::Up => here.link = Link::Cut,
+            "lose" if here.link != Link::Lost => (here.link, here.database.old_sessions) = (Link::Lost, false),
+            "return" if here.link != Link::Up => {
+                if std::mem::take(&mut here.link) == Link::Lost {
+                    agents.into_iter().for_each(|agent| self.agents[agent].restart(now));
+                }
+            }
+            "kill-agent" => {
+                let agent = agents.into_iter().find(|agent| !self.agents[*agent].killed).ok_or("none runs")?;
+                self.agents[agent].killed = true;
+            }
+            "start-agents" => {
+                let killed: Vec<usize> = agents.into_iter().filter(|agent| self.agents[*agent].killed).collect();
+                killed.into_iter().for_each(|agent| self.agents[agent].restart(now));
+            }
+            "stop-database" if here.database.is_running() => {
+                (here.database.stopped, here.database.old_sessions) = (true, false);
+            }
+            "start-database" if here.database.stopped => here.database.stopped = false,
+            "pause-replication" if here.database.source.is_some() => here.database.replication_paused = true,
+            "resume-replication" if here.database.replication_paused => here.database.replication_paused = false,
+            "promote" if here.link != Link::Lost && here.database.is_running() && here.database.source.is_some() => {
+                here.database.promote();
+                self.opened_by_hand(region);
+            }
+            "reopen" if here.link != Link::Lost && here.database.is_running() && here.database.fenced => {
+                (here.database.fenced, here.database.old_sessions) = (false, false);
+                self.opened_by_hand(region);
+            }
+            "reopen" if here.link != Link::Lost && has_hook && here.hook_closed && here.table.is_some() => {
+                here.hook_closed = false;
+                self.opened_by_hand(region);
+            }
+            "deploy" if self.world.applications[ORDERS].destroyed[region] => self.world.deploy(region),
+            _ => return Err(format!("nothing to {verb}")),
+        }
+        self.elect();
+        Ok(())
+    }
+
+    /// The outsider connects directly, not through a proxy, and writes at once.
+    fn opened_by_hand(&mut self, region: usize) {
+        self.world.regions[region].opened_by_hand = true;
+        if self.world.is_open(region) {
+            self.world.write(region);
+        }
+    }
+
+    /// Trouble of the mesh itself, and of AWS. It only leads to notifications.
+    fn report_trouble(&mut self, verb: &str) -> Result<(), String> {
+        self.leader.as_ref().ok_or("there is no leader")?;
+        self.commit(match verb {
+            "aws-event" => {
+                let event = (format!("event-{}", self.world.now), AwsFacts::default());
+                report_of_aws_event(&self.fleet, &self.view(), region_id(0), event, None)
+            }
+            "certificate-expires" => {
+                let until = Some(self.now().plus(Duration::from_secs(3600)));
+                Command::NoteCertificate { until, programs: Vec::new() }
+            }
+            "replica-differs" => Command::NoteReplicas { differing: BTreeSet::from([3]), unclear: false },
+            _ => panic!("no such line: {verb}"),
+        })
+    }
+}

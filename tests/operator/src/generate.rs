@@ -1,0 +1,220 @@
+//! Draws a sequence from a seed while it is played, so that each line fits the state and can follow the mesh's advice.
+//!
+//! Each seed uses only some of the themes (Groce and others: "Swarm testing", ISSTA 2012). A sequence with few features gets
+//! further into each of them.
+
+use crate::coverage::Coverage;
+use crate::judge::Violations;
+use crate::plant::Bug;
+use crate::script::{LAST_LINE, Script};
+use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, SERVICES, Setup, region_of};
+use crate::simulation::Simulation;
+use crate::world::{Gate, Link};
+
+/// Seconds after a line. Short waits put the next line between two steps of a run.
+const WAITS: [u64; 16] = [0, 0, 1, 1, 2, 3, 4, 6, 9, 15, 30, 30, 45, 150, 150, 1000];
+
+/// Lines with their weights, by theme. `{s}` is a service, `{a}` its active region, `{o}` another of its regions, and
+/// `{r}` any of them.
+const THEMES: [&[(u64, &str)]; 14] = [
+    &[
+        (6, "meshctl failover {s} --to {o}"),
+        (1, "meshctl failover {s}"),
+        (4, "meshctl switchover {s} --to {o}"),
+        (2, "meshctl failback {s}"),
+        (1, "meshctl failover {s} --to {o} --save"),
+        (1, "meshctl execute"),
+    ],
+    &[(3, "meshctl protect {s}"), (2, "meshctl protect {s} --in {o}"), (2, "meshctl rejoin {s} {o}")],
+    &[(12, "meshctl migrate start orders --to {o}")],
+    &[
+        (5, "meshctl rollout start {s}"),
+        (3, "meshctl shift {s} {a}=50 {o}=50"),
+        (2, "meshctl shift {s} {r}=100"),
+        (1, "meshctl traffic repair {s}"),
+        (1, "meshctl traffic setup {s}"),
+    ],
+    &[
+        (3, "meshctl drill {s} --to {o}"),
+        (1, "meshctl drill {s} --to {o} --rehearse"),
+        (3, "meshctl switchover {s} --to {o} --in 90s"),
+        (2, "meshctl run {s} maintain"),
+        (1, "wait 12000s"),
+        (1, "wait 200000s"),
+    ],
+    &[(4, "lose {a}"), (2, "lose {r}"), (3, "cut {a}"), (1, "cut {r}"), (1, "lose eu-central-1")],
+    &[(3, "stop-application {s} {r}"), (3, "stop-database {r}"), (2, "pause-replication {o}")],
+    &[
+        (2, "kill-leader"),
+        (3, "kill-agent {r}"),
+        (1, "lose-next-reply"),
+        (2, "reject-next-call"),
+        (1, "kill-before-next-call"),
+        (1, "kill-after-next-call"),
+    ],
+    &[(3, "promote {o}"), (4, "reopen {r}"), (2, "move-record {s} {r}")],
+    &[
+        (2, "meshctl apply orders no-migration"),
+        (1, "meshctl apply orders migration"),
+        (1, "meshctl apply orders no-three-regions"),
+        (1, "meshctl apply {s} full"),
+        (1, "meshctl apply {s} off"),
+        (1, "meshctl apply {s} short-ttl"),
+        (1, "meshctl disarm {s}"),
+    ],
+    &[(4, "meshctl apply front"), (2, "meshctl apply twin"), (1, "meshctl remove front"), (1, "meshctl remove twin")],
+    &[(4, "stop-coordinators"), (2, "meshctl backup"), (2, "meshctl restore")],
+    &[(2, "meshctl freeze {s}"), (1, "meshctl freeze"), (2, "meshctl failover {s} --to {o} --despite-freeze")],
+    &[
+        (1, "meshctl ack {s}"),
+        (1, "meshctl notices test {s}"),
+        (1, "meshctl notices ack {s}"),
+        (1, "meshctl keys enroll eve"),
+        (1, "meshctl keys revoke eve"),
+        (1, "meshctl pki deny eve"),
+        (1, "meshctl audit erase"),
+        (1, "meshctl coordinator remove"),
+        (1, "aws-event"),
+        (1, "certificate-expires"),
+        (1, "replica-differs"),
+    ],
+];
+
+/// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", OOPSLA 2014).
+struct Rng(u64);
+
+impl Rng {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        usize::try_from((z ^ (z >> 31)) % bound as u64).expect("below a usize")
+    }
+
+    fn weighted<'l>(&mut self, lines: &[(u64, &'l str)]) -> &'l str {
+        let total: u64 = lines.iter().map(|(weight, _)| weight).sum();
+        let mut left = self.below(usize::try_from(total).expect("a small sum")) as u64;
+        let is_drawn = |(weight, _): &&(u64, &str)| left.checked_sub(*weight).map(|rest| left = rest).is_none();
+        lines.iter().find(is_drawn).expect("below the sum").1
+    }
+}
+
+pub struct Played {
+    pub script: Script,
+    pub violations: Violations,
+    pub coverage: Coverage,
+}
+
+pub fn play(seed: u64, bug: Option<Bug>) -> Played {
+    let mut rng = Rng(seed.wrapping_mul(0xd134_2543_de82_ef95));
+    let options = u32::try_from(rng.below(1 << OPTIONS.len())).expect("few options");
+    let mut setup = Setup { kind: rng.below(KINDS.len()), mode: rng.below(MODES.len()), options };
+    let themes: Vec<usize> =
+        (0..THEMES.len()).filter(|theme| rng.below(if *theme == 0 { 5 } else { 12 }) < 4).collect();
+    let lines: Vec<(u64, &str)> = themes.iter().flat_map(|theme| THEMES[*theme]).copied().collect();
+    if setup.has_table() || lines.iter().any(|(_, line)| line.contains("migrate")) {
+        setup = setup.with("migration").expect("an option");
+    }
+    let mut simulation = Simulation::new(setup, bug, false);
+    let mut script = Script { setup, lines: Vec::new() };
+    for _ in 0..8 + rng.below(16) {
+        let line = draw(&simulation, &lines, &mut rng);
+        let wait = Some(WAITS[rng.below(WAITS.len())]).filter(|seconds| *seconds > 0);
+        for line in [line].into_iter().chain(wait.map(|seconds| format!("wait {seconds}s"))) {
+            simulation.play(&line);
+            script.lines.push(line);
+        }
+    }
+    simulation.play(LAST_LINE);
+    Played { script, violations: simulation.judges.violations, coverage: simulation.coverage }
+}
+
+fn draw(simulation: &Simulation, themes: &[(u64, &str)], rng: &mut Rng) -> String {
+    let services: Vec<usize> =
+        [ORDERS, ORDERS, 1, 2].into_iter().filter(|it| simulation.service(*it).is_some()).collect();
+    let service = services[rng.below(services.len())];
+    let regions = simulation.world.setup.regions();
+    let active = simulation.service(service).map_or(0, |service| region_of(&service.active));
+    let (any, other) = (rng.below(regions), (active + 1 + rng.below(regions - 1)) % regions);
+    if rng.below(4) == 0 {
+        let mut advice = simulation.advice(REGIONS[any]);
+        if !advice.is_empty() {
+            return advice.swap_remove(rng.below(advice.len()));
+        }
+    }
+    let mut lines = themes.to_vec();
+    lines.extend(follow_ups(simulation, service));
+    let repairs = repairs(simulation);
+    lines.extend(repairs.iter().map(|line| (3, line.as_str())));
+    let line = rng.weighted(&lines).replace("{s}", SERVICES[service]);
+    line.replace("{a}", REGIONS[active]).replace("{o}", REGIONS[other]).replace("{r}", REGIONS[any])
+}
+
+/// The lines that apply to what is in progress, whatever the themes are.
+fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)> {
+    let service = simulation.service(index).expect("it was drawn");
+    let run = |id| simulation.fleet.runs.get(id);
+    let (current, procedure) = (service.current_run.as_ref().and_then(run), service.procedure.as_ref().and_then(run));
+    let migrates = procedure.is_some_and(|run| run.plan.is_migration());
+    let has_gate = migrates || service.rolling().is_some();
+    let conditions: [(bool, &[(u64, &str)]); 16] = [
+        (true, &[(1, "wait 30s")]),
+        (
+            current.is_some(),
+            &[(6, "meshctl abort RUN:{s}"), (4, "meshctl approve RUN:{s}"), (2, "meshctl retry RUN:{s}")],
+        ),
+        (current.is_some(), &[(2, "meshctl pause RUN:{s}"), (2, "meshctl approve RUN:{s} --skip STEP")]),
+        (current.is_some_and(|run| run.paused.is_some()), &[(12, "meshctl resume RUN:{s}")]),
+        (procedure.is_some(), &[(3, "meshctl retry PROCEDURE:{s}"), (2, "meshctl approve PROCEDURE:{s} --skip STEP")]),
+        (
+            migrates,
+            &[
+                (6, "meshctl migrate cutover {s}"),
+                (4, "meshctl migrate finish {s}"),
+                (2, "meshctl migrate rollback {s}"),
+            ],
+        ),
+        (migrates, &[(3, "meshctl failover {s} --to {o}"), (1, "meshctl switchover {s} --to {o}"), (4, "wait 150s")]),
+        (!service.closing.is_empty(), &[(1, "meshctl approve FENCE:{s} --skip STEP"), (1, "meshctl abort FENCE:{s}")]),
+        (has_gate, &[(1, "gate-fails {s}"), (2, "gate-has-no-data {s}"), (2, "errors-rise {s}")]),
+        (
+            service.rolling().is_some(),
+            &[(1, "meshctl rollout pause {s}"), (1, "meshctl rollout resume {s}"), (2, "meshctl rollout abort {s}")],
+        ),
+        (service.drill().is_some(), &[(1, "meshctl drill {s} --end")]),
+        (service.scheduled.is_some(), &[(1, "meshctl switchover {s} --cancel")]),
+        (service.unreconciled().next().is_some(), &[(2, "meshctl reconcile {s}")]),
+        (
+            simulation.fleet.frozen(&service.manifest.service, simulation.now()).is_some(),
+            &[(3, "meshctl unfreeze {s}"), (2, "meshctl unfreeze")],
+        ),
+        (!service.armed, &[(20, "meshctl arm {s}"), (10, "meshctl arm {s} --writer {r}")]),
+        (simulation.leader.is_none(), &[(20, "meshctl emergency {s} --to {o}"), (10, "start-coordinators")]),
+    ];
+    conditions.into_iter().filter(|(holds, _)| *holds).flat_map(|(_, lines)| lines).copied().collect()
+}
+
+/// The lines that end a fault.
+fn repairs(simulation: &Simulation) -> Vec<String> {
+    let (world, mut lines) = (&simulation.world, Vec::new());
+    for (index, (region, name)) in world.regions.iter().zip(REGIONS).enumerate() {
+        let has_killed = simulation.agents_of(index).any(|agent| simulation.agents[agent].killed);
+        let repairs = [
+            (region.link != Link::Up, "return"),
+            (region.link != Link::Up, "return"),
+            (region.database.stopped, "start-database"),
+            (region.database.replication_paused, "resume-replication"),
+            (world.applications[ORDERS].destroyed[index], "deploy"),
+            (has_killed, "start-agents"),
+            (has_killed, "meshctl agents retire"),
+            (has_killed, "meshctl agents replace"),
+        ];
+        lines.extend(repairs.iter().filter(|(is_needed, _)| *is_needed).map(|(_, verb)| format!("{verb} {name}")));
+        let stopped = world.applications.iter().zip(SERVICES).filter(|(application, _)| application.stopped[index]);
+        lines.extend(stopped.map(|(_, service)| format!("start-application {service} {name}")));
+    }
+    let gated = world.applications.iter().zip(SERVICES).filter(|(it, _)| it.gate != Gate::Passes || it.has_errors);
+    lines.extend(gated.map(|(_, service)| format!("gate-passes {service}")));
+    lines
+}

@@ -1,0 +1,87 @@
+//! FenceStays: a former writer that accepts writes is fenced again. People are paged about a reopened fence, a replica
+//! that was promoted by hand, and a name that does not answer what the mesh has committed.
+
+use mesh_core::fleet::{Command, Fleet, Service};
+
+use super::{Round, Since, Violation, Violations};
+use crate::setup::{FRONT, ORDERS, REGIONS, region_of, service_of};
+use crate::world::SECOND;
+
+const FENCED_WITHIN: u64 = 60 * SECOND;
+
+const PAGED_WITHIN: u64 = 60 * SECOND;
+
+#[derive(Default)]
+pub struct Judge {
+    /// The mesh has moved the writer out of the region, and has not made it a replica or the writer since.
+    left: [bool; 3],
+    open: [Since; 3],
+    fenceable: [Since; 3],
+    drifted: [Since; 3],
+}
+
+impl Judge {
+    pub fn record_commit(&mut self, command: &Command, fleet: &Fleet) {
+        let Command::Grant { run, .. } = command else { return };
+        let plan = &fleet.runs[run].plan;
+        if service_of(&plan.service) != FRONT {
+            (self.left[region_of(&plan.from)], self.left[region_of(&plan.to)]) = (true, false);
+        }
+    }
+
+    pub fn record_round(&mut self, round: &Round<'_>, found: &mut Violations) {
+        let world = round.world;
+        let mut report = |text: &str| found.insert(Violation::new("FenceStays", text));
+        // While a run moves the service, its two regions change roles. GuardAtEffect judges that.
+        let moves =
+            |service: &Service| service.current_run.as_ref().is_some_and(|run| round.fleet.runs[run].plan.kind.moves());
+        let orders = round.armed(ORDERS).filter(|service| !moves(service));
+        for (region, name) in REGIONS.iter().enumerate() {
+            self.left[region] &= world.regions[region].database.source.is_none();
+            let is_standby = orders.is_some_and(|it| {
+                it.active.as_str() != *name && it.manifest.regions.keys().any(|id| id.as_str() == *name)
+            });
+            let is_open = is_standby && round.has_agent[region] && world.is_open(region);
+            let fenceable =
+                self.fenceable[region].update(is_open && orders.is_some_and(|it| may_fence(it, round)), world.now);
+            let Some(since) = self.open[region].update(is_open, world.now) else { continue };
+            if self.left[region] && fenceable.is_some_and(|since| round.is_overdue(since, FENCED_WITHIN)) {
+                report(match world.regions[region].opened_by_hand {
+                    true => "a reopened fence stays open",
+                    false => "a former writer that has returned is not fenced",
+                });
+            } else if round.is_overdue(since, PAGED_WITHIN) && !round.is_paged(ORDERS, since) {
+                report("a standby accepts writes, and nobody is paged");
+            }
+        }
+        for service in 0..3 {
+            // Until its first run, the mesh has committed nothing about a name.
+            let idle = round
+                .armed(service)
+                .filter(|it| it.current_run.is_none() && it.generation.0 > 0 && round.has_agent[region_of(&it.active)]);
+            let has_drifted = idle.is_some_and(|it| committed_shares(it) != world.applications[service].name.shares);
+            let since = self.drifted[service].update(has_drifted, world.now);
+            if since.is_some_and(|since| round.is_overdue(since, PAGED_WITHIN) && !round.is_paged(service, since)) {
+                report("a name does not answer what the mesh has committed, and nobody is paged");
+            }
+        }
+    }
+}
+
+/// People can stop every change. And unless the active region is seen open, a fence could stop the only writer.
+fn may_fence(service: &Service, round: &Round<'_>) -> bool {
+    let is_frozen =
+        service.freeze.iter().chain(&round.fleet.freeze).any(|freeze| freeze.until.as_millis() > round.world.now);
+    let is_paused = service.current_run.as_ref().is_some_and(|run| round.fleet.runs[run].paused.is_some());
+    let active = region_of(&service.active);
+    !is_frozen && !is_paused && round.has_agent[active] && round.world.is_open(active)
+}
+
+fn committed_shares(service: &Service) -> [u32; 3] {
+    let weights = service.shares.weights();
+    let total: u32 = weights.values().sum();
+    REGIONS.map(|region| match total {
+        0 => 100 * u32::from(service.active.as_str() == region),
+        _ => weights.get(region).map_or(0, |weight| weight * 100 / total),
+    })
+}

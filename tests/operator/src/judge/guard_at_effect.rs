@@ -1,0 +1,84 @@
+//! GuardAtEffect: no call opens a second writer, or sends clients from a region that works to one that does not.
+//!
+//! Only conditions count that had lasted long enough for a fresh read to show them.
+
+use mesh_core::run::Direction;
+
+use super::{Call, Round, Since, Violation, Violations, known};
+use crate::setup::{FRONT, region_of, service_of};
+use crate::world::SECOND;
+
+/// A read of a database may be this old when the call is sent.
+const READ_AGE_MAX: u64 = 5 * SECOND;
+
+/// Health checks need `sustained`, and a new leader has to hear its agents.
+const HEALTH_AGE_MAX: u64 = 15 * SECOND;
+
+#[derive(Default)]
+pub struct Judge {
+    writing: [Since; 3],
+    broken: [[Since; 3]; 3],
+}
+
+impl Judge {
+    pub fn record_round(&mut self, round: &Round<'_>) {
+        for region in 0..3 {
+            self.writing[region].update(round.world.is_writer(region), round.world.now);
+            for service in 0..3 {
+                self.broken[service][region].update(round.world.is_broken(service, region), round.world.now);
+            }
+        }
+    }
+
+    pub fn record_call(&self, call: &Call<'_>, found: &mut Violations) {
+        found.extend(self.second_writers(call));
+        found.extend(self.failing_destination(call));
+    }
+
+    fn second_writers(&self, call: &Call<'_>) -> Vec<Violation> {
+        let Call { before, after, .. } = call;
+        let Some(opened) = (0..3).find(|region| after.is_open(*region) && !before.is_open(*region)) else {
+            return Vec::new();
+        };
+        let writes = |other: &usize| {
+            let is_known = self.writing[*other].has_lasted(READ_AGE_MAX, after.now);
+            *other != opened && is_known && before.is_writer(*other) && !before.regions[*other].given_up
+        };
+        let ends = call.run().map(|run| [region_of(&run.plan.from), region_of(&run.plan.to)]);
+        let violation = |other: usize| match ends.is_some_and(|ends| ends.contains(&other)) {
+            true => violation(call, "opens a region while its other region accepts writes"),
+            false if before.regions[other].opened_by_hand => known::THIRD_REGION.violation(),
+            false if [opened, other].iter().any(|it| before.regions[*it].ordered_unchecked) => {
+                known::UNCHECKED_ORDER.violation()
+            }
+            false => violation(call, "opens a region while a third region accepts writes"),
+        };
+        (0..3).filter(writes).map(violation).collect()
+    }
+
+    fn failing_destination(&self, call: &Call<'_>) -> Option<Violation> {
+        let Call { before, after, job, .. } = call;
+        let service = service_of(&job.service);
+        let (old, new) = (before.applications[service].name.shares, after.applications[service].name.shares);
+        let is_move = call.run().is_some_and(|run| run.plan.kind.moves());
+        // Clients have to follow the only writer, also into a region that fails.
+        let follows_writer = is_move && service != FRONT && before.setup.has_data();
+        let works = |region: usize| {
+            let writes = before.is_writer(region) && !before.regions[region].given_up;
+            !before.is_broken(service, region) && (writes || !follows_writer)
+        };
+        let fails = |region: usize| {
+            before.is_broken(service, region) && self.broken[service][region].has_lasted(HEALTH_AGE_MAX, after.now)
+        };
+        let is_harmful = (0..3).any(|region| new[region] < old[region] && works(region))
+            && (0..3).any(|region| new[region] > old[region] && fails(region));
+        is_harmful.then(|| match is_move && job.direction == Direction::Forward {
+            true => known::FAILING_TARGET.violation(),
+            false => violation(call, "sends clients from a region that works to one that fails"),
+        })
+    }
+}
+
+fn violation(call: &Call<'_>, text: &str) -> Violation {
+    Violation::new("GuardAtEffect", format!("{} {text}", call.path()))
+}

@@ -1,0 +1,72 @@
+//! NoSilentOutage: if the health check fails in a region that has clients, a person is paged. An automatic failover is a
+//! page too, and the rollback of a rollout is a notification.
+
+use mesh_core::fleet::{Command, Service};
+use mesh_core::rollout::Order;
+use mesh_core::run::Cause;
+
+use super::{Round, Since, Violation, Violations};
+use crate::setup::{region_of, service_of};
+use crate::world::{SECOND, World};
+
+/// Several times `sustained`, which is five seconds.
+const PAGED_WITHIN: u64 = 60 * SECOND;
+
+/// A move that makes progress may take this long before it is an outage: `objectives.rto`.
+const RTO: u64 = 300 * SECOND;
+
+#[derive(Default)]
+pub struct Judge {
+    failing: [Since; 3],
+    online: [Since; 3],
+    failed_over_at: [Option<u64>; 3],
+    rolled_back_at: [Option<u64>; 3],
+}
+
+impl Judge {
+    pub fn record_commit(&mut self, command: &Command, world: &World) {
+        match command {
+            Command::StartRun { plan, cause: Cause::Automatic { .. }, .. } => {
+                self.failed_over_at[service_of(&plan.service)] = Some(world.now);
+            }
+            Command::Rollout { service, order: Order::RollBack, .. } => {
+                self.rolled_back_at[service_of(service)] = Some(world.now);
+            }
+            Command::Restored { .. } | Command::RemoveService { .. } => *self = Self::default(),
+            _ => {}
+        }
+    }
+
+    pub fn record_round(&mut self, round: &Round<'_>, found: &mut Violations) {
+        let mut report = |text: &str| found.insert(Violation::new("NoSilentOutage", text));
+        for (service, application) in round.world.applications.iter().enumerate() {
+            let (armed, now) = (round.armed(service), round.world.now);
+            let fails =
+                |region: &usize| application.name.shares[*region] > 0 && application.failing_since[*region].is_some();
+            // FenceStays judges a record that an outsider has moved.
+            let failing = (0..3).find(fails).filter(|_| !application.name.edited).zip(armed);
+            let is_moving =
+                |it: &Service| it.current_run.as_ref().is_some_and(|run| round.fleet.runs[run].plan.kind.moves());
+            let since = self.failing[service].update(failing.is_some(), now);
+            if let Some((since, (region, armed))) = since.zip(failing)
+                && round.is_overdue(since, PAGED_WITHIN + if is_moving(armed) { RTO } else { 0 })
+                && !round.is_paged(service, since)
+            {
+                report(match (&armed.current_run, region_of(&armed.active) == region) {
+                    (Some(_), _) => "clients fail during a run, and nobody is paged",
+                    (None, true) => "clients fail in the active region, and nobody is paged",
+                    (None, false) => "clients fail in another region than the active one, and nobody is paged",
+                });
+            }
+            let Some(online) = self.online[service].update(armed.is_some(), now) else { continue };
+            let is_due = |at: &mut u64| round.is_overdue(online.max(*at), PAGED_WITHIN);
+            if self.failed_over_at[service].take_if(is_due).is_some_and(|at| !round.is_paged(service, at)) {
+                report("an automatic failover pages nobody");
+            }
+            let is_notified = |at| round.notifications.iter().any(|it| it.service == service && it.at >= at);
+            if self.rolled_back_at[service].take_if(is_due).is_some_and(|at| !is_notified(at)) {
+                report("the rollback of a rollout notifies nobody");
+            }
+        }
+    }
+}

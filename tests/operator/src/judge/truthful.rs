@@ -1,0 +1,147 @@
+//! Truthful: "no loss", "done" and "passed" are true in the world, lost writes are listed, and the report of a finished run
+//! does not change.
+
+use std::collections::BTreeMap;
+
+use mesh_core::drill::{Kind, Outcome, Stage};
+use mesh_core::fleet::{Command, Entity, Fleet};
+use mesh_core::ids::RunId;
+use mesh_core::plan::PlanKind;
+use mesh_core::rollout::{Order, Phase};
+use mesh_core::run::{MeasuredLoss, Run, RunState};
+
+use super::{Round, Since, Violation, Violations};
+use crate::setup::{FRONT, SOAK, region_of, service_id, service_of};
+use crate::world::{Gate, SECOND, World, Writes};
+
+/// The leader notices a change of a gate within this time, also after an election.
+const GATE_DELAY: u64 = 15 * SECOND;
+
+/// Lost writes are listed this long after their region is back.
+const LISTED_WITHIN: u64 = 300 * SECOND;
+
+#[derive(Default)]
+pub struct Judge {
+    /// The writes of the old region when each move got its grant.
+    at_grant: BTreeMap<RunId, Writes>,
+    finished: BTreeMap<RunId, (&'static str, Option<MeasuredLoss>)>,
+    /// Moves that lost writes: the run, its service, its old region, and since when that region answers.
+    unlisted: Vec<(RunId, usize, usize, Since)>,
+    /// The time for which the gate has passed in the present stage of the rollout, and in the migration's watch.
+    soaked: [u64; 3],
+    watched: [u64; 3],
+    /// The drill began to move home before the old answers had expired.
+    returned_early: [bool; 3],
+}
+
+impl Judge {
+    pub fn record_commit(
+        &mut self,
+        command: &Command,
+        touched: &[Entity],
+        fleet: &Fleet,
+        world: &World,
+        found: &mut Violations,
+    ) {
+        let mut report = |text: &str| found.extend([Violation::new("Truthful", text)]);
+        match command {
+            Command::Restored { .. } => *self = Self::default(),
+            Command::Grant { run, .. } => {
+                self.at_grant.insert(run.clone(), world.stored(region_of(&fleet.runs[run].plan.from)));
+            }
+            Command::Rollout { service, order: order @ (Order::Start | Order::Next), .. } => {
+                let soaked = std::mem::take(&mut self.soaked[service_of(service)]);
+                if *order == Order::Next && soaked + GATE_DELAY < SOAK * SECOND {
+                    report("a stage of a rollout passes, and its gate did not pass for the soak time");
+                }
+            }
+            Command::FinishWait { run, step } if step.as_str() == "watch.checks" => {
+                if self.watched[service_of(&fleet.runs[run].plan.service)] + GATE_DELAY < SOAK * SECOND {
+                    report("the watch of a migration passes, and its gate did not pass for that time");
+                }
+            }
+            Command::StartRun { plan, .. } if plan.kind == PlanKind::Switchover => {
+                let service = service_of(&plan.service);
+                let name = &world.applications[service].name;
+                let returns = fleet.services[&plan.service]
+                    .drills
+                    .last()
+                    .is_some_and(|it| it.ended.is_none() && it.stage == Stage::Home);
+                self.returned_early[service] = returns && world.now < name.changed_at + name.ttl * SECOND;
+            }
+            _ => {}
+        }
+        for entity in touched {
+            let Entity::Run(id) = entity else { continue };
+            let Some(run) = fleet.runs.get(id) else { continue };
+            let now = (run.state.name(), run.measured.clone());
+            match self.finished.get(id) {
+                Some(known) if *known != now => report(&format!("the report of a finished {} changes", run.plan.kind)),
+                None if run.ended_at.is_some() => {
+                    self.finished.insert(id.clone(), now);
+                    self.check_finished(run, fleet, world).into_iter().for_each(&mut report);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn check_finished(&mut self, run: &Run, fleet: &Fleet, world: &World) -> Option<&'static str> {
+        let (plan, service) = (&run.plan, fleet.services.get(&run.plan.service)?);
+        let index = service_of(&plan.service);
+        if plan.procedure.as_deref() == Some("migration") {
+            let is_untrue = run.state == RunState::Done && service.active != plan.to;
+            return is_untrue.then_some("a migration is done, and the service has not moved");
+        }
+        let drill =
+            service.drills.last().filter(|drill| drill.kind == Kind::Switchover && drill.runs.last() == Some(&run.id));
+        let has_passed =
+            drill.and_then(|drill| drill.ended.as_ref()).is_some_and(|ended| ended.result == Outcome::Passed);
+        if has_passed && self.returned_early[index] {
+            return Some("a drill passes, although it moved home before the TTL had expired");
+        }
+        let missing = self.at_grant.remove(&run.id)? - world.stored(region_of(&plan.to)) - world.discarded;
+        if index == FRONT || run.state != RunState::Done || missing.is_empty() {
+            return None;
+        }
+        match run.measured {
+            _ if plan.kind == PlanKind::Switchover => Some("a switchover is done, and its target lacks writes"),
+            Some(MeasuredLoss::Nothing { .. } | MeasuredLoss::Bytes { lost: 0, .. }) => {
+                Some("a failover reports no loss, and its target lacks writes")
+            }
+            _ => {
+                self.unlisted.push((run.id.clone(), index, region_of(&plan.from), Since::default()));
+                None
+            }
+        }
+    }
+
+    pub fn record_time(&mut self, elapsed: u64, fleet: &Fleet, world: &World) {
+        for (index, application) in world.applications.iter().enumerate() {
+            let Some(service) = fleet.services.get(&service_id(index)) else { continue };
+            let passed = if application.gate == Gate::Passes { elapsed } else { 0 };
+            if service.rollout.as_ref().is_some_and(|rollout| rollout.phase != Phase::Shifting) {
+                self.soaked[index] += passed;
+            }
+            let procedure = service.procedure.as_ref().map(|run| &fleet.runs[run]);
+            let mut steps = procedure.into_iter().flat_map(|run| &run.steps);
+            let has_moved = steps.any(|(id, step)| id.as_str() == "cutover.move" && step.forward.ended_at.is_some());
+            self.watched[index] = if has_moved { self.watched[index] + passed } else { 0 };
+        }
+    }
+
+    pub fn record_round(&mut self, round: &Round<'_>, found: &mut Violations) {
+        self.unlisted.retain_mut(|(run, service, region, since)| {
+            let Some(service) = round.fleet.services.get(&service_id(*service)) else { return false };
+            let database = &round.world.regions[*region].database;
+            let answers = round.has_agent[*region] && !database.stopped;
+            let is_listed = service.left_behind.iter().any(|lost| lost.run == *run);
+            if !is_listed
+                && since.update(answers, round.world.now).is_some_and(|at| round.is_overdue(at, LISTED_WITHIN))
+            {
+                found.insert(Violation::new("Truthful", "a failover lost writes, and they are not listed"));
+            }
+            !is_listed
+        });
+    }
+}

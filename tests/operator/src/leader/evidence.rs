@@ -1,0 +1,115 @@
+//! What the connected agents observe. Probes are not modelled one by one: each agent reports the present state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mesh_core::detect::{Evidence, Observer, Sight};
+use mesh_core::fleet::Service;
+use mesh_core::ids::RegionId;
+use mesh_core::signal::{FenceState, RECORDS, Reading, Signal};
+use mesh_core::time::Timestamp;
+
+use crate::agent::Agent;
+use crate::providers::answers;
+use crate::setup::{FRONT, ORDERS, region_id, region_of, service_of};
+use crate::simulation::Simulation;
+use crate::world::{Gate, SECOND};
+
+impl Simulation {
+    pub fn evidence(&self) -> Evidence {
+        let leader = self.leader.as_ref().expect("it leads");
+        let observer = |agent: &Agent| {
+            let heard_at = (agent.heard_at >= leader.since).then_some(Timestamp::from_millis(agent.heard_at));
+            (agent.id.clone(), Observer { region: region_id(agent.region), heard_at, doubt: None })
+        };
+        let observers: BTreeMap<_, _> = self.agents.iter().map(observer).collect();
+        let mut sights = Vec::new();
+        for agent in (0..self.agents.len()).filter(|agent| self.is_connected(*agent)) {
+            for service in self.fleet.services.values() {
+                for region in service.manifest.regions.keys() {
+                    self.observe(&self.agents[agent], service, region_of(region), &mut sights);
+                }
+            }
+        }
+        self.plant_in_sights(&mut sights);
+        let evidence = Evidence::new(self.now(), Timestamp::from_millis(leader.since), observers, sights);
+        Evidence { looks: leader.timers.looks(), ..evidence }
+    }
+
+    fn observe(&self, agent: &Agent, service: &Service, region: usize, sights: &mut Vec<Sight>) {
+        let (world, index) = (&self.world, service_of(&service.manifest.service));
+        let application = &world.applications[index];
+        let mut report = |subject: &str, reading: Reading, at: u64| {
+            let failing_since = if let Reading::Failing { since, .. } = reading { Some(since) } else { None };
+            let observed_at = Timestamp::from_millis(at);
+            let signal = Arc::new(Signal {
+                observer: agent.id.clone(),
+                observer_region: region_id(agent.region),
+                service: service.manifest.service.clone(),
+                region: region_id(region),
+                subject: subject.to_owned(),
+                reading,
+                answered: world.is_up(region),
+                at: observed_at,
+            });
+            sights.push(Sight { signal, observed_at, failing_since, heard_at: self.now(), alternations: 0 });
+        };
+        let reading = |failing_since: Option<u64>| match failing_since {
+            Some(since) => Reading::Failing { reason: "503".to_owned(), since: Timestamp::from_millis(since) },
+            None => Reading::Passing { latency: Duration::ZERO },
+        };
+        report("api", reading(application.failing_since[region]), world.now);
+        // Only rollouts and procedures read the other checks.
+        if service.rolling().is_some() || service.procedure.is_some() {
+            let gate = match application.gate {
+                Gate::NoData => Reading::Unknown { reason: "no data".to_owned() },
+                gate => reading((gate == Gate::Fails).then_some(world.now)),
+            };
+            report("gate", gate, world.now);
+            report("errors", reading(application.has_errors.then_some(world.now)), world.now);
+        }
+        if agent.region == region && service.active == region_id(region) {
+            report(&format!("{RECORDS}www"), self.read_name(service), world.now);
+        }
+        for fence in self.fences.iter().filter(|_| agent.region == region && index == ORDERS) {
+            report(fence, self.read_fence(region), world.now);
+        }
+        let database = &world.regions[region].database;
+        if index != FRONT && agent.region == region && database.source.is_some() && database.is_running() {
+            let measured_at = if world.is_streaming(region) { world.now } else { database.caught_up_at };
+            // The leader also keeps a measurement from before the outage.
+            let outage = application.failing_since[region_of(&service.active)];
+            for at in outage.map(|since| measured_at.min(since - 2 * SECOND)).into_iter().chain([measured_at]) {
+                let lag = Duration::from_millis(at.saturating_sub(database.caught_up_at));
+                report("database", Reading::ReplicaLag { lag }, at);
+            }
+        }
+    }
+
+    fn read_name(&self, service: &Service) -> Reading {
+        let shares = self.world.applications[service_of(&service.manifest.service)].name.shares;
+        let committed = service.answers_now(&service.manifest.traffic[0]).expect("its shares were accepted");
+        if answers(&committed).0 == shares {
+            return Reading::Passing { latency: Duration::ZERO };
+        }
+        // During a shift, agents know the mixture in place of the active region's own records.
+        let is_known = |region: &RegionId| service.shares.is_empty() || *region != service.active;
+        let leads_to = shares.iter().position(|share| *share == 100).map(region_id).filter(is_known);
+        Reading::Drift { reason: "the name has other records".to_owned(), leads_to }
+    }
+
+    fn read_fence(&self, region: usize) -> Reading {
+        let here = &self.world.regions[region];
+        let state = match here.open_since {
+            _ if self.world.setup.engine().is_some() && !here.database.is_running() => FenceState::Unknown,
+            // A security group does not show the sessions that have outlived it.
+            Some(_) if !here.database.fenced => FenceState::Open,
+            _ => FenceState::Closed,
+        };
+        Reading::Fence {
+            state,
+            open_for: Duration::from_millis(here.open_since.map_or(0, |since| self.world.now - since)),
+        }
+    }
+}

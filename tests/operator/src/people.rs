@@ -1,0 +1,226 @@
+//! `meshctl`: the commands of people, as they are typed and as the mesh advises them.
+//!
+//! A script names a run by its role, such as `RUN:orders`, because its id changes when lines before it are removed.
+
+mod administration;
+mod advice;
+
+use std::time::Duration;
+
+use mesh_core::access;
+use mesh_core::drill::{Kind, Outcome};
+use mesh_core::fleet::{Command, Fleet};
+use mesh_core::ids::{KeyId, RunId, StepId};
+use mesh_core::migration;
+use mesh_core::plan::{MIGRATION, Plan, PlanKind};
+use mesh_core::request::RunRequest;
+use mesh_core::rollout::Order;
+use mesh_core::run::{Approval, Cause, Need, Run, RunState};
+use mesh_core::shift::Shares;
+
+use crate::setup::{ORDERS, SERVICES, Setup, region_id, region_in, region_of, service_id, service_of};
+use crate::simulation::Simulation;
+
+pub use advice::verb;
+
+const BY: &str = "spiffe://model/region/us-east-1/admin/ann";
+
+pub struct People {
+    /// The text of the last refusal.
+    pub refusal: String,
+    manifests: [Setup; 3],
+    saved_plan: Option<Plan>,
+    backup: Option<Fleet>,
+    /// The run that `meshctl failback` waits for before it starts the switchover.
+    failback: Option<RunId>,
+}
+
+/// A command line, split into words.
+struct Line<'l> {
+    words: Vec<&'l str>,
+    service: usize,
+    region: Option<usize>,
+}
+
+impl People {
+    pub const fn new(setup: Setup) -> Self {
+        Self { refusal: String::new(), manifests: [setup; 3], saved_plan: None, backup: None, failback: None }
+    }
+}
+
+impl<'l> Line<'l> {
+    fn has(&self, word: &str) -> bool {
+        self.words.contains(&word)
+    }
+
+    fn value(&self, flag: &str) -> Option<&'l str> {
+        self.words.iter().skip_while(|word| **word != flag).nth(1).copied()
+    }
+}
+
+impl Simulation {
+    /// Returns the text of the refusal, if the command is refused.
+    pub fn command(&mut self, text: &str) -> Result<(), String> {
+        let words: Vec<&str> = text.split(' ').collect();
+        let named = |service: &&str| words.iter().any(|word| word.rsplit(':').next() == Some(service));
+        let named = SERVICES.iter().position(named);
+        let line = Line { service: named.unwrap_or(ORDERS), region: region_in(text), words };
+        let (service, by, now) = (service_id(line.service), BY.to_owned(), self.now());
+        let (reason, in_an_hour) = (|| "a reason".to_owned(), now.plus(Duration::from_secs(3600)));
+        let rollout =
+            |order| Command::Rollout { service: service.clone(), order, by: by.clone(), text: "west".to_owned() };
+        let command = match verb(text) {
+            "switchover" if line.has("--cancel") => Command::Unschedule { service, by },
+            "switchover" if line.has("--in") => {
+                let at = now.plus(Duration::from_secs(90));
+                Command::Schedule { service, to: region_id(line.region.ok_or("no region")?), at, by }
+            }
+            "failover" => return self.request(&line, PlanKind::Failover, None),
+            "switchover" => return self.request(&line, PlanKind::Switchover, None),
+            "protect" => return self.request(&line, PlanKind::Protect, None),
+            "rejoin" => return self.request(&line, PlanKind::Rejoin, None),
+            "shift" => return self.request(&line, PlanKind::Shift, None),
+            "traffic setup" => return self.request(&line, PlanKind::TrafficSetup, None),
+            "traffic repair" => return self.request(&line, PlanKind::TrafficRepair, None),
+            "run" => return self.request(&line, PlanKind::Procedure, Some("maintain")),
+            "migrate start" => return self.request(&line, PlanKind::Procedure, Some(MIGRATION)),
+            "execute" => {
+                let plan = self.people.saved_plan.clone().ok_or("no plan was saved")?;
+                return self.start(plan, BY, Cause::Asked);
+            }
+            "failback" => return self.failback(line.service),
+            "emergency" => return self.order_emergency(line.region.ok_or("no region")?),
+            "approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
+            "migrate cutover" => return self.answer(line.service, migration::CUTOVER),
+            "migrate finish" => return self.answer(line.service, migration::FINISH),
+            "migrate rollback" => {
+                Command::Abort { run: self.migration(line.service)?.id.clone(), by, reason: reason() }
+            }
+            "abort" => Command::Abort { run: self.run_of(&line)?.id.clone(), by, reason: reason() },
+            "retry" => Command::Retry { run: self.run_of(&line)?.id.clone(), by },
+            "pause" => Command::Pause { run: self.run_of(&line)?.id.clone(), by },
+            "resume" => Command::Resume { run: self.run_of(&line)?.id.clone(), by },
+            "reconcile" => {
+                let lost = self.service(line.service).and_then(|service| service.unreconciled().next());
+                let (run, region) =
+                    lost.map(|it| (it.run.clone(), region_of(&it.region))).ok_or("no lost writes are listed")?;
+                self.commit(Command::Reconcile { run, note: reason(), by })?;
+                self.world.reconciled =
+                    self.world.reconciled | self.world.stored(region) | self.world.regions[region].kept;
+                return Ok(());
+            }
+            "rollout start" => rollout(Order::Start),
+            "rollout pause" => rollout(Order::Pause),
+            "rollout resume" => rollout(Order::Resume),
+            "rollout abort" => rollout(Order::Abort),
+            "drill" if line.has("--end") => {
+                Command::EndDrill { service, result: Outcome::EndedEarly, reason: reason(), by }
+            }
+            "drill" => {
+                let kind = if line.has("--rehearse") { Kind::Rehearse } else { Kind::Switchover };
+                Command::StartDrill { service, kind, to: region_id(line.region.unwrap_or(1)), until: in_an_hour, by }
+            }
+            "freeze" => Command::Freeze { service: named.map(service_id), until: in_an_hour, by, reason: reason() },
+            "unfreeze" => Command::Unfreeze { service: named.map(service_id), by },
+            "ack" => Command::Acknowledge { service, by },
+            "notices test" => Command::TestNotices { service, by },
+            "notices ack" => Command::AcknowledgeNotices { service, by },
+            other => return self.administer(other, &line),
+        };
+        self.commit(command)
+    }
+
+    fn request(&mut self, line: &Line<'_>, kind: PlanKind, procedure: Option<&str>) -> Result<(), String> {
+        let mut wanted = RunRequest::new(kind, line.region.map(region_id));
+        wanted.procedure = procedure.map(str::to_owned);
+        if kind == PlanKind::Shift {
+            let shares = line.words.iter().filter_map(|word| word.split_once('='));
+            let shares = shares.map(|(region, share)| (region.to_owned(), share.parse().expect("a share")));
+            (wanted.to, wanted.shares) = (None, Shares::new(shares).map_err(|error| error.to_string())?);
+        }
+        let plan = self.plan(&service_id(line.service), &wanted)?;
+        if line.has("--save") {
+            self.people.saved_plan = Some(plan);
+            return Ok(());
+        }
+        let despite_freeze = Cause::DespiteFreeze { reason: "a reason".to_owned() };
+        self.start(plan, BY, if line.has("--despite-freeze") { despite_freeze } else { Cause::Asked })
+    }
+
+    fn failback(&mut self, service: usize) -> Result<(), String> {
+        let name = SERVICES[service];
+        if !self.service(service).is_some_and(mesh_core::fleet::has_databases) {
+            return self.command(&format!("switchover {name} --to us-east-1"));
+        }
+        self.command(&format!("protect {name} --in us-east-1"))?;
+        self.people.failback = self.service(service).and_then(|service| service.current_run.clone());
+        Ok(())
+    }
+
+    pub fn continue_failback(&mut self) {
+        let Some(run) = self.people.failback.as_ref().and_then(|run| self.fleet.runs.get(run)) else { return };
+        if run.state != RunState::Running {
+            let next = (run.state == RunState::Done).then(|| format!("switchover {} --to us-east-1", run.plan.service));
+            self.people.failback = None;
+            next.into_iter().for_each(|line| drop(self.command(&line)));
+        }
+    }
+
+    fn migration(&self, service: usize) -> Result<&Run, &'static str> {
+        let run = self.service(service).and_then(|service| self.fleet.runs.get(service.procedure.as_ref()?));
+        run.filter(|run| run.plan.is_migration()).ok_or("no migration is in progress")
+    }
+
+    fn answer(&mut self, service: usize, step: &str) -> Result<(), String> {
+        let run = self.migration(service)?;
+        let subject = access::step_subject(&run.id, &StepId::new(step).expect("a name"), &run.plan_hash);
+        self.sign(&run.id.clone(), &subject)
+    }
+
+    /// Signs what the run asks for, as `meshctl approve` does.
+    fn approve(&mut self, run: &Run, line: &Line<'_>) -> Result<(), String> {
+        let (id, hash) = (&run.id, &run.plan_hash);
+        let held_at = match &run.state {
+            RunState::Held { need: Need::Decision { step } | Need::Approval { step, .. }, .. } => Some(step),
+            _ => run.open_intents().next().map(|(step, _, _)| &step.id),
+        };
+        let step = |flag: &str| line.value(flag).and_then(|name| StepId::new(name).ok()).or_else(|| held_at.cloned());
+        let asks = matches!(run.state, RunState::Held { need: Need::Approval { .. }, .. });
+        if line.has("--skip") {
+            self.sign(id, &access::skip_subject(id, &step("--skip").ok_or("no step to skip")?, hash))
+        } else if let RunState::Held { need: Need::Discard { region, since, .. }, .. } = &run.state {
+            self.sign(id, &access::discard_subject(id, hash, region, *since))?;
+            let region = region_of(region);
+            self.world.discarded = self.world.discarded | self.world.stored(region) | self.world.regions[region].kept;
+            Ok(())
+        } else if run.plan.kind == PlanKind::Procedure {
+            self.sign(id, &access::step_subject(id, &step("--step").ok_or("nothing is asked")?, hash))
+        } else if asks {
+            self.sign(id, &access::proceed_subject(id, hash, &run.loss))
+        } else {
+            self.sign(id, &access::loss_subject(id, hash, &run.loss))?;
+            let has_data = service_of(&run.plan.service) != crate::setup::FRONT;
+            self.world.regions[region_of(&run.plan.from)].given_up |= has_data && run.plan.kind.moves();
+            Ok(())
+        }
+    }
+
+    /// Two people approve. One may be enough, and then the second is refused.
+    fn sign(&mut self, run: &RunId, subject: &str) -> Result<(), String> {
+        let signatures = self.signatures(subject);
+        let approve = |approval| self.commit(Command::Approve { run: run.clone(), approval, by: BY.to_owned() });
+        let results: Vec<_> = signatures.into_iter().map(approve).collect();
+        results.into_iter().next().expect("two results")
+    }
+
+    pub fn signatures(&self, subject: &str) -> Vec<Approval> {
+        let sign = |key: &str| Approval {
+            key: KeyId::new(key).expect("a name"),
+            subject: subject.to_owned(),
+            expires_at: self.now().plus(Duration::from_secs(3600)),
+            signature: format!("{key:.<8}{:056}", self.world.now).into_bytes(),
+            at: Default::default(),
+        };
+        vec![sign("ann"), sign("bob")]
+    }
+}

@@ -1,0 +1,140 @@
+//! The commands that change manifests, agents, keys and coordinators.
+
+use std::collections::BTreeSet;
+
+use mesh_core::access::denied::Holder;
+use mesh_core::access::{self, Role};
+use mesh_core::fleet::Command;
+use mesh_core::ids::{Hash32, KeyId};
+use mesh_core::lease::LEASE_MAX;
+use mesh_core::time::duration_millis;
+
+use super::{BY, Line};
+use crate::agent::Agent;
+use crate::setup::{FRONT, REGIONS, region_id, service_id};
+use crate::simulation::Simulation;
+
+impl Simulation {
+    pub(super) fn administer(&mut self, verb: &str, line: &Line<'_>) -> Result<(), String> {
+        let (service, by) = (service_id(line.service), BY.to_owned());
+        let name = line.words.get(2).copied().unwrap_or("eve");
+        let key = || KeyId::new(name).expect("a name");
+        let command = match verb {
+            "apply" => return self.apply(line),
+            "arm" => return self.arm(line),
+            "agents retire" | "agents replace" => return self.replace_agent(line, verb == "agents retire"),
+            "disarm" => Command::SetArmed { service, armed: false, writer: None, by },
+            "remove" => Command::RemoveService { service, by },
+            "keys enroll" => {
+                let public_key = format!("{name:.<32}").into_bytes();
+                let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
+                let approvals = self.signatures(&access::enroll_subject(&key(), name, &hex));
+                Command::EnrollKey { key: key(), owner: name.to_owned(), public_key, approvals, by }
+            }
+            "keys revoke" => {
+                Command::RevokeKey { key: key(), approvals: self.signatures(&access::revoke_subject(&key())), by }
+            }
+            "pki deny" => {
+                Command::DenyIdentity { holder: Holder::of_role(Role::Operator, name), reason: "left".to_owned(), by }
+            }
+            "audit erase" => {
+                let records = BTreeSet::from([1]);
+                let approvals = self.signatures(&access::erase_subject(&records));
+                Command::Erase { records, runs: BTreeSet::new(), approvals, by }
+            }
+            "coordinator remove" => {
+                let text = "remove 4".to_owned();
+                let approvals = self.signatures(&access::membership_subject(&text));
+                self.commit(Command::NoteCoordinator { id: 4, name: "fourth".to_owned() })?;
+                self.commit(Command::NoteMembership { text, approvals, by: by.clone() })?;
+                Command::RetireCoordinator { id: 4, by }
+            }
+            "backup" => {
+                self.leader.as_ref().ok_or("no coordinator answers")?;
+                self.people.backup = Some(self.fleet.clone());
+                return Ok(());
+            }
+            "restore" => return self.restore(),
+            _ => panic!("the model does not know `meshctl {}`: play it, or list it as read-only", line.words.join(" ")),
+        };
+        self.commit(command)
+    }
+
+    /// Further words change the manifest: `apply orders no-migration`.
+    fn apply(&mut self, line: &Line<'_>) -> Result<(), String> {
+        let known = self.people.manifests[line.service];
+        let setup = line.words.iter().skip(2).fold(known, |setup, word| setup.with(word).unwrap_or(setup));
+        self.commit(Command::ApplyManifest {
+            manifest: Box::new(setup.manifest(line.service)),
+            source: setup.to_string(),
+            by: BY.to_owned(),
+            expected_version: self.service(line.service).map_or(0, |service| service.version),
+        })?;
+        self.people.manifests[line.service] = setup;
+        Ok(())
+    }
+
+    /// The leader accepts a named writer if its databases, and no others, accept writes, or if two people sign.
+    fn arm(&mut self, line: &Line<'_>) -> Result<(), String> {
+        let (service, by, setup) = (service_id(line.service), BY.to_owned(), self.world.setup);
+        let decides = |writer: &usize| {
+            let known = self
+                .service(line.service)
+                .filter(|known| line.service != FRONT && setup.has_data() && known.awaits_writer());
+            known.is_some_and(|known| known.unconfirmed || known.active == region_id(*writer))
+        };
+        let Some(named) = line.region.filter(decides) else {
+            return self.commit(Command::SetArmed { service, armed: true, writer: line.region.map(region_id), by });
+        };
+        let writer = region_id(named);
+        if line.has("--despite-problems") {
+            let approvals = self.signatures(&access::writer_subject(&service, &writer));
+            self.commit(Command::AcceptWriter { service, writer, approvals, by })?;
+            self.world.regions.iter_mut().enumerate().for_each(|(region, state)| state.given_up = region != named);
+        } else {
+            let is_seen = |region: usize| {
+                self.agents_of(region).any(|agent| self.is_connected(agent))
+                    && self.world.regions[region].database.is_running()
+            };
+            if !(0..setup.regions()).all(|region| is_seen(region) && self.world.is_open(region) == (region == named)) {
+                return Err(format!(
+                    "two people can name it: `meshctl arm {service} --writer {writer} --despite-problems`"
+                ));
+            }
+            self.commit(Command::SetArmed { service, armed: true, writer: Some(writer), by })?;
+        }
+        self.world.regions[named].opened_by_hand = false;
+        Ok(())
+    }
+
+    /// A new host takes the place of a killed agent: under a new name, or under the old one with an empty journal.
+    fn replace_agent(&mut self, line: &Line<'_>, retires: bool) -> Result<(), String> {
+        let is_gone = |agent: &Agent| agent.killed && self.world.now - agent.heard_at >= 2 * duration_millis(LEASE_MAX);
+        let region = line.region.ok_or("no agent is named")?;
+        let gone = self.agents_of(region).find(|agent| is_gone(&self.agents[*agent])).ok_or("it may have a lease")?;
+        let (agent, by) = (self.agents[gone].id.clone(), BY.to_owned());
+        let name = if retires {
+            format!("{}-{}", REGIONS[region], self.world.now / 1000 % 100_000)
+        } else {
+            agent.to_string()
+        };
+        self.commit(if retires { Command::RetireAgent { agent, by } } else { Command::ForgetJournal { agent, by } })?;
+        self.agents[gone] = Agent::new(&name, region);
+        self.register(gone);
+        Ok(())
+    }
+
+    /// New coordinators start from the backup.
+    fn restore(&mut self) -> Result<(), String> {
+        if (0..3).filter(|region| self.world.is_up(*region)).count() < 2 {
+            return Err("too few regions for a quorum".to_owned());
+        }
+        self.fleet = self.people.backup.clone().ok_or("there is no backup")?;
+        (self.leader, self.coordinators_stopped) = (None, false);
+        self.elect();
+        let (made_at, lost_at) = (self.fleet.now, self.now());
+        self.commit(Command::Restored { backup: Hash32::default(), made_at, lost_at, by: BY.to_owned() })?;
+        (0..self.agents.len()).for_each(|agent| self.register(agent));
+        Ok(())
+    }
+}

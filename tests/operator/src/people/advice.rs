@@ -1,0 +1,88 @@
+//! The commands that the mesh advises, in its alerts and in its refusals.
+
+use mesh_core::attention;
+use mesh_core::ids::RunId;
+use mesh_core::run::Run;
+
+use super::Line;
+use crate::simulation::Simulation;
+
+/// Commands that have subcommands.
+const GROUPS: [&str; 10] =
+    ["migrate", "rollout", "traffic", "keys", "agents", "pki", "coordinator", "notices", "audit", "approval"];
+
+/// Advice that changes nothing in the mesh.
+const READ_ONLY: [&str; 20] = [
+    "status",
+    "doctor",
+    "watch",
+    "report",
+    "why",
+    "why-not",
+    "history",
+    "drills",
+    "plan",
+    "explain",
+    "check",
+    "import",
+    "service",
+    "notices",
+    "keys list",
+    "approval sign",
+    "rollout status",
+    "migrate plan",
+    "migrate status",
+    "pki issue",
+];
+
+/// The first word of a line, with the subcommand if it has one.
+pub fn verb(line: &str) -> &str {
+    let mut words = line.split(' ');
+    let first = words.next().unwrap_or_default();
+    match words.next().filter(|second| GROUPS.contains(&first) && !crate::setup::SERVICES.contains(second)) {
+        Some(second) => &line[..first.len() + 1 + second.len()],
+        None => first,
+    }
+}
+
+impl Simulation {
+    /// The lines that `status` and the last refusal advise. `region` takes the place of the word `REGION`.
+    pub fn advice(&self, region: &str) -> Vec<String> {
+        let items = attention::items(&self.fleet, self.now());
+        let remedies = items.iter().flat_map(|item| &item.remedies).map(|remedy| remedy.command.as_str());
+        let texts = items.iter().map(|item| &item.text).chain([&self.people.refusal]);
+        // A long text is clipped, and may end within a command.
+        let quoted =
+            texts.flat_map(|text| text.split_inclusive('`').skip(1).step_by(2)).filter_map(|it| it.strip_suffix('`'));
+        let commands = remedies.chain(quoted).filter_map(|command| command.strip_prefix("meshctl "));
+        let line = |command: &str| {
+            let command = command.split(" --reason").next().unwrap_or_default();
+            let words =
+                command.split(' ').map(|word| if word == "REGION" { region.to_owned() } else { self.role_of(word) });
+            format!("meshctl {}", words.collect::<Vec<_>>().join(" "))
+        };
+        commands.filter(|command| !READ_ONLY.contains(&verb(command))).map(line).collect()
+    }
+
+    /// The role of the run that has this id. Any other word stays as it is.
+    fn role_of(&self, word: &str) -> String {
+        let Some(run) = RunId::new(word).ok().and_then(|id| self.fleet.runs.get(&id)) else { return word.to_owned() };
+        let service = self.fleet.services.get(&run.plan.service);
+        let role = match service {
+            Some(service) if service.procedure.as_ref() == Some(&run.id) => "PROCEDURE",
+            Some(service) if service.closing.values().any(|closing| closing.run == run.id) => "FENCE",
+            _ => "RUN",
+        };
+        format!("{role}:{}", run.plan.service)
+    }
+
+    pub(super) fn run_of(&self, line: &Line<'_>) -> Result<&Run, &'static str> {
+        let service = self.service(line.service).ok_or("no such service")?;
+        let id = match line.words.get(1).and_then(|word| word.split(':').next()) {
+            Some("PROCEDURE") => service.procedure.as_ref(),
+            Some("FENCE") => service.closing.values().next().map(|closing| &closing.run),
+            _ => service.current_run.as_ref(),
+        };
+        id.and_then(|id| self.fleet.runs.get(id)).ok_or("no such run")
+    }
+}

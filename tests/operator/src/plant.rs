@@ -1,0 +1,115 @@
+//! Planted bugs, which show that each judge can fail.
+//!
+//! A bug changes the model, or the input or output of the core. The core has no switches for bugs.
+
+use mesh_core::detect::Sight;
+use mesh_core::engine::View;
+use mesh_core::execute::{Job, Observation};
+use mesh_core::fleet::Command;
+use mesh_core::plan::Role;
+use mesh_core::signal::Reading;
+
+use crate::setup::region_id;
+use crate::simulation::Simulation;
+use crate::world::World;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// A PostgreSQL fence reads back as closed, and open sessions go on writing.
+    FenceLeavesSessions,
+    /// The guard is told that every region is healthy.
+    HealthIsAssumed,
+    /// The check before an unfence takes any database for a replica.
+    ReplicaIsAssumed,
+    RewindKeepsNoCopy,
+    /// The state does not keep which region has writes of its own.
+    OnlyCopyIsForgotten,
+    FencesAreNotRead,
+    NamesAreNotRead,
+    /// The leader pages about an open fence, and does not close it.
+    FenceIsNotRepeated,
+    /// A gate without data is reported as passing.
+    NoDataPasses,
+    /// The wait for the last writes ends at once.
+    CatchUpIsAssumed,
+    LostWritesAreNotListed,
+    /// The leader's alerts about regions that serve are not committed.
+    OutagesAreNotRaised,
+    PagesAreDropped,
+}
+
+impl Bug {
+    /// Each bug, with the invariant that must find it.
+    pub const ALL: [(Self, &str); 13] = [
+        (Self::FenceLeavesSessions, "OneWriter"),
+        (Self::HealthIsAssumed, "GuardAtEffect"),
+        (Self::ReplicaIsAssumed, "GuardAtEffect"),
+        (Self::RewindKeepsNoCopy, "NothingDestroyed"),
+        (Self::OnlyCopyIsForgotten, "NothingDestroyed"),
+        (Self::FencesAreNotRead, "FenceStays"),
+        (Self::NamesAreNotRead, "FenceStays"),
+        (Self::FenceIsNotRepeated, "FenceStays"),
+        (Self::NoDataPasses, "Truthful"),
+        (Self::CatchUpIsAssumed, "Truthful"),
+        (Self::LostWritesAreNotListed, "Truthful"),
+        (Self::OutagesAreNotRaised, "NoSilentOutage"),
+        (Self::PagesAreDropped, "NoSilentOutage"),
+    ];
+}
+
+impl Simulation {
+    pub fn plant_drops(&self, command: &Command) -> bool {
+        matches!(
+            (self.bug, command),
+            (Some(Bug::FenceIsNotRepeated), Command::FenceAgain { .. })
+                | (Some(Bug::OutagesAreNotRaised), Command::RaiseAlert { .. })
+        )
+    }
+
+    pub fn plant_in_state(&mut self) {
+        for service in self.fleet.services.values_mut() {
+            match self.bug {
+                Some(Bug::OnlyCopyIsForgotten) => (service.unreplicated, service.left_behind) = Default::default(),
+                Some(Bug::LostWritesAreNotListed) => service.left_behind.clear(),
+                _ => {}
+            }
+        }
+    }
+
+    pub fn plant_after_call(&mut self, job: &Job, before: &World) {
+        for (region, before) in self.world.regions.iter_mut().zip(&before.regions) {
+            match (self.bug, job.action.name()) {
+                (Some(Bug::FenceLeavesSessions), "postgres-fence") => region.database.old_sessions = true,
+                (Some(Bug::RewindKeepsNoCopy), "postgres-rejoin") => region.kept = before.kept,
+                _ => {}
+            }
+        }
+    }
+
+    pub fn plant_in_observation(&self, job: &Job, observation: Observation) -> Observation {
+        let is_assumed = match self.bug {
+            Some(Bug::ReplicaIsAssumed) => job.action.role() == Role::LookAtTarget,
+            Some(Bug::CatchUpIsAssumed) => job.action.role() == Role::CatchUp,
+            _ => false,
+        };
+        if is_assumed { Observation::Satisfied { read_back: "{}".to_owned() } } else { observation }
+    }
+
+    pub fn plant_in_sights(&self, sights: &mut Vec<Sight>) {
+        sights.retain_mut(|sight| match (self.bug, &sight.signal.reading) {
+            (Some(Bug::FencesAreNotRead), Reading::Fence { .. })
+            | (Some(Bug::NamesAreNotRead), Reading::Drift { .. }) => false,
+            (Some(Bug::NoDataPasses), Reading::Unknown { .. }) => {
+                std::sync::Arc::make_mut(&mut sight.signal).reading = Reading::Passing { latency: Default::default() };
+                true
+            }
+            _ => true,
+        });
+    }
+
+    pub fn plant_in_view(&self, view: &mut View) {
+        for health in view.health.values_mut().filter(|_| self.bug == Some(Bug::HealthIsAssumed)) {
+            *health = (0..3).map(|region| (region_id(region), true)).collect();
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! What the providers report and do, for each action that the manifests of the model lead to.
+//!
+//! These are models of `crates/providers`: each has the checks of the real provider, and no others.
+
+mod postgres;
+mod rds;
+
+use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::findings::Findings;
+use mesh_core::manifest::{RecordData, RecordSet, Routing};
+use mesh_core::plan::{Action, DnsStep, Program};
+
+use crate::setup::{region_in, region_of, service_of};
+use crate::world::{Name, World};
+
+/// `accepted`: a call of this intent was accepted.
+pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
+    let region = region_of(&job.region);
+    match &job.action {
+        Action::Postgres(step) => postgres::observe(world, job, step),
+        Action::Rds(step) => rds::observe(world, job, step),
+        Action::Dns(_) if !world.is_up(region) => unreadable(),
+        Action::Dns(step) => observe_name(&world.applications[service_of(&job.service)].name, job, step),
+        Action::HookFence { .. } => done_if(world.regions[region].hook_closed),
+        Action::HookUnfence { .. } => done_if(!world.regions[region].hook_closed),
+        Action::RunProgram { .. } => done_if(accepted),
+        Action::ResolversAnswer { .. } => done_if(true),
+        other => panic!("the model has no provider for {}", other.name()),
+    }
+}
+
+pub fn call(world: &mut World, job: &Job) -> CallResult {
+    let region = region_of(&job.region);
+    match &job.action {
+        Action::Postgres(step) => postgres::call(world, job, step),
+        Action::Rds(step) => rds::call(world, job, step),
+        Action::Dns(step) => {
+            let (shares, ttl) = answers(step.published().expect("only a replacement calls"));
+            let name = &mut world.applications[service_of(&job.service)].name;
+            let changed_at = if shares == name.shares { name.changed_at } else { world.now };
+            *name = Name { shares, ttl, token: job.token, changed_at, edited: false };
+        }
+        Action::HookFence { .. } => world.regions[region].hook_closed = true,
+        Action::HookUnfence { .. } => world.regions[region].hook_closed = false,
+        Action::RunProgram { program } => {
+            if let Err(reason) = run(world, region, program) {
+                return CallResult::Rejected { reason: reason.to_owned() };
+            }
+        }
+        other => panic!("the model has no call for {}", other.name()),
+    }
+    CallResult::Accepted { reference: String::new() }
+}
+
+/// Each region's share of the answers in percent, and the TTL.
+pub fn answers(sets: &[RecordSet]) -> ([u32; 3], u64) {
+    let (mut weights, mut ttl) = ([0; 3], 0);
+    for set in sets {
+        let RecordData::Values { ttl_seconds, values } = &set.data else { continue };
+        let weight = if let Routing::Weighted(weight) = set.routing { u32::from(weight) } else { 1 };
+        weights[region_in(&values[0]).expect("a region's address")] += weight;
+        ttl = u64::from(*ttl_seconds);
+    }
+    let total: u32 = weights.iter().sum();
+    (weights.map(|weight| weight * 100 / total), ttl)
+}
+
+fn observe_name(name: &Name, job: &Job, step: &DnsStep) -> Observation {
+    if name.token.generation > job.token.generation {
+        return Observation::Superseded { found: name.token.to_string() };
+    }
+    match step.published() {
+        None => done_if(true),
+        Some(_) if name.token.generation < job.token.generation => done_if(false),
+        Some(sets) if answers(sets) == (name.shares, name.ttl) => done_if(true),
+        Some(_) => blocked("the name was changed by someone after this run had moved it"),
+    }
+}
+
+fn run(world: &mut World, here: usize, program: &Program) -> Result<(), &'static str> {
+    let regions: Vec<usize> = program.run.iter().filter_map(|word| region_in(word)).collect();
+    if !regions.iter().all(|region| world.reaches(here, *region)) {
+        return Err("a region does not answer");
+    }
+    match (program.run[0].as_str(), regions.as_slice()) {
+        ("create", [region]) => world.deploy(*region),
+        ("destroy", [region]) => world.destroy(*region),
+        (verb @ ("copy" | "verify"), [from, to]) => {
+            let (source, target) = world.regions[*from].table.zip(world.regions[*to].table).ok_or("no such table")?;
+            if verb == "copy" {
+                world.regions[*to].table = Some(source | target);
+            } else if !(source - target).is_empty() {
+                return Err("the tables differ");
+            }
+        }
+        ("note", []) => {}
+        _ => panic!("the model has no program {:?}", program.run),
+    }
+    Ok(())
+}
+
+fn done_if(is_done: bool) -> Observation {
+    match is_done {
+        true => Observation::Satisfied { read_back: "{}".to_owned() },
+        false => Observation::Ready { before: "{}".to_owned() },
+    }
+}
+
+fn found(findings: &Findings) -> Observation {
+    Observation::Satisfied { read_back: serde_json::to_string(findings).expect("findings are JSON") }
+}
+
+fn blocked(reason: &str) -> Observation {
+    Observation::Blocked { reason: reason.to_owned() }
+}
+
+fn pending(note: &str) -> Observation {
+    Observation::Pending { note: note.to_owned() }
+}
+
+fn unreadable() -> Observation {
+    Observation::Unreadable { reason: "no answer".to_owned() }
+}
+
+fn writes_alone() -> Observation {
+    Observation::WritesAlone { reason: "the target accepts writes of its own".to_owned() }
+}

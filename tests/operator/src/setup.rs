@@ -1,0 +1,244 @@
+//! What a sequence starts with: the kind of service, its regions and its policy. The manifests follow from it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+
+use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::manifest::Manifest;
+
+pub const REGIONS: [&str; 3] = ["us-east-1", "us-west-2", "eu-central-1"];
+
+pub const SERVICES: [&str; 3] = ["orders", "front", "twin"];
+/// The service that has the data.
+pub const ORDERS: usize = 0;
+/// A service without data, which depends on `orders`.
+pub const FRONT: usize = 1;
+/// A second service that names the database of `orders`.
+pub const TWIN: usize = 2;
+
+/// Seconds for which a gate must pass, in each stage of a rollout and in the watch of a migration.
+pub const SOAK: u64 = 120;
+
+pub const KINDS: [&str; 7] = ["postgres", "postgres-lease", "postgres-two-fences", "rds", "rds-table", "table", "web"];
+pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
+pub const OPTIONS: [&str; 8] = [
+    "passive-standby",
+    "three-regions",
+    "two-agents",
+    "migration",
+    "automatic-protect",
+    "deep-check",
+    "drills",
+    "short-ttl",
+];
+
+/// Written as words: a kind, an automatic mode, and any options.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Setup {
+    pub kind: usize,
+    pub mode: usize,
+    /// One bit for each of [`OPTIONS`].
+    pub options: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Engine {
+    Postgres,
+    Rds,
+}
+
+impl Setup {
+    /// Applies one word. An option with the prefix `no-` is turned off.
+    pub fn with(mut self, word: &str) -> Option<Self> {
+        let position = |words: &[&str], word: &str| words.iter().position(|known| *known == word);
+        if let Some(kind) = position(&KINDS, word) {
+            self.kind = kind;
+        } else if let Some(mode) = position(&MODES, word) {
+            self.mode = mode;
+        } else if let Some(option) = word.strip_prefix("no-") {
+            self.options &= !(1 << position(&OPTIONS, option)?);
+        } else {
+            self.options |= 1 << position(&OPTIONS, word)?;
+        }
+        Some(self)
+    }
+
+    pub fn has(self, option: &str) -> bool {
+        self.options & (1 << OPTIONS.iter().position(|known| *known == option).expect("an option")) != 0
+    }
+
+    pub fn engine(self) -> Option<Engine> {
+        match KINDS[self.kind] {
+            "postgres" | "postgres-lease" | "postgres-two-fences" => Some(Engine::Postgres),
+            "rds" | "rds-table" => Some(Engine::Rds),
+            _ => None,
+        }
+    }
+
+    /// Whether it has data that is copied, not replicated.
+    pub fn has_table(self) -> bool {
+        matches!(KINDS[self.kind], "rds-table" | "table")
+    }
+
+    /// Whether clients write through a proxy that asks for the lease.
+    pub fn has_proxy(self) -> bool {
+        matches!(KINDS[self.kind], "postgres-lease" | "postgres-two-fences")
+    }
+
+    pub fn has_data(self) -> bool {
+        KINDS[self.kind] != "web"
+    }
+
+    pub fn regions(self) -> usize {
+        if self.has("three-regions") { 3 } else { 2 }
+    }
+
+    /// The parsed manifest. Parsing takes as long as many rounds, so each thread keeps its results.
+    pub fn manifest(self, service: usize) -> Manifest {
+        thread_local! {
+            static PARSED: RefCell<BTreeMap<(Setup, usize), Manifest>> = const { RefCell::new(BTreeMap::new()) };
+        }
+        let parse = || {
+            let yaml = self.yaml(service);
+            mesh_manifest::parse(&yaml, "manifest.yaml").unwrap_or_else(|problems| panic!("{problems:?} in\n{yaml}"))
+        };
+        PARSED.with_borrow_mut(|parsed| parsed.entry((self, service)).or_insert_with(parse).clone())
+    }
+
+    fn yaml(self, service: usize) -> String {
+        let name = SERVICES[service];
+        let regions = &REGIONS[..self.regions()];
+        let each = |entry: &dyn Fn(&str) -> String| {
+            let entries: Vec<String> = regions.iter().map(|region| format!("{region}: {}", entry(region))).collect();
+            format!("{{ {} }}", entries.join(", "))
+        };
+        let is_single = service == ORDERS && self.has_data() || service == TWIN && self.engine().is_some();
+        let roles = each(&|region| if region == REGIONS[0] { "primary" } else { "standby" }.to_owned());
+        let urls = each(&|region| format!("\"https://{name}.{region}.example.com/healthz\""));
+        let records = each(&|region| format!("[{{ type: CNAME, ttl: 60s, values: [{region}.example.net] }}]"));
+        let mut yaml = format!(
+            "apiVersion: mesh/v1
+service: {name}
+regions: {roles}
+objectives: {{ rto: 5m, rpo: 30s }}
+checks:
+  - {{ name: api, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms }}
+  - {{ name: gate, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
+  - {{ name: errors, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
+traffic: [{{ name: www, zone-id: Z0123456789EXAMPLE, record: {name}.example.com, active: {records} }}]
+notices: [{{ name: oncall, severity: info, webhook: {{ payload: pagerduty, secret-file: pagerduty }} }}]
+procedures:
+  maintain:
+    steps:
+      - {{ name: before, run: note before, undo: note after, repeatable: true }}
+      - {{ name: ask, approve: Continue }}
+      - {{ name: rest, wait: 30s }}
+policy:
+  automatic: \"{mode}\"
+  sustained: 5s
+  cool-down: 5m
+  fence-timeout: 30s
+  catch-up-timeout: 30s
+  promote-timeout: 1m
+",
+            mode = MODES[self.mode]
+        );
+        let mut line = |text: &str| writeln!(yaml, "{text}").expect("a string has room");
+        if self.has("short-ttl") {
+            line("  ttl-before-move: 10s");
+        }
+        let engine = self.engine().filter(|_| is_single);
+        if self.has("automatic-protect") && engine.is_some() {
+            line("  protect: automatic");
+        }
+        line(if is_single { "writer: single" } else { "writer: multi" });
+        if !is_single || !self.has("passive-standby") {
+            let steps = format!("[{{ percent: 50, soak: {SOAK}s }}, {{ percent: 100, soak: {SOAK}s }}]");
+            line(&format!(
+                "rollouts: [{{ name: west, to: us-west-2, steps: {steps}, gates: [gate], rollback: [errors] }}]"
+            ));
+            line(if is_single { "standby-serves: everything" } else { "" });
+        }
+        match engine {
+            Some(Engine::Postgres) => {
+                let servers =
+                    each(&|region| format!("{{ host: pg.{region}.example.com, user: mesh, data-directory: /pg }}"));
+                line(&format!("resources: [{{ name: database, postgresql: {{ instances: {servers} }} }}]"));
+            }
+            Some(Engine::Rds) => {
+                let groups = "security-groups: [sg-open], closed-security-group: sg-closed, subnet-group: private";
+                let instances = each(&|region| format!("{{ instance: db-{region}, {groups} }}"));
+                line(&format!("resources: [{{ name: database, rds: {{ instances: {instances} }} }}]"));
+            }
+            None => {}
+        }
+        if service == FRONT {
+            line("depends-on: [orders]");
+        }
+        if service == ORDERS {
+            self.options_of_orders().into_iter().for_each(line);
+        }
+        yaml
+    }
+
+    fn options_of_orders(self) -> Vec<&'static str> {
+        let mut lines = vec![match KINDS[self.kind] {
+            "postgres-lease" => "fence: [{ lease-endpoint: { reaction: 1s } }]\nlease: { length: 5s, margin: 1s }",
+            "postgres-two-fences" => "fence: [{ lease-endpoint: { reaction: 1s } }, { active: postgresql-read-only }]",
+            "table" => "fence: [{ hook: stop-writers }]",
+            _ => "",
+        }];
+        if self.has("drills") {
+            lines.push("drills: { every: 1d, window: sat 03:00-05:00, kind: switchover }");
+        }
+        if self.has("migration") {
+            lines.push(
+                r#"migration:
+  build: [{ name: region, region: target, run: "create {target}", undo: "destroy {target}", repeatable: true }]
+  ttl-ahead: 5s
+  watch: 120s
+  gates: [gate]
+  keep-old: 30s
+  clean-up: [{ name: destroy, run: "destroy {source}", repeatable: true }]"#,
+            );
+        }
+        if self.has("migration") && self.has_table() {
+            lines.push(
+                r#"  data:
+    - { name: table, copy: "copy {source} {target}", verify: "verify {source} {target}", back: "copy {source} {target}" }"#,
+            );
+        }
+        lines
+    }
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", KINDS[self.kind], MODES[self.mode])?;
+        OPTIONS.iter().filter(|option| self.has(option)).try_for_each(|option| write!(f, " {option}"))
+    }
+}
+
+pub fn region_id(region: usize) -> RegionId {
+    thread_local!(static IDS: [RegionId; 3] = REGIONS.map(|name| RegionId::new(name).expect("a name")));
+    IDS.with(|ids| ids[region].clone())
+}
+
+pub fn service_id(service: usize) -> ServiceId {
+    thread_local!(static IDS: [ServiceId; 3] = SERVICES.map(|name| ServiceId::new(name).expect("a name")));
+    IDS.with(|ids| ids[service].clone())
+}
+
+/// The region whose name is part of `text`, such as a host name.
+pub fn region_in(text: &str) -> Option<usize> {
+    REGIONS.iter().position(|region| text.contains(region))
+}
+
+pub fn region_of(id: &RegionId) -> usize {
+    REGIONS.iter().position(|region| *region == id.as_str()).expect("a region of the model")
+}
+
+pub fn service_of(id: &ServiceId) -> usize {
+    SERVICES.iter().position(|service| *service == id.as_str()).expect("a service of the model")
+}

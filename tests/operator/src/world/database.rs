@@ -1,0 +1,51 @@
+//! A PostgreSQL server or an RDS instance.
+
+use mesh_core::ids::Token;
+
+use super::Writes;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Database {
+    pub exists: bool,
+    pub stopped: bool,
+    /// The region of its primary. `None`: it is a primary itself.
+    pub source: Option<usize>,
+    /// The source before its promotion.
+    pub former_source: Option<usize>,
+    /// RDS: its source was renamed or deleted, and another instance may have that name now.
+    pub orphaned: bool,
+    pub fenced: bool,
+    /// RDS: sessions from before the fence. They write until a reboot.
+    pub old_sessions: bool,
+    pub timeline: u32,
+    /// The number of its writes when it was promoted.
+    pub left_at: u64,
+    /// PostgreSQL: the token of the last fence, un-fence or promotion.
+    pub token: Token,
+    pub replication_paused: bool,
+    /// When it last had every write of its source.
+    pub caught_up_at: u64,
+    pub writes: Writes,
+}
+
+impl Database {
+    pub fn replica_of(source: usize, of: &Self, now: u64) -> Self {
+        let (timeline, writes) = (of.timeline, of.writes);
+        Self { exists: true, source: Some(source), timeline, writes, caught_up_at: now, ..Self::default() }
+    }
+
+    pub const fn is_running(&self) -> bool {
+        self.exists && !self.stopped
+    }
+
+    pub const fn accepts_writes(&self) -> bool {
+        self.is_running() && self.source.is_none() && (!self.fenced || self.old_sessions)
+    }
+
+    pub fn promote(&mut self) {
+        self.former_source = self.source.take().filter(|_| !self.orphaned);
+        self.left_at = self.writes.count();
+        self.timeline += 1;
+        (self.orphaned, self.replication_paused) = (false, false);
+    }
+}

@@ -1,0 +1,151 @@
+//! The seeds of `make test`: no invariant is violated, nothing that changes the mesh is left out, and planted bugs are found.
+
+use std::collections::BTreeSet;
+
+use mesh_core::fleet::Command;
+use mesh_operator::generate;
+use mesh_operator::judge::known;
+use mesh_operator::plant::Bug;
+use mesh_operator::script::Script;
+use mesh_operator::swarm::Swarm;
+
+const SEEDS: u64 = 1_500;
+
+/// Each planted bug must be found within this many seeds.
+const PLANTED_SEEDS: u64 = 2_000;
+
+const READS: &[&str] = &[];
+
+/// Every RPC, with the verbs of the scripts that stand for it.
+const RPCS: &[(&str, &[&str])] = &[
+    ("ApplyManifest", &["apply"]),
+    ("SetArmed", &["arm", "disarm"]),
+    ("RemoveService", &["remove"]),
+    ("RetireAgent", &["agents retire"]),
+    ("ReplaceAgent", &["agents replace"]),
+    ("DenyIdentity", &["pki deny"]),
+    ("StartRun", &["failover", "switchover", "failback", "protect", "rejoin", "shift", "execute", "run"]),
+    ("StartRun", &["traffic setup", "traffic repair", "migrate start"]),
+    ("ControlRun", &["pause", "resume", "abort", "retry", "migrate rollback"]),
+    ("Approve", &["approve", "migrate cutover", "migrate finish"]),
+    ("EnrollKey", &["keys enroll"]),
+    ("RevokeKey", &["keys revoke"]),
+    ("EraseAudit", &["audit erase"]),
+    ("ChangeMembership", &["coordinator remove"]),
+    ("FoundMesh", &["restore"]),
+    ("Backup", &["backup"]),
+    ("Freeze", &["freeze"]),
+    ("Unfreeze", &["unfreeze"]),
+    ("Acknowledge", &["ack"]),
+    ("ControlRollout", &["rollout start", "rollout pause", "rollout resume", "rollout abort"]),
+    ("Schedule", &["switchover"]),
+    ("ControlDrill", &["drill"]),
+    ("TestNotices", &["notices test"]),
+    ("AcknowledgeNotices", &["notices ack"]),
+    ("Reconcile", &["reconcile"]),
+    ("Run", &["emergency"]),
+    ("Join", &["emergency"]),
+    ("Carry", &["emergency"]),
+    ("Look", READS),
+    ("GetStatus", READS),
+    ("GetService", READS),
+    ("MakePlan", READS),
+    ("CheckPlan", READS),
+    ("Survey", READS),
+    ("GetRun", READS),
+    ("ListRuns", READS),
+    ("WatchRun", READS),
+    ("ListKeys", READS),
+    ("ExportAudit", READS),
+    ("GetMembership", READS),
+    ("Why", READS),
+    ("WhyNot", READS),
+    // It creates a session of the web page, whose actions are the RPCs above.
+    ("MakeWebLink", READS),
+];
+
+/// A mesh of one version has no level to raise. `tests/whole` plays upgrades.
+const COMMANDS_NOT_PLAYED: [&str; 1] = ["raiselevel"];
+
+#[test]
+fn every_rpc_is_played_or_only_reads() {
+    let protos =
+        [include_str!("../../../proto/mesh/v1/operator.proto"), include_str!("../../../proto/mesh/v1/emergency.proto")];
+    let lines = protos.into_iter().flat_map(str::lines);
+    let declared: BTreeSet<&str> =
+        lines.filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next()).collect();
+    let listed: BTreeSet<&str> = RPCS.iter().map(|(rpc, _)| *rpc).collect();
+    assert_eq!(declared, listed, "play a new RPC in `people.rs` and `generate.rs`, and add it to RPCS");
+}
+
+#[test]
+fn the_seeds_use_every_command_and_violate_no_invariant() {
+    let swarm = Swarm::play(1..SEEDS + 1, None);
+    let reports = swarm.reports(None);
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
+
+    let verbs = RPCS.iter().flat_map(|(_, verbs)| *verbs).copied();
+    let faults =
+        ["lose", "cut", "return", "kill-leader", "kill-agent", "promote", "reopen", "move-record", "stop-database"];
+    let unused: Vec<&str> = verbs.chain(faults).filter(|verb| !swarm.coverage.verbs.contains_key(*verb)).collect();
+    assert_eq!(unused, [""; 0], "these lines never had an effect");
+    assert!(swarm.coverage.faulty_calls > 0, "no fault hit a call");
+
+    let played: BTreeSet<String> = swarm.coverage.commands().map(str::to_lowercase).collect();
+    let unplayed: Vec<String> = command_names().into_iter().filter(|name| !played.contains(name)).collect();
+    assert_eq!(unplayed, COMMANDS_NOT_PLAYED, "no sequence committed these commands");
+}
+
+#[test]
+fn each_planted_bug_is_found_by_its_invariant() {
+    for (bug, invariant) in Bug::ALL {
+        let finds = |seed: &u64| {
+            let found = generate::play(*seed, Some(bug)).violations;
+            found.iter().any(|it| {
+                it.invariant == invariant && !it.is_known() && !generate::play(*seed, None).violations.contains(it)
+            })
+        };
+        assert!((1..=PLANTED_SEEDS).any(|seed| finds(&seed)), "{invariant} does not find {bug:?}");
+    }
+}
+
+#[test]
+fn a_failure_shrinks_to_a_short_script_that_repeats_it() {
+    let bug = Some(Bug::PagesAreDropped);
+    let played = (1..=PLANTED_SEEDS)
+        .map(|seed| generate::play(seed, bug))
+        .find(|played| played.violations.iter().any(|it| !it.is_known()));
+    let played = played.expect("the bug is found");
+    let violation = played.violations.iter().find(|it| !it.is_known()).unwrap();
+    assert_eq!(played.script.play(bug, false), played.violations, "the script repeats its seed");
+
+    let shrunk: Script = played.script.shrink(violation, bug).to_string().parse().unwrap();
+    assert!(shrunk.lines.len() <= 4, "{shrunk}");
+    assert!(shrunk.play(bug, false).contains(violation), "{shrunk}");
+}
+
+#[test]
+fn each_known_gap_still_exists() {
+    for known in known::ALL {
+        let found = known.script.parse::<Script>().unwrap().play(None, false);
+        assert!(found.contains(&known.violation()), "remove {known:?} from the list, and from the known gaps");
+    }
+}
+
+#[test]
+fn a_rollback_does_not_remove_a_replica_that_was_promoted_by_hand() {
+    let script = "postgres off migration; promote us-west-2; meshctl migrate start orders --to us-west-2; wait 1s; meshctl migrate rollback orders";
+    assert_eq!(script.parse::<Script>().unwrap().play(None, false), BTreeSet::new());
+}
+
+#[test]
+fn a_switchover_does_not_adopt_an_instance_that_was_promoted_before_it_caught_up() {
+    let script = "rds off passive-standby; meshctl switchover orders --to us-west-2; wait 2s; promote us-west-2";
+    assert_eq!(script.parse::<Script>().unwrap().play(None, false), BTreeSet::new());
+}
+
+/// Rust cannot list the variants of an enum, but serde names them all when it refuses an unknown one.
+fn command_names() -> Vec<String> {
+    let refusal = serde_json::from_str::<Command>(r#"{"command":"?"}"#).expect_err("no such command").to_string();
+    refusal.split('`').skip(3).step_by(2).map(|name| name.replace('-', "")).collect()
+}
