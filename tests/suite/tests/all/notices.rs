@@ -162,7 +162,8 @@ async fn an_outage_without_a_verdict_pages_and_a_dead_region_s_share_goes_back()
     assert!(!needs_a_person().await);
 
     rig.ctl(&["shift", WEB, &format!("{LOST}=50"), &format!("{NEW}=50"), "--yes"]).await.expect(0);
-    lose(&[NEW]);
+    // A cut link would also drop the answers of the active region, which then is not healthy.
+    rig.region(NEW, "down").await;
     until_notified(&rig, "traffic-reverted").await;
     let deadline = Instant::now() + LONG;
     while rig.ctl(&["--json", "service", WEB]).await.expect(0).json()["shares"][LOST] != 100 {
