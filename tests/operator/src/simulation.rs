@@ -128,6 +128,8 @@ impl Simulation {
             let has_lease = self.agents_of(region).any(has_lease);
             self.world.regions[region].has_lease = has_lease;
         }
+        let active = region_of(&self.orders().active);
+        self.world.regions[active].opened_by_hand &= self.orders().current_run.is_some();
         self.world.advance();
         self.lead();
         self.conduct_emergency();
@@ -178,7 +180,7 @@ impl Simulation {
         let plan = &self.fleet.runs[run].plan;
         let (from, to) = (region_of(&plan.from), region_of(&plan.to));
         let target = &mut self.world.regions[to];
-        (target.opened_by_hand, target.given_up, target.ordered_unchecked) = (false, false, false);
+        (target.given_up, target.ordered_unchecked) = (false, false);
         let migrates = self.orders().procedure.as_ref().is_some_and(|run| self.fleet.runs[run].plan.is_migration());
         if self.orders().manifest.migration.is_none() && !migrates {
             self.world.discarded = self.world.discarded | self.world.regions[from].table.unwrap_or_default();

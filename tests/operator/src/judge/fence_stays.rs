@@ -3,7 +3,7 @@
 
 use mesh_core::fleet::{Command, Fleet, Service};
 
-use super::{Round, Since, Violation, Violations};
+use super::{Round, Since, Violation, Violations, known};
 use crate::setup::{FRONT, ORDERS, REGIONS, region_of, service_of};
 use crate::world::SECOND;
 
@@ -31,7 +31,7 @@ impl Judge {
 
     pub fn record_round(&mut self, round: &Round<'_>, found: &mut Violations) {
         let world = round.world;
-        let mut report = |text: &str| found.insert(Violation::new("FenceStays", text));
+        let violation = |text: &str| Violation::new("FenceStays", text);
         // While a run moves the service, its two regions change roles. GuardAtEffect judges that.
         let moves =
             |service: &Service| service.current_run.as_ref().is_some_and(|run| round.fleet.runs[run].plan.kind.moves());
@@ -46,12 +46,15 @@ impl Judge {
                 self.fenceable[region].update(is_open && orders.is_some_and(|it| may_fence(it, round)), world.now);
             let Some(since) = self.open[region].update(is_open, world.now) else { continue };
             if self.left[region] && fenceable.is_some_and(|since| round.is_overdue(since, FENCED_WITHIN)) {
-                report(match world.regions[region].opened_by_hand {
-                    true => "a reopened fence stays open",
-                    false => "a former writer that has returned is not fenced",
+                let mut calls = orders.iter().flat_map(|service| &service.open_calls);
+                let awaits_call = calls.any(|call| call.until.as_millis() > round.previous);
+                found.insert(match world.regions[region].opened_by_hand {
+                    _ if awaits_call && world.regions[region].database.old_sessions => known::LATE_REBOOT.violation(),
+                    true => violation("a reopened fence stays open"),
+                    false => violation("a former writer that has returned is not fenced"),
                 });
             } else if round.is_overdue(since, PAGED_WITHIN) && !round.is_paged(ORDERS, since) {
-                report("a standby accepts writes, and nobody is paged");
+                found.insert(violation("a standby accepts writes, and nobody is paged"));
             }
         }
         for service in 0..3 {
@@ -62,7 +65,7 @@ impl Judge {
             let has_drifted = idle.is_some_and(|it| committed_shares(it) != world.applications[service].name.shares);
             let since = self.drifted[service].update(has_drifted, world.now);
             if since.is_some_and(|since| round.is_overdue(since, PAGED_WITHIN) && !round.is_paged(service, since)) {
-                report("a name does not answer what the mesh has committed, and nobody is paged");
+                found.insert(violation("a name does not answer what the mesh has committed, and nobody is paged"));
             }
         }
     }

@@ -74,6 +74,7 @@ impl Judge {
             && (0..3).any(|region| new[region] > old[region] && fails(region));
         is_harmful.then(|| match is_move && job.direction == Direction::Forward {
             true => known::FAILING_TARGET.violation(),
+            false if before.applications[service].name.edited => known::SHIFT_AFTER_EDIT.violation(),
             false => violation(call, "sends clients from a region that works to one that fails"),
         })
     }

@@ -11,7 +11,17 @@ pub struct Known {
     pub script: &'static str,
 }
 
-pub const ALL: [Known; 4] = [UNCHECKED_ORDER, THIRD_REGION, FAILING_TARGET, RECONCILED_BY_ONE];
+pub const ALL: [Known; 9] = [
+    UNCHECKED_ORDER,
+    THIRD_REGION,
+    FAILING_TARGET,
+    SHIFT_AFTER_EDIT,
+    RECONCILED_BY_ONE,
+    REMOVAL_AFTER_EDIT,
+    LATE_REBOOT,
+    REOPENED_RUN,
+    NAME_OF_EARLIER_RUN,
+];
 
 pub(super) const UNCHECKED_ORDER: Known = Known {
     invariant: "OneWriter",
@@ -38,6 +48,41 @@ pub(super) const RECONCILED_BY_ONE: Known = Known {
     script: "postgres off migration; meshctl migrate start orders --to us-west-2; wait 30s; \
              meshctl migrate cutover orders; wait 1000s; promote us-east-1; wait 9s; meshctl reconcile orders; \
              meshctl migrate finish orders",
+};
+
+pub(super) const SHIFT_AFTER_EDIT: Known = Known {
+    invariant: "GuardAtEffect",
+    text: "a run sends clients back to a region that fails, after an outsider had moved the name away",
+    script: "web off; stop-application orders us-east-1; move-record orders us-west-2; wait 30s; \
+             meshctl shift orders us-east-1=50 us-west-2=50",
+};
+
+pub(super) const REMOVAL_AFTER_EDIT: Known = Known {
+    invariant: "NothingDestroyed",
+    text: "a migration removes a region to which an outsider has moved the name",
+    script: "web off migration; meshctl migrate start orders --to us-west-2; wait 30s; move-record orders us-west-2; \
+             meshctl migrate rollback orders",
+};
+
+pub(super) const LATE_REBOOT: Known = Known {
+    invariant: "FenceStays",
+    text: "sessions outlive a repeated RDS fence while an earlier call may still arrive",
+    script: "rds-table off three-regions migration; meshctl drill orders --to eu-central-1; \
+             meshctl run orders maintain; wait 150s; reopen us-east-1",
+};
+
+pub(super) const REOPENED_RUN: Known = Known {
+    invariant: "Truthful",
+    text: "the abort of a failover reopens the finished run that fenced its old region",
+    script: "rds off; kill-agent us-east-1; meshctl failover orders; reject-next-call; meshctl approve RUN:orders; \
+             wait 30s; start-agents us-east-1; wait 30s; meshctl abort RUN:orders",
+};
+
+pub(super) const NAME_OF_EARLIER_RUN: Known = Known {
+    invariant: "NoSilentOutage",
+    text: "during a move, clients fail in a third region to which an earlier run has sent them",
+    script: "rds off three-regions deep-check; meshctl switchover orders --to us-west-2; wait 9s; \
+             meshctl failover orders --to eu-central-1; wait 4s; meshctl pause RUN:orders",
 };
 
 impl Known {

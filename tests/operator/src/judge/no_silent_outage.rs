@@ -2,10 +2,11 @@
 //! page too, and the rollback of a rollout is a notification.
 
 use mesh_core::fleet::{Command, Service};
+use mesh_core::plan::Plan;
 use mesh_core::rollout::Order;
 use mesh_core::run::Cause;
 
-use super::{Round, Since, Violation, Violations};
+use super::{Round, Since, Violation, Violations, known};
 use crate::setup::{region_of, service_of};
 use crate::world::{SECOND, World};
 
@@ -38,7 +39,7 @@ impl Judge {
     }
 
     pub fn record_round(&mut self, round: &Round<'_>, found: &mut Violations) {
-        let mut report = |text: &str| found.insert(Violation::new("NoSilentOutage", text));
+        let violation = |text: &str| Violation::new("NoSilentOutage", text);
         for (service, application) in round.world.applications.iter().enumerate() {
             let (armed, now) = (round.armed(service), round.world.now);
             let fails =
@@ -52,20 +53,29 @@ impl Judge {
                 && round.is_overdue(since, PAGED_WITHIN + if is_moving(armed) { RTO } else { 0 })
                 && !round.is_paged(service, since)
             {
-                report(match (&armed.current_run, region_of(&armed.active) == region) {
-                    (Some(_), _) => "clients fail during a run, and nobody is paged",
-                    (None, true) => "clients fail in the active region, and nobody is paged",
-                    (None, false) => "clients fail in another region than the active one, and nobody is paged",
+                let plan = armed.current_run.as_ref().map(|run| &round.fleet.runs[run].plan);
+                let is_third = |plan: &Plan| {
+                    plan.kind.moves()
+                        && armed.shares.is_empty()
+                        && ![&plan.from, &plan.to].map(region_of).contains(&region)
+                };
+                found.insert(match (plan, region_of(&armed.active) == region) {
+                    (Some(plan), _) if is_third(plan) => known::NAME_OF_EARLIER_RUN.violation(),
+                    (Some(_), _) => violation("clients fail during a run, and nobody is paged"),
+                    (None, true) => violation("clients fail in the active region, and nobody is paged"),
+                    (None, false) => {
+                        violation("clients fail in another region than the active one, and nobody is paged")
+                    }
                 });
             }
             let Some(online) = self.online[service].update(armed.is_some(), now) else { continue };
             let is_due = |at: &mut u64| round.is_overdue(online.max(*at), PAGED_WITHIN);
             if self.failed_over_at[service].take_if(is_due).is_some_and(|at| !round.is_paged(service, at)) {
-                report("an automatic failover pages nobody");
+                found.insert(violation("an automatic failover pages nobody"));
             }
             let is_notified = |at| round.notifications.iter().any(|it| it.service == service && it.at >= at);
             if self.rolled_back_at[service].take_if(is_due).is_some_and(|at| !is_notified(at)) {
-                report("the rollback of a rollout notifies nobody");
+                found.insert(violation("the rollback of a rollout notifies nobody"));
             }
         }
     }

@@ -8,9 +8,9 @@ use mesh_core::fleet::{Command, Entity, Fleet};
 use mesh_core::ids::RunId;
 use mesh_core::plan::PlanKind;
 use mesh_core::rollout::{Order, Phase};
-use mesh_core::run::{MeasuredLoss, Run, RunState};
+use mesh_core::run::{MeasuredLoss, Run, RunState, WorkState};
 
-use super::{Round, Since, Violation, Violations};
+use super::{Round, Since, Violation, Violations, known};
 use crate::setup::{FRONT, SOAK, region_of, service_id, service_of};
 use crate::world::{Gate, SECOND, World, Writes};
 
@@ -30,6 +30,8 @@ pub struct Judge {
     /// The time for which the gate has passed in the present stage of the rollout, and in the migration's watch.
     soaked: [u64; 3],
     watched: [u64; 3],
+    /// When the last finished move changed the name.
+    moved_at: [u64; 3],
     /// The drill began to move home before the old answers had expired.
     returned_early: [bool; 3],
 }
@@ -67,30 +69,40 @@ impl Judge {
                     .drills
                     .last()
                     .is_some_and(|it| it.ended.is_none() && it.stage == Stage::Home);
-                self.returned_early[service] = returns && world.now < name.changed_at + name.ttl * SECOND;
+                self.returned_early[service] = returns && world.now < self.moved_at[service] + name.ttl * SECOND;
             }
             _ => {}
         }
+        let mut is_reopened = false;
         for entity in touched {
             let Entity::Run(id) = entity else { continue };
             let Some(run) = fleet.runs.get(id) else { continue };
             let now = (run.state.name(), run.measured.clone());
             match self.finished.get(id) {
-                Some(known) if *known != now => report(&format!("the report of a finished {} changes", run.plan.kind)),
+                Some(known) if *known == now => {}
+                Some(_) if run.plan.kind == PlanKind::Fence && run.unwind.is_some() => is_reopened = true,
+                Some(_) => report(&format!("the report of a finished {} changes", run.plan.kind)),
                 None if run.ended_at.is_some() => {
                     self.finished.insert(id.clone(), now);
                     self.check_finished(run, fleet, world).into_iter().for_each(&mut report);
                 }
-                _ => {}
+                None => {}
             }
         }
+        found.extend(is_reopened.then(|| known::REOPENED_RUN.violation()));
     }
 
     fn check_finished(&mut self, run: &Run, fleet: &Fleet, world: &World) -> Option<&'static str> {
         let (plan, service) = (&run.plan, fleet.services.get(&run.plan.service)?);
         let index = service_of(&plan.service);
+        if plan.kind.moves() {
+            self.moved_at[index] = world.applications[index].name.changed_at;
+        }
         if plan.procedure.as_deref() == Some("migration") {
-            let is_untrue = run.state == RunState::Done && service.active != plan.to;
+            // If the service has returned since, two people can end the migration without its clean-up.
+            let mut clean_up = run.steps.iter().filter(|(id, _)| id.as_str().starts_with("clean-up."));
+            let has_cleaned_up = clean_up.any(|(_, step)| step.forward.state == WorkState::Done);
+            let is_untrue = run.state == RunState::Done && has_cleaned_up && service.active != plan.to;
             return is_untrue.then_some("a migration is done, and the service has not moved");
         }
         let drill =
