@@ -278,23 +278,3 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
     let services = request.services.into_iter().map(ServiceId::new).collect::<Result<_, _>>().map_err(invalid)?;
     Ok(Wanted { services, run: RunRequest { kind, to, from: region(&request.from)?, shares, procedure } })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_a_plan_of_two_minutes_ago_stated_holds_where_nothing_is_measured() {
-        let stated = PredictedLoss::Lag {
-            lag: Duration::from_secs(3),
-            age: Duration::from_secs(1),
-            observer: "usw2-a".to_owned(),
-            signal: String::new(),
-            measured_at: Timestamp::from_millis(1_000_000),
-        };
-        let at = |second: u64| lately_stated(&stated, Timestamp::from_millis(second * 1000));
-        assert_eq!((at(1_001), at(1_121)), (stated.clone(), stated.clone()));
-        assert_eq!((at(1_122), at(1_000)), (PredictedLoss::Unknown, PredictedLoss::Unknown));
-        assert_eq!(lately_stated(&PredictedLoss::Nothing, Timestamp::from_millis(1)), PredictedLoss::Unknown);
-    }
-}

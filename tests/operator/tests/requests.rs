@@ -1,0 +1,36 @@
+//! The rules for a requested run that no sequence judges.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mesh_core::detect::Evidence;
+use mesh_core::fleet::{Command, Fleet};
+use mesh_core::plan::{Plan, PredictedLoss};
+use mesh_core::time::Timestamp;
+use mesh_core::{planner, request};
+use mesh_operator::setup::{ORDERS, Setup, region_id, service_id};
+
+#[test]
+fn what_a_plan_of_two_minutes_ago_stated_holds_where_nothing_is_measured() {
+    let (mut fleet, manifest) = (Fleet::default(), Box::new(Setup::default().manifest(ORDERS)));
+    let apply = Command::ApplyManifest { manifest, source: String::new(), by: "ann".to_owned(), expected_version: 0 };
+    fleet.apply(Timestamp::default(), &apply);
+    let service = &fleet.services[&service_id(ORDERS)];
+    let plan = planner::plan_failover(service, &region_id(1), &planner::Evidence::default()).unwrap();
+    let measure = |loss: &PredictedLoss, second: u64| {
+        let now = Timestamp::from_millis(second * 1000);
+        let unmeasured = Evidence::new(now, now, BTreeMap::new(), Vec::new());
+        request::measure(&fleet, &Plan { loss: loss.clone(), ..plan.clone() }, &unmeasured).0.unwrap()
+    };
+    let stated = PredictedLoss::Lag {
+        lag: Duration::from_secs(3),
+        age: Duration::from_secs(1),
+        observer: "usw2-a".to_owned(),
+        signal: String::new(),
+        measured_at: Timestamp::from_millis(1_000_000),
+    };
+    let at = |second: u64| measure(&stated, second);
+    assert_eq!((at(1_001), at(1_121)), (stated.clone(), stated.clone()));
+    assert_eq!((at(1_122), at(1_000)), (PredictedLoss::Unknown, PredictedLoss::Unknown));
+    assert_eq!(measure(&PredictedLoss::Nothing, 1), PredictedLoss::Unknown);
+}
