@@ -40,7 +40,7 @@ const THEMES: [&[(u64, &str)]; 14] = [
         (3, "meshctl switchover {s} --to {o} --in 90s"),
         (2, "meshctl run {s} maintain"),
         (1, "wait 12000s"),
-        (1, "wait 200000s"),
+        (1, "wait 1000000s"),
     ],
     &[(4, "lose {a}"), (2, "lose {r}"), (3, "cut {a}"), (1, "cut {r}"), (1, "lose eu-central-1")],
     &[(3, "stop-application {s} {r}"), (3, "stop-database {r}"), (2, "pause-replication {o}")],

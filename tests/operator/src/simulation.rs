@@ -128,8 +128,6 @@ impl Simulation {
             let has_lease = self.agents_of(region).any(has_lease);
             self.world.regions[region].has_lease = has_lease;
         }
-        let active = region_of(&self.orders().active);
-        self.world.regions[active].opened_by_hand &= self.orders().current_run.is_some();
         self.world.advance();
         self.lead();
         self.conduct_emergency();
@@ -155,6 +153,7 @@ impl Simulation {
         if self.plant_drops(&command) {
             return Ok(());
         }
+        let was_active = self.service(ORDERS).map(|orders| region_of(&orders.active));
         let applied = self.fleet.apply(self.now(), &command);
         if let Reply::Refused(refusal) = applied.reply {
             return Err(refusal.message);
@@ -169,6 +168,10 @@ impl Simulation {
         );
         self.trace(|| format!("{}: {}", applied.note.kind, applied.note.text));
         self.coverage.record_command(&command);
+        if let Some(active) = self.service(ORDERS).map(|orders| region_of(&orders.active)) {
+            // The mesh has adopted the region.
+            self.world.regions[active].opened_by_hand &= was_active == Some(active);
+        }
         if let Command::Grant { run, .. } = &command {
             self.record_grant(run);
         }

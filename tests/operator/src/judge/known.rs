@@ -11,7 +11,7 @@ pub struct Known {
     pub script: &'static str,
 }
 
-pub const ALL: [Known; 9] = [
+pub const ALL: [Known; 8] = [
     UNCHECKED_ORDER,
     THIRD_REGION,
     FAILING_TARGET,
@@ -20,7 +20,6 @@ pub const ALL: [Known; 9] = [
     REMOVAL_AFTER_EDIT,
     LATE_REBOOT,
     REOPENED_RUN,
-    NAME_OF_EARLIER_RUN,
 ];
 
 pub(super) const UNCHECKED_ORDER: Known = Known {
@@ -76,13 +75,6 @@ pub(super) const REOPENED_RUN: Known = Known {
     text: "the abort of a failover reopens the finished run that fenced its old region",
     script: "rds off; kill-agent us-east-1; meshctl failover orders; reject-next-call; meshctl approve RUN:orders; \
              wait 30s; start-agents us-east-1; wait 30s; meshctl abort RUN:orders",
-};
-
-pub(super) const NAME_OF_EARLIER_RUN: Known = Known {
-    invariant: "NoSilentOutage",
-    text: "during a move, clients fail in a third region to which an earlier run has sent them",
-    script: "rds off three-regions deep-check; meshctl switchover orders --to us-west-2; wait 9s; \
-             meshctl failover orders --to eu-central-1; wait 4s; meshctl pause RUN:orders",
 };
 
 impl Known {

@@ -2,11 +2,10 @@
 //! page too, and the rollback of a rollout is a notification.
 
 use mesh_core::fleet::{Command, Service};
-use mesh_core::plan::Plan;
 use mesh_core::rollout::Order;
 use mesh_core::run::Cause;
 
-use super::{Round, Since, Violation, Violations, known};
+use super::{Round, Since, Violation, Violations};
 use crate::setup::{region_of, service_of};
 use crate::world::{SECOND, World};
 
@@ -53,14 +52,7 @@ impl Judge {
                 && round.is_overdue(since, PAGED_WITHIN + if is_moving(armed) { RTO } else { 0 })
                 && !round.is_paged(service, since)
             {
-                let plan = armed.current_run.as_ref().map(|run| &round.fleet.runs[run].plan);
-                let is_third = |plan: &Plan| {
-                    plan.kind.moves()
-                        && armed.shares.is_empty()
-                        && ![&plan.from, &plan.to].map(region_of).contains(&region)
-                };
-                found.insert(match (plan, region_of(&armed.active) == region) {
-                    (Some(plan), _) if is_third(plan) => known::NAME_OF_EARLIER_RUN.violation(),
+                found.insert(match (&armed.current_run, region_of(&armed.active) == region) {
                     (Some(_), _) => violation("clients fail during a run, and nobody is paged"),
                     (None, true) => violation("clients fail in the active region, and nobody is paged"),
                     (None, false) => {
