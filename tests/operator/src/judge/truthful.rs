@@ -58,7 +58,8 @@ impl Judge {
                 }
             }
             Command::FinishWait { run, step } if step.as_str() == "watch.checks" => {
-                if self.watched[service_of(&fleet.runs[run].plan.service)] + GATE_DELAY < SOAK * SECOND {
+                let watched = self.watched[service_of(&fleet.runs[run].plan.service)];
+                if watched + GATE_DELAY < SOAK * SECOND {
                     report("the watch of a migration passes, and its gate did not pass for that time");
                 }
             }
