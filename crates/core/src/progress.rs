@@ -6,7 +6,7 @@ use crate::findings::Findings;
 use crate::fleet::Fleet;
 use crate::ids::StepId;
 use crate::manifest::steps::Question;
-use crate::plan::{Action, LAST_COPY, PlanKind, Reversibility, Step};
+use crate::plan::{Action, LAST_COPY, PlanKind, Reversibility, Role, Step, System};
 use crate::run::{Direction, OutcomeResult, Run, RunState, Stall, WorkState};
 use crate::safety;
 
@@ -77,7 +77,7 @@ pub(crate) fn essential_left(run: &Run) -> bool {
 
 /// Whether two people may skip the step. They cannot skip the steps that ensure one writer: the check of the replica,
 /// the fence (which has its own consent), the grant and the promotion. Nor can they skip a question, the move of a
-/// migration, or the copy of a fenced region's last writes. Check this before suggesting a skip.
+/// migration, the copy of a fenced region's last writes, or the purpose of a rebuild. Check this before suggesting a skip.
 pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
     // In a closing run, people state that the resource to be closed is gone.
     if run.is_endless(Direction::Forward) {
@@ -93,7 +93,15 @@ pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
     let asks = matches!(step.action, Action::Approve { .. });
     let moves = matches!(step.action, Action::OtherRun { kind, .. } if kind.moves());
     let is_last = id.as_str().strip_prefix(LAST_COPY).is_some_and(|name| name.starts_with('-'));
-    !(keeps_one_writer || asks || moves || (is_last && run.plan.kind == PlanKind::Switchover))
+    let is_last = is_last && run.plan.kind == PlanKind::Switchover;
+    !(keeps_one_writer || asks || moves || is_last || shows_standby(run, step))
+}
+
+/// Whether the step shows that a rebuilt database replicates. Without it, the run would be done without a standby.
+pub(crate) fn shows_standby(run: &Run, step: &Step) -> bool {
+    let action = &step.action;
+    matches!(run.plan.kind, PlanKind::Rejoin | PlanKind::Protect)
+        && matches!((action.role(), action.system()), (Role::AwaitLag, _) | (Role::Rebuild, System::Postgresql))
 }
 
 /// Whether the step's last result showed that the target's database accepts writes.

@@ -300,8 +300,8 @@ impl Fleet {
         };
         if let Some(step) = skipped.as_ref().filter(|step| !can_be_skipped(run, step)) {
             return Err(precondition(format!(
-                "{id} cannot skip {step}: the step keeps a second region from writing, moves the service or its data, or \
-                 asks people, or the run is being undone"
+                "{id} cannot skip {step}: the step keeps a second region from writing, moves the service or its data, \
+                 makes the standby, or asks people; or the run is being undone"
             )));
         }
         let owner = self.check_approval(approval)?;

@@ -47,10 +47,7 @@ impl Fleet {
             }
             let goes_back = plan.kind == PlanKind::Shift && service.rolls_back_over(current);
             if !service.gives_up(current, plan.kind) && !goes_back {
-                return Err(conflict(format!(
-                    "run {} ({} of {id} to {}) is still in progress: wait for it to end (`meshctl watch {}`), or abort it first",
-                    current.id, current.plan.kind, current.plan.to, current.id
-                )));
+                return Err(conflict(current.blocks_others()));
             }
         }
         // `arm` refuses a service without a standby, so the usual advice would lead in a circle.

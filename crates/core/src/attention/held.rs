@@ -26,6 +26,11 @@ pub(super) fn item(fleet: &Fleet, service: &Service, run: &Run, now: Timestamp) 
     if gives_back::due(run, now).is_some() && fleet.halted(run, now).is_none() {
         return None;
     }
+    // A planned step, such as a cutover, is no way out of an outage.
+    let has_outage = service.episodes.get(&Kind::Outage).is_some_and(|outage| outage.ended.is_none());
+    if has_outage && run.only_asks() {
+        return None;
+    }
     if let Some(item) = displaced(service, run, now).filter(|_| fleet.moving(service).is_none()) {
         return Some(item);
     }

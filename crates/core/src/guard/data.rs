@@ -6,6 +6,7 @@ use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
 use crate::progress::other_runs::wanted;
 use crate::run::Run;
+use crate::shift::Shares;
 use crate::time::Timestamp;
 
 /// Denies an effect on the active region, and on the region to which another run is moving the service.
@@ -29,46 +30,37 @@ pub(super) fn copied(service: &Service, region: &RegionId) -> Decision {
 }
 
 pub(super) fn removable(fleet: &Fleet, service: &Service, run: &Run, region: &RegionId) -> Decision {
+    let arrived = if *region == run.plan.from { in_target(service, run) } else { Decision::Allow };
+    let unused = not_active(fleet, service, run, region).max(without_clients(fleet, service, region));
+    unused.max(without_own_writes(fleet, service, region)).max(arrived)
+}
+
+fn without_clients(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
     let (id, shares) = (&service.manifest.service, service.shares_now());
-    let idle = match shares.weight_in(&service.manifest, region) {
-        0 => Decision::Allow,
-        _ => Decision::Deny {
-            reason: format!("{region} serves clients of {id} ({shares}), and this step would remove it"),
-        },
+    let has_share = |shares: &Shares| shares.weight_in(&service.manifest, region) > 0;
+    let has_drifted = |kind: Kind| {
+        service.open_alert(kind).is_some_and(|alert| !alert.is_in(DriftPhase::Corrected))
     };
-    let shifting =
-        match fleet.changing(service).filter(|other| other.plan.shares.weight_in(&service.manifest, region) > 0) {
-            Some(other) => Decision::Deny {
-                reason: format!("run {} sends clients of {id} to {region}, and this step would remove it", other.id),
-            },
-            None => Decision::Allow,
-        };
-    let lost = service.unreconciled().find(|lost| lost.region == *region);
-    let kept = match (copied(service, region), lost) {
+    let cause = if has_share(&shares) {
+        format!("{region} serves clients of {id} ({shares})")
+    } else if let Some(other) = fleet.changing(service).filter(|other| has_share(&other.plan.shares)) {
+        format!("run {} sends clients of {id} to {region}", other.id)
+    } else if has_drifted(Kind::DnsDrift) || has_drifted(Kind::SecondWriter) {
+        format!("somebody has changed a name or a fence of {id}, so clients may use {region} (`meshctl status {id}`)")
+    } else {
+        return Decision::Allow;
+    };
+    Decision::Deny { reason: format!("{cause}, and this step would remove that region") }
+}
+
+/// Lost writes of a database count too: their copy is kept in the same region.
+fn without_own_writes(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
+    match (copied(service, region), service.unreconciled().find(|lost| lost.region == *region)) {
         (Decision::Allow, Some(lost)) => {
             let began = fleet.runs.get(&lost.run).map(|failover| failover.started_at);
             only_copy(service, region, lost.closed_at.or(began).unwrap_or(service.applied_at))
         }
         (decision, _) => decision,
-    };
-    let arrived = if *region == run.plan.from { in_target(service, run) } else { Decision::Allow };
-    [not_active(fleet, service, run, region), idle, shifting, kept, arrived, not_writing(service, region)]
-        .into_iter()
-        .max()
-        .unwrap_or(Decision::Allow)
-}
-
-/// The writes of a database that somebody has opened are recorded as lost only when the mesh fences it.
-fn not_writing(service: &Service, region: &RegionId) -> Decision {
-    let alert = service.open_alert(Kind::SecondWriter).filter(|alert| alert.to == *region);
-    if alert.is_none_or(|alert| alert.is_in(DriftPhase::Corrected)) {
-        return Decision::Allow;
-    }
-    let id = &service.manifest.service;
-    Decision::Deny {
-        reason: format!(
-            "a database of {id} in {region} accepts writes, and this step would remove it: `meshctl status {id}` shows when the mesh fences it"
-        ),
     }
 }
 

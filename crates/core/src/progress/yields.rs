@@ -2,7 +2,7 @@
 
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, RunId};
-use crate::plan::{PlanKind, Role, Step, System};
+use crate::plan::{PlanKind, Step};
 use crate::progress::one_way_step_taken;
 use crate::run::{Direction, Need, Run, RunState, WorkState};
 use crate::time::Timestamp;
@@ -16,14 +16,20 @@ impl Run {
 
     /// The region that it makes a standby, as long as the databases there do not follow the writer.
     pub fn still_rebuilds(&self) -> Option<&RegionId> {
-        let makes = matches!(self.plan.kind, PlanKind::Rejoin | PlanKind::Protect);
-        let shows = |step: &&Step| {
-            let action = &step.action;
-            matches!((action.role(), action.system()), (Role::AwaitLag, _) | (Role::Rebuild, System::Postgresql))
-        };
+        let shows = |step: &&Step| super::shows_standby(self, step);
         let is_open =
             |step: &Step| self.work(&step.id, Direction::Forward).is_some_and(|work| work.state != WorkState::Done);
-        (makes && self.plan.steps.iter().filter(shows).any(is_open)).then_some(&self.plan.to)
+        self.plan.steps.iter().filter(shows).any(is_open).then_some(&self.plan.to)
+    }
+
+    /// Why no other run of the service can start, and the next command.
+    pub fn blocks_others(&self) -> String {
+        let (id, kind, service, to) = (&self.id, self.plan.kind, &self.plan.service, &self.plan.to);
+        let next = match matches!(self.state, RunState::Held { .. }) {
+            true => format!("it is held, and `meshctl status {service}` shows the commands that continue or abort it"),
+            false => format!("wait for it to end (`meshctl watch {id}`), or abort it first"),
+        };
+        format!("run {id} ({kind} of {service} to {to}) is still in progress: {next}")
     }
 
     /// What a new run ends, in words.

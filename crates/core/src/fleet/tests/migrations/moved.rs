@@ -190,3 +190,25 @@ fn a_manifest_cannot_take_away_what_a_migration_still_needs() {
     let conflict = Some(RefusalCode::Conflict);
     assert_eq!(replies, [conflict, conflict, conflict, None]);
 }
+
+#[test]
+fn during_an_outage_nobody_is_advised_to_cut_over() {
+    let mut world = World::ready();
+    assert!(world.advice().contains("meshctl migrate cutover"));
+    let episodes = &mut world.fleet.services.get_mut(&service("maip")).expect("the service").episodes;
+    let outage = episodes[&attention::Kind::Approval].clone();
+    episodes.insert(attention::Kind::Outage, outage);
+    assert!(!world.advice().contains("Move maip to us-west-2:\n  meshctl migrate cutover"), "{}", world.advice());
+}
+
+#[test]
+fn the_old_region_is_not_removed_while_a_name_may_lead_clients_there() {
+    let mut world = World::may_finish();
+    let episodes = &mut world.fleet.services.get_mut(&service("maip")).expect("the service").episodes;
+    let drift = episodes[&attention::Kind::Approval].clone();
+    episodes.insert(attention::Kind::DnsDrift, drift);
+    world.ran.clear();
+    assert_eq!((world.answer("k1", FINISH), world.answer("k2", FINISH)), (Reply::Ok, Reply::Ok));
+    world.play(10);
+    assert!(world.ran.is_empty() && matches!(world.state("clean-up.backup"), WorkState::Failed { .. }));
+}
