@@ -58,9 +58,7 @@ pub fn plan<'f>(
             return Ok(Planned::Existing(run));
         }
         if !service.gives_up(run, wanted.kind) {
-            let (id, kind, to) = (&run.id, run.plan.kind, &run.plan.to);
-            let message = format!("run {id} ({kind} to {to}) is still in progress: `meshctl watch {id}`");
-            return Err(Refusal { code: RefusalCode::Conflict, message });
+            return Err(Refusal { code: RefusalCode::Conflict, message: run.blocks_others() });
         }
     }
     let made = match (wanted.kind, &wanted.to) {
@@ -122,11 +120,20 @@ pub fn refusal(error: &PlanError) -> Refusal {
     }
 }
 
-/// The command that fits the active region better, if there is one.
-fn advice(service: &Service, plan: &Plan, seen: &detect::Evidence) -> Result<Option<String>, String> {
+/// The command that fits the active region better, and a warning if the target fails. A move to such a target is not
+/// refused: a fenced or idle region may fail its checks until the move opens it.
+fn advice(service: &Service, plan: &Plan, seen: &detect::Evidence) -> Result<Vec<String>, String> {
     let verdicts = detect::assess(service, seen);
     let active = verdicts.get(&service.active).map(|active| active.verdict);
-    planner::advice(plan.kind, &plan.service, &plan.from, &plan.to, active)
+    let better = planner::advice(plan.kind, &plan.service, &plan.from, &plan.to, active)?;
+    let is_down = verdicts.get(&plan.to).is_some_and(|target| target.verdict == detect::Verdict::Down);
+    let failing = (is_down && plan.kind.moves()).then(|| {
+        format!(
+            "{} fails its health checks now, and the move sends clients there anyway: `meshctl why-not {}` shows the checks",
+            plan.to, plan.service
+        )
+    });
+    Ok(better.into_iter().chain(failing).collect())
 }
 
 /// A new leader has measured nothing yet, so the loss that the previous leader stated in a plan stays valid for a

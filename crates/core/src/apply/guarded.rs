@@ -6,7 +6,7 @@ use super::runs::note;
 use super::{Change, Outcome, conflict, not_found};
 use crate::access::APPROVALS_NEEDED;
 use crate::findings::Findings;
-use crate::fleet::{Entity, Fleet, Reconciled, Reply, Service};
+use crate::fleet::{Entity, Fleet, Reply, Service};
 use crate::guard::{self, Decision};
 use crate::ids::{RegionId, RunId, StepId};
 use crate::plan::{Action, PlanKind, Role, Step, System};
@@ -71,9 +71,7 @@ impl Fleet {
         let by = signed.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
         let text = format!("the writes that only {region} has are given up");
         service.unreplicated.remove(region);
-        for lost in service.left_behind.iter_mut().filter(|lost| lost.region == *region) {
-            lost.reconciled.get_or_insert(Reconciled { by: by.clone(), at: now, note: text.clone() });
-        }
+        service.left_behind.retain(|lost| lost.region != *region);
         let mut touched = vec![Entity::Service(run.plan.service.clone())];
         note(run, now, None, format!("{text} by {by}"));
         touched.extend(self.retry(id, &by).into_iter().flat_map(|change| change.touched));

@@ -6,6 +6,7 @@ use crate::access;
 use crate::decide::RuleRecord;
 use crate::execute::cause_of_timeout;
 use crate::fleet::{Entity, Fleet, Refusal, Reply};
+use crate::guard::writer::third_writer;
 use crate::ids::{Hash32, RegionId, RunId, StepId};
 use crate::plan::{Plan, PlanKind, PredictedLoss, Role};
 use crate::progress::consent::{consenting_keys, consents_missing};
@@ -92,6 +93,9 @@ impl Fleet {
         }
         check_loss(plan, measured.loss)?;
         self.check_closed(service, plan)?;
+        if let Some(reason) = third_writer(service, &plan.from, &plan.to).filter(|_| plan.kind.moves()) {
+            return Err(precondition(reason));
+        }
         self.check_target(service, plan)?;
         self.check_start(service, plan, cause)?;
         let overrides = self.check_safety(service, plan, plan_hash, measured.safety, approvals)?;

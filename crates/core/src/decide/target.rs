@@ -30,6 +30,7 @@ pub(super) fn unfit(
     if let Some(run) = current.filter(|run| run.still_rebuilds() == Some(to)) {
         against.push(format!("run {} is making it a standby, and its databases do not replicate yet", run.id));
     }
+    against.extend(crate::guard::writer::third_writer(service, &service.active, to));
     if service.manifest.share_fate(to, &service.active) {
         against.push(format!("it may be lost together with {} (`shares-fate-with`)", service.active));
     }

@@ -53,9 +53,10 @@ fn without_clients(fleet: &Fleet, service: &Service, region: &RegionId) -> Decis
     Decision::Deny { reason: format!("{cause}, and this step would remove that region") }
 }
 
-/// Lost writes of a database count too: their copy is kept in the same region.
+/// Lost writes of a database count too: their copy is kept in the same region. One person's `reconcile` does not give
+/// them up.
 fn without_own_writes(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
-    match (copied(service, region), service.unreconciled().find(|lost| lost.region == *region)) {
+    match (copied(service, region), service.left_behind.iter().find(|lost| lost.region == *region)) {
         (Decision::Allow, Some(lost)) => {
             let began = fleet.runs.get(&lost.run).map(|failover| failover.started_at);
             only_copy(service, region, lost.closed_at.or(began).unwrap_or(service.applied_at))

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use super::Decision;
+use crate::episode::{DriftPhase, Kind};
 use crate::fleet::{AuthorityState, Service};
 use crate::ids::{RegionId, StepId};
 use crate::manifest::WriterMode;
@@ -35,10 +36,27 @@ pub(super) fn only_writer(
         // With leases, the old region gets its authority back once the target's leases have ended.
         return if service.manifest.fence.is_leased() { Decision::Wait { reason } } else { Decision::Deny { reason } };
     }
+    if let Some(reason) = third_writer(service, &run.plan.to, &run.plan.from) {
+        return Decision::Deny { reason };
+    }
     match direction {
         Direction::Forward => still_fenced(service, run, now),
         Direction::Undo => still_replicas(run, now),
     }
+}
+
+/// Why neither region may be opened: agents have seen a database accept writes in a region that a move between these two
+/// does not fence.
+pub(crate) fn third_writer(service: &Service, one: &RegionId, other: &RegionId) -> Option<String> {
+    let alert = service.episodes.get(&Kind::SecondWriter)?;
+    let is_open = alert.ended.is_none() && !alert.is_in(DriftPhase::Corrected);
+    let (id, third) = (&service.manifest.service, &alert.to);
+    (is_open && third != one && third != other).then(|| {
+        format!(
+            "a database in {third} accepts writes, and this move would not fence it: move {id} there, or stop that \
+             database and run `meshctl notices ack {id}`"
+        )
+    })
 }
 
 fn still_fenced(service: &Service, run: &Run, now: Timestamp) -> Decision {

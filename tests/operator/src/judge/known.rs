@@ -11,12 +11,11 @@ pub struct Known {
     pub script: &'static str,
 }
 
-pub const ALL: [Known; 8] = [
+pub const ALL: [Known; 7] = [
     UNCHECKED_ORDER,
     THIRD_REGION,
     FAILING_TARGET,
     SHIFT_AFTER_EDIT,
-    RECONCILED_BY_ONE,
     REMOVAL_AFTER_EDIT,
     LATE_REBOOT,
     REOPENED_RUN,
@@ -32,21 +31,13 @@ pub(super) const UNCHECKED_ORDER: Known = Known {
 pub(super) const THIRD_REGION: Known = Known {
     invariant: "GuardAtEffect",
     text: "a move opens a region while a third region, opened by hand, accepts writes",
-    script: "rds off three-regions; promote eu-central-1; wait 9s; meshctl failover orders --to us-west-2",
+    script: "rds off three-regions; promote eu-central-1; meshctl failover orders --to us-west-2",
 };
 
 pub(super) const FAILING_TARGET: Known = Known {
     invariant: "GuardAtEffect",
     text: "a move sends clients from a region that works to its target, which fails",
     script: "web off; stop-application orders us-west-2; wait 30s; meshctl failover orders --to us-west-2",
-};
-
-pub(super) const RECONCILED_BY_ONE: Known = Known {
-    invariant: "NothingDestroyed",
-    text: "a migration removes the only copy of writes whose entry one person has closed",
-    script: "postgres off migration; meshctl migrate start orders --to us-west-2; wait 30s; \
-             meshctl migrate cutover orders; wait 1000s; promote us-east-1; wait 9s; meshctl reconcile orders; \
-             meshctl migrate finish orders",
 };
 
 pub(super) const SHIFT_AFTER_EDIT: Known = Known {

@@ -201,3 +201,24 @@ fn a_fence_that_cannot_be_read_again_needs_two_people() {
     assert_eq!((&run(&fleet).state, databases.promoted), (&RunState::Done, true));
     assert!(!matches!(run(&fleet).measured, Some(crate::run::MeasuredLoss::Nothing { .. })), "no loss is not proven");
 }
+
+#[test]
+fn no_region_is_opened_beside_a_writer_in_a_third_region() {
+    let seen = Command::NoteDrift {
+        service: service("maip"),
+        kind: attention::Kind::SecondWriter,
+        region: region("eu-central-1"),
+        phase: crate::episode::DriftPhase::Blocked,
+        text: "it was promoted by hand".to_owned(),
+    };
+    let mut idle = fleet();
+    accepted(&mut idle, at(1), &seen);
+    let begin = start(&idle, WEST);
+    assert_eq!(refused(&mut idle, at(2), &begin), RefusalCode::Precondition);
+    for order in [retry(), abort()] {
+        let (mut fleet, mut databases) = held_at("rds-promote");
+        assert_eq!((give(&mut fleet, &seen), give(&mut fleet, &order)), (Reply::Ok, Reply::Ok));
+        databases.play(&mut fleet, &[]);
+        assert!(databases.fenced && !databases.promoted, "{order:?}");
+    }
+}
