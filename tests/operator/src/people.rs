@@ -102,12 +102,8 @@ impl Simulation {
             "resume" => Command::Resume { run: self.run_of(&line)?.id.clone(), by },
             "reconcile" => {
                 let lost = self.service(line.service).and_then(|service| service.unreconciled().next());
-                let (run, region) =
-                    lost.map(|it| (it.run.clone(), region_of(&it.region))).ok_or("no lost writes are listed")?;
-                self.commit(Command::Reconcile { run, note: reason(), by })?;
-                self.world.reconciled =
-                    self.world.reconciled | self.world.stored(region) | self.world.regions[region].kept;
-                return Ok(());
+                let run = lost.map(|it| it.run.clone()).ok_or("no lost writes are listed")?;
+                Command::Reconcile { run, note: reason(), by }
             }
             "rollout start" => rollout(Order::Start),
             "rollout pause" => rollout(Order::Pause),

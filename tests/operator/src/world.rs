@@ -100,8 +100,6 @@ pub struct World {
     pub acknowledged: Writes,
     /// The writes that two people have given up, or that a move left in a table which the manifest did not name.
     pub discarded: Writes,
-    /// The writes that one person has declared as dealt with, by `meshctl reconcile`.
-    pub reconciled: Writes,
     /// The names of snapshots and renamed instances.
     pub copies: Vec<String>,
 }
@@ -130,7 +128,6 @@ impl World {
             applications: [Application { name, ..Application::default() }; 3],
             acknowledged: Writes::default(),
             discarded: Writes::default(),
-            reconciled: Writes::default(),
             copies: Vec::new(),
         }
     }

@@ -13,7 +13,7 @@ use crate::episode::{DriftPhase, Episode, Kind};
 use crate::fleet::{Closing, Entity, Fleet, Refusal, Reply, Service};
 use crate::ids::{Generation, Hash32, IntentSeq, RegionId, RunId, ServiceId, StepId};
 use crate::notice;
-use crate::plan::{Plan, PlanKind, PredictedLoss, Step};
+use crate::plan::{Plan, PlanKind, PredictedLoss, Step, System};
 use crate::planner::fence_steps;
 use crate::run::{BY_MESH, Cause, Run, RunState, WorkState};
 use crate::shift::Shares;
@@ -65,6 +65,7 @@ impl Fleet {
         let now = self.now;
         let steps = self.steps_to_repeat(id, region, generation, open)?;
         let service = self.noting(id)?;
+        let has_data = steps.iter().any(|step| guards_data(service, step));
         let is_unproven = service.unclosed().any(|(unclosed, _)| unclosed == region);
         let (run_id, reply) = match service.closing.get(region).map(|closing| closing.run.clone()) {
             Some(run) => (run, Reply::Ok),
@@ -75,7 +76,6 @@ impl Fleet {
                 (run_id.clone(), Reply::RunStarted { run: run_id, existing: false })
             }
         };
-        let has_database = steps.iter().any(|step| kind_of(step) == Kind::SecondWriter);
         let run = self.live_run(&run_id)?;
         for step in steps {
             let work = &mut run.steps.entry(step.id.clone()).or_default().forward;
@@ -89,7 +89,7 @@ impl Fleet {
         let text = format!("agents saw a fence of {region} open: the mesh closes it again");
         note(run, now, None, text.clone());
         // The fence of a region that was given up records its writes itself.
-        if has_database && !is_unproven {
+        if has_data && !is_unproven {
             self.noting(id)?.record_reopened(&run_id, region, None);
         }
         Ok(Change { reply, touched: vec![Entity::Run(run_id), Entity::Service(id.clone())], text })
@@ -133,7 +133,7 @@ impl Fleet {
         let Some(service) = self.services.get_mut(&run.plan.service) else { return };
         let region = &run.plan.from;
         let is_again = service.closing.get(region).is_some_and(|closing| closing.again && closing.run == *id);
-        if is_again && run.plan.steps.iter().any(|step| kind_of(step) == Kind::SecondWriter) {
+        if is_again && run.plan.steps.iter().any(|step| guards_data(service, step)) {
             service.record_reopened(id, region, Some(now));
         }
     }
@@ -166,6 +166,11 @@ impl Fleet {
         }
         touched
     }
+}
+
+/// Whether writes behind this fence stay in its region: it is a database's, or a hook in front of data that is copied.
+fn guards_data(service: &Service, fence: &Step) -> bool {
+    kind_of(fence) == Kind::SecondWriter || (fence.action.system() == System::Hook && service.manifest.copies_data())
 }
 
 /// A run without steps that closes `region`. It takes no generation, so its id has the number of an intent.

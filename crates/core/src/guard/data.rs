@@ -38,14 +38,12 @@ pub(super) fn removable(fleet: &Fleet, service: &Service, run: &Run, region: &Re
 fn without_clients(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
     let (id, shares) = (&service.manifest.service, service.shares_now());
     let has_share = |shares: &Shares| shares.weight_in(&service.manifest, region) > 0;
-    let has_drifted = |kind: Kind| {
-        service.open_alert(kind).is_some_and(|alert| !alert.is_in(DriftPhase::Corrected))
-    };
+    let has_drifted = |kind: Kind| service.open_alert(kind).is_some_and(|alert| !alert.is_in(DriftPhase::Corrected));
     let cause = if has_share(&shares) {
         format!("{region} serves clients of {id} ({shares})")
     } else if let Some(other) = fleet.changing(service).filter(|other| has_share(&other.plan.shares)) {
         format!("run {} sends clients of {id} to {region}", other.id)
-    } else if has_drifted(Kind::DnsDrift) || has_drifted(Kind::SecondWriter) {
+    } else if [Kind::DnsDrift, Kind::SecondWriter, Kind::Unfenced].into_iter().any(has_drifted) {
         format!("somebody has changed a name or a fence of {id}, so clients may use {region} (`meshctl status {id}`)")
     } else {
         return Decision::Allow;

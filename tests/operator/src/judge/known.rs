@@ -11,15 +11,8 @@ pub struct Known {
     pub script: &'static str,
 }
 
-pub const ALL: [Known; 7] = [
-    UNCHECKED_ORDER,
-    THIRD_REGION,
-    FAILING_TARGET,
-    SHIFT_AFTER_EDIT,
-    REMOVAL_AFTER_EDIT,
-    LATE_REBOOT,
-    REOPENED_RUN,
-];
+pub const ALL: [Known; 7] =
+    [UNCHECKED_ORDER, THIRD_REGION, FAILING_TARGET, SHIFT_AFTER_EDIT, REMOVAL_AFTER_EDIT, LATE_REBOOT, REOPENED_RUN];
 
 pub(super) const UNCHECKED_ORDER: Known = Known {
     invariant: "OneWriter",

@@ -3,18 +3,14 @@
 
 use super::{Call, Violation, Violations, known};
 use crate::setup::{ORDERS, region_of};
-use crate::world::Writes;
 
 pub fn record_call(call: &Call<'_>, found: &mut Violations) {
     let Call { before, after, fleet, job } = call;
     let violation =
         |text: &str| Violation::new("NothingDestroyed", format!("{} {text} ({})", call.path(), job.action.name()));
     let lost = before.readable() - after.readable() - before.discarded;
-    let reconciled = if job.action.name() == "run-program" { before.reconciled } else { Writes::default() };
-    if !(lost - reconciled).is_empty() {
+    if !lost.is_empty() {
         found.insert(violation("destroys the only copy of acknowledged writes"));
-    } else if !lost.is_empty() {
-        found.insert(known::RECONCILED_BY_ONE.violation());
     }
     let (old, new) = (&before.applications[ORDERS], &after.applications[ORDERS]);
     let active = fleet.services.get(&job.service).map(|service| region_of(&service.active));
