@@ -254,11 +254,11 @@ def test_a_switchover_drains_the_old_region_and_a_failover_does_not(stand):
     assert registered(stand.client("elbv2", OLD), groups[OLD]) == before
 
 
-def test_a_program_ends_with_its_agent_and_another_agent_runs_it_once_more(stand):
+def test_a_repeatable_program_ends_with_its_agent_and_another_agent_runs_it_once_more(stand):
     text = manifest("jobs", "multi", "", "") + f"""procedures:
   slow:
     steps:
-      - {{ name: slow, run: slow, check: "cat {stand.dir}/done", expect: done, timeout: 10m }}
+      - {{ name: slow, run: slow, check: "cat {stand.dir}/done", expect: done, repeatable: true, timeout: 10m }}
 """
     traces = stand.dir / "slow"
     (stand.dir / "done").write_text("not yet")

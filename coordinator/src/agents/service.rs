@@ -90,7 +90,7 @@ enum Begun {
     Here(Arc<Session>),
     /// This node follows a leader that the agent does not reach.
     PassOn {
-        hello: v1::Hello,
+        hello: Box<v1::Hello>,
         leader: String,
     },
     /// This node does not lead and has said so.
@@ -102,7 +102,7 @@ async fn attend(node: Arc<Node>, speaker: Speaker, mut inbound: Streaming<v1::Fr
     let session = match begin(&node, &speaker, &mut inbound, &outbound).await {
         Ok(Begun::Here(session)) => session,
         Ok(Begun::PassOn { hello, leader }) => {
-            relay::pass_on(&node, caller, (hello, leader), inbound, outbound).await;
+            relay::pass_on(&node, caller, (*hello, leader), inbound, outbound).await;
             return;
         }
         Ok(Begun::Elsewhere) => return,
@@ -154,7 +154,7 @@ async fn begin(
         Ok(Reply::Ok | Reply::ManifestApplied { .. } | Reply::RunStarted { .. } | Reply::IntentOpened { .. }) => {}
         Err(ConsensusError::NotLeader { .. }) => {
             if let Some(leader) = relay::wanted(node, &hello).filter(|_| speaker.via.is_none()) {
-                return Ok(Begun::PassOn { hello, leader });
+                return Ok(Begun::PassOn { hello: Box::new(hello), leader });
             }
             let _ = outbound.try_send(Ok(not_leader(node)));
             return Ok(Begun::Elsewhere);

@@ -136,7 +136,7 @@ async fn only_a_server_with_writes_of_its_own_needs_room_for_a_copy() {
         } else {
             let upkeep = "BEGIN READ WRITE; ANALYZE ledger; UPDATE mesh.fence SET intent = intent; COMMIT";
             rig.pair.primary.sql(upkeep).await.expect("written");
-            assert_eq!(kept(&run.rejoin().await), [Path::new(""); 0]);
+            assert_eq!(kept(&run.rejoin().await), Vec::<PathBuf>::new());
         }
     }
 }
