@@ -196,7 +196,8 @@ fn during_an_outage_nobody_is_advised_to_cut_over() {
     let mut world = World::ready();
     assert!(world.advice().contains("meshctl migrate cutover"));
     let episodes = &mut world.fleet.services.get_mut(&service("maip")).expect("the service").episodes;
-    let outage = episodes[&attention::Kind::Approval].clone();
+    let mut outage = episodes[&attention::Kind::Approval].clone();
+    outage.text = "maip is down".to_owned();
     episodes.insert(attention::Kind::Outage, outage);
     assert!(!world.advice().contains("Move maip to us-west-2:\n  meshctl migrate cutover"), "{}", world.advice());
 }
