@@ -42,10 +42,11 @@ fn id(name: &str) -> ServiceId {
 /// Services like the example, all active in us-east-1.
 fn fleet(names: impl Iterator<Item = String>) -> Fleet {
     let example = include_str!("../../../examples/maip.yaml");
-    let example = mesh_manifest::parse(example, "maip.yaml").expect("the example is valid");
     let mut fleet = Fleet::default();
     for name in names {
-        let mut manifest = example.clone();
+        // Two services cannot share a database.
+        let own = example.replace("maip-", &format!("{name}-"));
+        let mut manifest = mesh_manifest::parse(&own, "maip.yaml").expect("the example is valid");
         (manifest.service, manifest.description) = (id(&name), HOSTILE.to_owned());
         let by = "spiffe://demo/region/us-east-1/admin/ann".to_owned();
         let (manifest, source) = (Box::new(manifest), String::new());

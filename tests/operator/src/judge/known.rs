@@ -43,7 +43,7 @@ pub(super) const SHIFT_AFTER_EDIT: Known = Known {
 pub(super) const REMOVAL_AFTER_EDIT: Known = Known {
     invariant: "NothingDestroyed",
     text: "a migration removes a region to which an outsider has moved the name",
-    script: "web off migration; meshctl migrate start orders --to us-west-2; wait 30s; move-record orders us-west-2; \
+    script: "web off migration; meshctl migrate start orders --to us-west-2; wait 5s; move-record orders us-west-2; \
              meshctl migrate rollback orders",
 };
 
