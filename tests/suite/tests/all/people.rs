@@ -85,7 +85,8 @@ async fn an_abort_does_not_reopen_the_old_primary_beside_a_replica_that_was_prom
     .await;
     rig.ctl(&["pause", run.as_str()]).await.expect(0);
     Foreign::new(&rig).await.promote("us-west-2", "maip-prod-postgres-replica").await;
-    rig.ctl(&["abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await.expect(6);
+    rig.ctl(&["abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await.expect(0);
+    rig.until(&run, "the held undo", |run| run.unwind.is_some() && matches!(run.state, RunState::Held { .. })).await;
     assert!(!rig.writes("us-east-1").await, "the old primary stays fenced");
     rig.ctl(&["status"]).await.says("somebody has promoted the database in us-west-2");
 }
