@@ -161,7 +161,12 @@ fn paused(moved: &Run) -> Option<(Timestamp, Timestamp)> {
     let work = |step: &Step| moved.work(&step.id, Direction::Forward);
     let closes = |step: &&Step| matches!(step.action.role(), Role::Fence | Role::StopRequests);
     let steps = &moved.plan.steps;
-    let closed = steps.iter().filter(closes).filter_map(|step| work(step)?.started_at).min()?;
+    // `started_at` is that of the latest read, if the guard has read the fence again.
+    let began = |step: &Step| {
+        let work = work(step)?;
+        work.intents.first().map(|intent| intent.opened_at).into_iter().chain(work.started_at).min()
+    };
+    let closed = steps.iter().filter(closes).filter_map(began).min()?;
     let opens = |step: &&Step| step.action.lets_write() || step.action == Action::Grant;
     let opened = steps.iter().filter(opens).map(|step| work(step)?.ended_at).collect::<Option<Vec<Timestamp>>>()?;
     Some((closed, opened.into_iter().max()?))
