@@ -135,7 +135,7 @@ impl Simulation {
         }
     }
 
-    /// The state that the job belongs to, if the agent reaches whoever keeps it.
+    /// The state that the job belongs to, if the agent can reach its store.
     fn authority(&self, agent: usize, job: &Job) -> Option<&Fleet> {
         match self.emergency_of(agent, job) {
             Some(fleet) => Some(fleet),

@@ -17,7 +17,7 @@ use crate::world::World;
 pub enum Bug {
     /// A PostgreSQL fence reads back as closed, and open sessions go on writing.
     FenceLeavesSessions,
-    /// The guard is told that every region is healthy.
+    /// The guard assumes that every region is healthy.
     HealthIsAssumed,
     /// The check before an unfence takes any database for a replica.
     ReplicaIsAssumed,

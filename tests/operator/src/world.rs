@@ -96,7 +96,7 @@ pub struct World {
     pub now: u64,
     pub regions: [Region; 3],
     pub applications: [Application; 3],
-    /// Every write that a client was told is stored.
+    /// Every write that was acknowledged to a client.
     pub acknowledged: Writes,
     /// The writes that two people have given up, or that a move left in a table which the manifest did not name.
     pub discarded: Writes,
