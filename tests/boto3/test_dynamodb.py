@@ -119,7 +119,13 @@ def test_a_table_that_does_not_make_sense_is_refused(east):
     with refused("UnsupportedByDouble"):
         create(east, Tags=[{"Key": "a", "Value": "b"}])
     with refused("UnsupportedByDouble"):
-        east.describe_time_to_live(TableName=TABLE)
+        east.describe_contributor_insights(TableName=TABLE)
+
+
+def test_a_table_has_no_time_to_live_by_default(east):
+    assert east.describe_time_to_live(TableName=TABLE)["TimeToLiveDescription"] == {"TimeToLiveStatus": "DISABLED"}
+    with refused("ResourceNotFoundException"):
+        east.describe_time_to_live(TableName="missing")
 
 
 # Items.

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,11 +40,12 @@ fn large(index: u64, random: &mut StdRng) -> v1::RaftEntry {
 }
 
 fn lengths(disk: &Disk) -> BTreeMap<PathBuf, usize> {
-    let length = |path: PathBuf| {
-        let bytes = fs::metadata(&path).expect("a chunk").len();
-        (path, usize::try_from(bytes).expect("small"))
+    let length = |path: PathBuf| match fs::metadata(&path) {
+        // raft-log deletes a purged chunk after it has reported the sync.
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        found => Some((path, usize::try_from(found.expect("a chunk").len()).expect("small"))),
     };
-    disk.files("log", "wal").into_iter().map(length).collect()
+    disk.files("log", "wal").into_iter().filter_map(length).collect()
 }
 
 /// Sectors that are lost, of what was written beyond `synced`.
