@@ -210,6 +210,7 @@ pub async fn run_in(
         executor: Arc::clone(&link.executor),
         identities: Arc::clone(&identities),
         known: Arc::clone(&known),
+        board: Arc::clone(&link.board),
         beginning: Default::default(),
         state: Mutex::default(),
     });

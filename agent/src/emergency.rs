@@ -25,6 +25,7 @@ use crate::executor::Executor;
 use crate::gate::Gate;
 use crate::journal::Ordered;
 use crate::lease::Leases;
+use crate::prober::board::Board;
 
 mod conduct;
 mod decisions;
@@ -51,6 +52,7 @@ pub struct Emergency {
     pub executor: Arc<Executor>,
     pub identities: Arc<Identities>,
     pub known: Arc<Knowledge>,
+    pub board: Arc<Board>,
     /// One order begins at a time.
     pub beginning: tokio::sync::Mutex<()>,
     pub state: Mutex<State>,
@@ -102,7 +104,9 @@ impl Emergency {
         let plan = wire.plan.clone().ok_or_else(|| Status::invalid_argument("the order has no plan"))?;
         let plan = mesh_core::plan::Plan::try_from(plan).map_err(invalid)?;
         let plan_hash = mesh_proto::plan_hash(&plan);
-        let order = Order { plan, plan_hash, made_at: Timestamp::from_millis(wire.made_at) };
+        let given_up = wire.given_up.iter().map(RegionId::new).collect::<Result<_, _>>();
+        let given_up = given_up.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let order = Order { plan, plan_hash, made_at: Timestamp::from_millis(wire.made_at), given_up };
         let keys = self.keys();
         let mut approvals = Vec::new();
         for approval in wire.approvals.iter().take(APPROVALS_MAX).cloned() {

@@ -113,6 +113,7 @@ impl State {
             merged_asks: None,
             lease_longest: Duration::ZERO,
             unreplicated: Default::default(),
+            rejoined: Default::default(),
             automatic_at: self.automatic_at,
             acknowledged_at: self.acknowledged_at,
             freeze: self.freeze.clone(),

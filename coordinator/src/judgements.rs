@@ -131,6 +131,7 @@ mod tests {
             service: service.parse().expect("a name"),
             at: at(made),
             regions: BTreeMap::new(),
+            readings: Default::default(),
             rules: Vec::new(),
             conclusion: Conclusion::Nothing { text: "well".to_owned() },
             next_look: next_look.map(at),

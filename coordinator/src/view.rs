@@ -25,7 +25,7 @@ pub fn build(node: &Node, led_since: Timestamp) -> View {
     node.replica.with_fleet(|fleet| {
         health.extend(fleet.live_runs().filter_map(|(_, run)| {
             let judgement = node.judgements.for_service(&run.plan.service)?;
-            Some((run.plan.service.clone(), Health::from_verdicts(&judgement.regions)))
+            Some((run.plan.service.clone(), Health::from_judgement(&judgement)))
         }));
         let ahead = fleet.live_runs().filter(|(service, run)| first_change::is_ahead(service, run));
         active.extend(ahead.filter_map(|(service, run)| {

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mesh_core::attention::{self, stall};
-use mesh_core::emergency::{self, Known, Order};
+use mesh_core::emergency::{self, Known, Order, Refused};
 use mesh_core::engine::{self, AgentPresence, View};
 use mesh_core::fleet::{AuthorityState, Command, Fleet, Reply};
+use mesh_core::guard::Health;
 use mesh_core::ids::{AgentId, IntentSeq, RunId, StepId};
 use mesh_core::run::{Approval, Direction, Outcome, Run, Stall};
 use mesh_core::time::{Timestamp, duration_millis};
@@ -174,6 +175,9 @@ impl Conduct {
         if let Some((agent, why)) = self.peers.refused() {
             return Ok(format!("agent {agent} takes no part: {why}"));
         }
+        if let Err(refused) = self.check_third_regions() {
+            return Ok(refused.to_string());
+        }
         if let Err(status) = self.emergency.join(&self.order, &self.approvals, false).await {
             return Ok(status.message().to_owned());
         }
@@ -220,6 +224,14 @@ impl Conduct {
                 return;
             }
         }
+    }
+
+    /// An order that has begun is finished, whichever agents answer now.
+    fn check_third_regions(&self) -> Result<(), Refused> {
+        let service = self.fleet.services.get(&self.order.plan.service);
+        let Some(service) = service.filter(|_| !self.emergency.has_begun(&self.order)) else { return Ok(()) };
+        let answering = self.peers.presence(&self.emergency.region).into_values().map(|agent| agent.region);
+        emergency::check_third_regions(&service.manifest, &self.order, &answering.collect())
     }
 
     async fn take_outcomes(&mut self) -> Result<(), String> {
@@ -330,13 +342,15 @@ impl Conduct {
         let own = AgentPresence { region: self.emergency.region.clone(), last_heard: now, load: 0 };
         let mut agents = self.peers.presence(&self.emergency.region);
         agents.insert(self.emergency.agent.clone(), own);
+        let signals = self.emergency.board.present();
+        let services = self.fleet.services.iter();
         View {
             now,
             agents,
             agent_silence: AGENT_SILENCE,
             led_since: self.led_since,
             active: BTreeMap::new(),
-            health: BTreeMap::new(),
+            health: services.map(|(id, it)| (id.clone(), Health::from_signals(&it.manifest, &signals))).collect(),
         }
     }
 

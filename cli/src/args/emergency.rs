@@ -14,6 +14,9 @@ pub enum EmergencyCommand {
         /// The region to move it to.
         #[arg(long, value_name = "REGION")]
         to: RegionId,
+        /// A third region whose agents do not answer, and to which you know that the service has not moved.
+        #[arg(long, value_name = "REGION")]
+        give_up: Vec<RegionId>,
         #[command(flatten)]
         agent: Agent,
         #[arg(short, long, value_name = "FILE")]

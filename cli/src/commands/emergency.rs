@@ -1,6 +1,7 @@
 //! `emergency plan`, `sign`, `run`: a failover that two people order and an agent carries out, while no coordinator
 //! answers.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,13 +54,22 @@ struct Ordered {
 
 pub async fn emergency(context: &Context, command: EmergencyCommand) -> Outcome {
     match command {
-        EmergencyCommand::Plan { service, to, agent, output } => plan(context, &service, &to, &agent.at, &output).await,
+        EmergencyCommand::Plan { service, to, give_up, agent, output } => {
+            plan(context, &service, &to, give_up.into_iter().collect(), &agent.at, &output).await
+        }
         EmergencyCommand::Sign { file, key, minutes, yes } => sign(context, &file, key.as_deref(), minutes, yes),
         EmergencyCommand::Run { files, agent, yes } => run(context, &files, &agent.at, yes).await,
     }
 }
 
-async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentAt, output: &Path) -> Outcome {
+async fn plan(
+    context: &Context,
+    service: &ServiceId,
+    to: &RegionId,
+    given_up: BTreeSet<RegionId>,
+    at: &AgentAt,
+    output: &Path,
+) -> Outcome {
     let mut client = connect(context, at)?;
     let answer = client.look(v1::EmergencyLookRequest { service: service.to_string() });
     let answer = within(answer).await.map_err(|status| said(&status, at))?.into_inner();
@@ -73,6 +83,8 @@ async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentA
     }
     let mut known = known(answer.known.unwrap_or_default())?;
     let others = join_all(answer.peers.iter().map(|peer| known_to(context, service, peer))).await;
+    let answered = answer.peers.iter().zip(&others).filter(|(_, other)| other.is_some());
+    let answering = answered.filter_map(|(peer, _)| RegionId::new(peer.region.as_str()).ok()).collect();
     for (peer, other) in others.into_iter().flatten() {
         if other.active == known.active {
             // Only the agents that carried out a run know its generation.
@@ -87,16 +99,29 @@ async fn plan(context: &Context, service: &ServiceId, to: &RegionId, at: &AgentA
     }
     let now = unix_now();
     let plan = emergency::plan(&known, to, now).map_err(|refused| Failure::refused(refused.to_string()))?;
-    let wire = v1::EmergencyOrder { plan: Some((&plan).into()), made_at: now.as_millis(), approvals: Vec::new() };
+    let is_third = |region: &RegionId| emergency::third_regions(&known.manifest, &plan).any(|third| third == region);
+    if let Some(region) = given_up.iter().find(|region| !is_third(region)) {
+        return Err(Failure::usage(format!("{region} is not a third region in which {service} can write"))
+            .hint("leave out `--give-up`: the plan names the region that the service leaves"));
+    }
+    let order = Order { plan_hash: plan_hash(&plan), plan, made_at: now, given_up };
+    emergency::check_third_regions(&known.manifest, &order, &answering)
+        .map_err(|refused| Failure::refused(refused.to_string()))?;
+    let wire = v1::EmergencyOrder {
+        plan: Some((&order.plan).into()),
+        made_at: now.as_millis(),
+        approvals: Vec::new(),
+        given_up: order.given_up.iter().map(RegionId::to_string).collect(),
+    };
     write(output, &wire)?;
-    let hash = plan_hash(&plan);
-    let value = json!({ "file": output, "plan": shapes::plan(&plan, &hash) });
+    let value =
+        json!({ "file": output, "plan": shapes::plan(&order.plan, &order.plan_hash), "given_up": order.given_up });
     context.output.either(&value, || {
         format!(
             "{}\n{}\n\nTwo people sign it within an hour:  meshctl emergency sign {file}\nThen:  meshctl emergency run {file} \
              --agent {}={}",
-            shown(context, &plan),
-            accepted(&plan),
+            shown(context, &order.plan),
+            accepted(&order),
             at.agent,
             at.address,
             file = output.display()
@@ -130,13 +155,16 @@ fn shown(context: &Context, plan: &Plan) -> String {
 }
 
 /// The statement that a person confirms by signing.
-fn accepted(plan: &Plan) -> String {
-    format!(
+fn accepted(Order { plan, given_up, .. }: &Order) -> String {
+    let statement = format!(
         "By signing you confirm that the coordinators are lost, and accept that {from} is closed only if an agent \
          there answers. Otherwise its clients may continue to write there, and those writes will be missing in {to}.",
         from = plan.from,
         to = plan.to
-    )
+    );
+    given_up.iter().fold(statement, |statement, region| {
+        format!("{statement} You also confirm that {region} accepts no writes: nothing checks or fences it.")
+    })
 }
 
 fn sign(context: &Context, file: &Path, key: Option<&Path>, minutes: u64, yes: bool) -> Outcome {
@@ -144,7 +172,7 @@ fn sign(context: &Context, file: &Path, key: Option<&Path>, minutes: u64, yes: b
     let signer = Signer::load(&approval_key(context, key)?)?;
     let mesh = profile::load(context.profile.as_deref())?.mesh;
     let subject = order.subject().map_err(|refused| Failure::usage(refused.to_string()))?;
-    context.output.note(&format!("{}\n{}", shown(context, &order.plan), accepted(&order.plan)));
+    context.output.note(&format!("{}\n{}", shown(context, &order.plan), accepted(&order)));
     let service = order.plan.service.as_str();
     confirm(&format!("Type {service} to sign this with {}:", signer.key), &["yes", service], yes, "sign")?;
     let approval = signer.sign(&mesh, &subject, unix_now(), Duration::from_secs(minutes * 60))?;
@@ -169,7 +197,7 @@ fn sign(context: &Context, file: &Path, key: Option<&Path>, minutes: u64, yes: b
 async fn run(context: &Context, files: &[PathBuf], at: &AgentAt, yes: bool) -> Outcome {
     let Ordered { order, wire } = merged(files)?;
     let run = order.run().map_err(|refused| Failure::usage(refused.to_string()))?;
-    context.output.note(&format!("{}\n{}", shown(context, &order.plan), accepted(&order.plan)));
+    context.output.note(&format!("{}\n{}", shown(context, &order.plan), accepted(&order)));
     let service = order.plan.service.as_str();
     let question = format!("Type {service} to move it to {} without coordinators:", order.plan.to);
     confirm(&question, &["yes", service], yes, "fail over")?;
@@ -349,7 +377,9 @@ fn read(path: &Path) -> Result<Ordered, Failure> {
         Approval::try_from(approval.clone()).map_err(|error| none(error.to_string()))?;
     }
     let plan_hash = plan_hash(&plan);
-    Ok(Ordered { order: Order { plan, plan_hash, made_at: Timestamp::from_millis(wire.made_at) }, wire })
+    let given_up = wire.given_up.iter().map(RegionId::new).collect::<Result<_, _>>();
+    let given_up = given_up.map_err(|error| none(error.to_string()))?;
+    Ok(Ordered { order: Order { plan, plan_hash, made_at: Timestamp::from_millis(wire.made_at), given_up }, wire })
 }
 
 fn write(path: &Path, wire: &v1::EmergencyOrder) -> Result<(), Failure> {
@@ -369,7 +399,7 @@ mod tests {
         let to = manifest.regions.keys().find(|region| **region != active).cloned().expect("a standby");
         let known = Known { manifest, version: 1, active, generation: Generation(3), moving_to: None };
         let plan = emergency::plan(&known, &to, Timestamp::from_millis(9)).expect("a plan");
-        v1::EmergencyOrder { plan: Some((&plan).into()), made_at: 9, approvals: Vec::new() }
+        v1::EmergencyOrder { plan: Some((&plan).into()), made_at: 9, ..Default::default() }
     }
 
     fn signed_by(key: &str, order: &v1::EmergencyOrder) -> v1::EmergencyOrder {

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::Context;
 use crate::exit::Exit;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::render::status::View;
 use crate::render::text;
 
@@ -20,9 +20,16 @@ pub async fn reconcile(context: &Context, run: Option<&RunId>, note: Option<&str
             Some(run) => all.flat_map(|service| &service.left_behind).filter(|left| left.run == *run).collect(),
             None => all.flat_map(Service::unreconciled).collect(),
         };
+        if let Some(run) = run.filter(|_| entries.is_empty()) {
+            return Err(Failure::refused(format!("no entry of lost writes belongs to a run {run}"))
+                .hint("`meshctl reconcile` without an argument lists all open entries, each with its run"));
+        }
         context.output.either(&json!({ "left_behind": entries }), || listed(&entries, &view))?;
         return Ok(Exit::Ok);
     };
+    if note.trim().is_empty() {
+        return Err(Failure::usage("the note is empty").hint("state what was done with the writes: the audit keeps it"));
+    }
     mesh.reconcile(run, note).await?;
     context.output.either(&json!({ "run": run, "reconciled": true }), || {
         format!("{run}: the writes that it left behind are marked as resolved")

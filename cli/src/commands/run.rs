@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mesh_core::ids::{RunId, ServiceId};
 use mesh_core::plan::System;
+use mesh_core::run::RunState;
 use serde_json::json;
 
 use super::Context;
@@ -92,8 +93,11 @@ async fn order(context: &Context, run: &RunId, order: Order, what: &str) -> Outc
 }
 
 fn said(context: &Context, run: &mesh_core::run::Run, what: &str) -> Outcome {
-    context.output.either(&shapes::run(run), || {
-        format!("{} {what} (now {}). `meshctl watch {}` follows it.", run.id, run.state.name(), run.id)
+    context.output.either(&shapes::run(run), || match &run.state {
+        RunState::Refused { reason } => format!("{} has ended: {reason}", run.id),
+        RunState::Running | RunState::Unwinding | RunState::Held { .. } | RunState::Done | RunState::Compensated => {
+            format!("{} {what} (now {}). `meshctl watch {}` follows it.", run.id, run.state.name(), run.id)
+        }
     })?;
     Ok(Exit::Ok)
 }

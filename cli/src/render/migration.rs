@@ -253,7 +253,9 @@ impl Standing<'_> {
         for phase in migration::phases(self.run, self.now) {
             let when = match phase.done == phase.steps {
                 true => format!("until {}", text::minute(phase.ends)),
-                false if phase.ends > self.now => format!("not before {}", text::minute(phase.ends)),
+                false if phase.ends > self.now && self.run.unwind.is_none() => {
+                    format!("not before {}", text::minute(phase.ends))
+                }
                 false => "-".to_owned(),
             };
             table.row(vec![phase.name.to_owned(), count(&phase), when, phase.open.join(", ")]);

@@ -78,6 +78,7 @@ fn sample_service() -> Service {
         merged_asks: None,
         lease_longest: Duration::ZERO,
         unreplicated: Default::default(),
+        rejoined: Default::default(),
         automatic_at: None,
         acknowledged_at: None,
         freeze: None,

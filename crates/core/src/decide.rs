@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::detect::Evidence;
+use crate::drift;
 use crate::episode::{Episode, Kind};
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, ServiceId};
@@ -56,6 +57,7 @@ pub fn judge_to(
         service: id.clone(),
         at: now,
         regions: verdicts.clone(),
+        readings: fleet.services.get(id).map(|service| drift::readings(fleet, service, evidence)).unwrap_or_default(),
         rules,
         conclusion,
         next_look,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::detect::{self, Evidence, Verdict};
 use crate::episode::{DriftPhase, Episode, Kind};
 use crate::fleet::{Command, Fleet, Service};
+use crate::guard::Readings;
 use crate::ids::{Generation, Hash32, RegionId};
 use crate::plan::{Plan, Step, System};
 use crate::role::Role;
@@ -34,6 +35,13 @@ pub fn due(fleet: &Fleet, service: &Service, evidence: &Evidence, hash: &dyn Fn(
     let mut commands = fences::due(fleet, service, evidence);
     commands.extend(names::due(fleet, service, evidence, hash));
     commands
+}
+
+pub(crate) fn readings(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Readings {
+    Readings {
+        fenced: fences::closed_in_active(fleet, service, evidence),
+        names: names::read(fleet, service, evidence),
+    }
 }
 
 /// The fences that the agents of `region` read. Steps that only complete a fence, such as a reboot, have no state.

@@ -11,9 +11,10 @@ use std::time::Duration;
 use crate::access;
 use crate::apply::GENERATION_MARGIN;
 use crate::fleet::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Removed, Reply, Service};
+use crate::guard::health::is_editable;
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId};
 use crate::lease::stretched;
-use crate::manifest::{Manifest, Steer, WriterMode};
+use crate::manifest::{Manifest, WriterMode};
 use crate::plan::{Plan, PlanKind};
 use crate::planner::{self, Evidence};
 use crate::run::{Approval, Cause, Need, Run, RunState, run_id};
@@ -47,6 +48,8 @@ pub struct Order {
     pub plan: Plan,
     pub plan_hash: Hash32,
     pub made_at: Timestamp,
+    /// Third regions that the signers give up as they do the old one: the order starts although no agent there answers.
+    pub given_up: BTreeSet<RegionId>,
 }
 
 /// Why an order is refused. Each message says what to do.
@@ -74,6 +77,11 @@ pub enum Refused {
     ChangedSince { planned: Generation, known: Generation },
     #[error("a move to {0} was in progress, so {0} may accept writes already. Make a plan with `--to {0}`")]
     Moving(RegionId),
+    #[error(
+        "no agent of {0} answers, and the service may have moved there. If you know that it has not, make a plan with \
+         `--give-up {0}`"
+    )]
+    SilentRegion(RegionId),
     #[error("it does not match the manifest and the active region that this agent knows. Make a new plan")]
     OtherPlan,
     #[error("it needs the signatures of {needed} people, and has {have}", needed = access::APPROVALS_NEEDED, have = .0)]
@@ -89,7 +97,8 @@ impl Order {
 
     /// What is signed.
     pub fn subject(&self) -> Result<String, Refused> {
-        Ok(access::emergency_subject(&self.run()?, &self.plan_hash, self.made_at))
+        let subject = access::emergency_subject(&self.run()?, &self.plan_hash, self.made_at);
+        Ok(self.given_up.iter().fold(subject, |subject, region| format!("{subject} give-up={region}")))
     }
 
     /// The owners of enrolled keys that have signed it; the caller has verified the signatures.
@@ -164,6 +173,20 @@ pub fn check_current(known: &Known, plan: &Plan, begun: bool) -> Result<(), Refu
         return Err(Refused::ChangedSince { planned, known: known.generation });
     }
     Ok(())
+}
+
+/// Checks that each region which the plan does not fence has an agent in `answering`, or is given up. The agents that answer
+/// may all have missed a move to a silent region.
+pub fn check_third_regions(manifest: &Manifest, order: &Order, answering: &BTreeSet<RegionId>) -> Result<(), Refused> {
+    let is_unchecked = |region: &&RegionId| !answering.contains(region) && !order.given_up.contains(region);
+    let silent = third_regions(manifest, &order.plan).find(is_unchecked);
+    silent.map_or(Ok(()), |region| Err(Refused::SilentRegion(region.clone())))
+}
+
+/// The regions that can be the only writer, apart from the two of the plan.
+pub fn third_regions<'m>(manifest: &'m Manifest, plan: &'m Plan) -> impl Iterator<Item = &'m RegionId> {
+    let regions = manifest.regions.keys().filter(|_| manifest.writer == WriterMode::Single);
+    regions.filter(|region| **region != plan.from && **region != plan.to)
 }
 
 /// An order works once: its generation must be new to an agent, unless that agent has it from this order.
@@ -298,20 +321,12 @@ fn give(fleet: &mut Fleet, now: Timestamp, command: &Command) -> Result<(), Refu
 fn carried_out(manifest: &Manifest) -> Manifest {
     let mut manifest = manifest.clone();
     manifest.safety.retain(|rule| !rule.rule.is_about_data());
-    manifest.traffic.retain(|record| moves_alone(record.steer));
+    manifest.traffic.retain(|record| is_editable(record.steer));
     manifest
 }
 
-/// Whether one agent can move such a name alone, without other agents that need a leader's report.
-const fn moves_alone(steer: Steer) -> bool {
-    match steer {
-        Steer::Route53Records | Steer::Rfc2136 => true,
-        Steer::Route53Health | Steer::MeshDns => false,
-    }
-}
-
 fn left_out(manifest: &Manifest) -> Vec<String> {
-    let names = manifest.traffic.iter().filter(|record| !moves_alone(record.steer));
+    let names = manifest.traffic.iter().filter(|record| !is_editable(record.steer));
     let mut left_out: Vec<String> = names
         .map(|record| {
             format!(

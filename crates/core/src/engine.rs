@@ -111,7 +111,8 @@ pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
         for (step, direction, work) in candidates(fleet, run) {
             let ready = ready_at(run, step, direction, work).max(thawed.unwrap_or_default());
             times.push(ready.plus(step.timeout_in(direction)));
-            if matches!(decide(fleet, run, step, direction, view), Decision::Unhealthy { .. }) {
+            if matches!(decide(fleet, run, step, direction, view), Decision::Unhealthy { .. } | Decision::Unread { .. })
+            {
                 times.push(view.now.plus(LOOK_AGAIN));
             }
             if step.action == Action::Grant && has_next_standby(service, run) {
@@ -379,6 +380,7 @@ fn due_step(
     let patience = match &decision {
         Decision::OnlyCopy { .. } | Decision::Deny { .. } => Some(Duration::ZERO),
         Decision::Unhealthy { .. } => Some(guard::health::WAIT_MAX.min(timeout)),
+        Decision::Unread { .. } => Some(guard::health::READING_WAIT_MAX.min(timeout)),
         Decision::Wait { .. } => Some(timeout),
         Decision::Allow | Decision::Recheck(_) => None,
     };

@@ -123,6 +123,9 @@ pub struct Service {
     /// Regions that a failover left without a last copy of their data, each with the time of that failover. Nothing is
     /// overwritten or removed there until two people give those writes up (invariant NothingDestroyed).
     pub unreplicated: BTreeMap<RegionId, Timestamp>,
+    /// Former writers whose databases were seen as replicas since. If one accepts writes, somebody has promoted it, and a
+    /// failover can adopt it. Any other former writer has outdated data.
+    pub rejoined: BTreeSet<RegionId>,
     /// The service may have moved, and the writing region is not confirmed: the state was restored from a backup, or an
     /// agent knows a newer generation. No region gets a lease, and agents keep answering health checks as before.
     pub unconfirmed: bool,
@@ -225,7 +228,7 @@ pub struct Closing {
 /// Writes that the old region accepted and that its successor does not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftBehind {
-    /// The failover that left them, or the rebuild that found them.
+    /// The failover that left them, or the run that found them. Without a run, `SERVICE-open-REGION`.
     pub run: RunId,
     pub region: RegionId,
     /// The successor has all writes up to this time. `None` if that was never measured.

@@ -8,7 +8,7 @@
 use crate::fleet::{Fleet, Service};
 use crate::ids::{RegionId, StepId};
 use crate::plan::Step;
-use crate::run::{Direction, Run};
+use crate::run::{Direction, Run, WorkState};
 use crate::time::Timestamp;
 
 mod data;
@@ -17,7 +17,7 @@ pub mod health;
 pub(crate) mod writer;
 
 pub use effect::{Effect, effects};
-pub use health::Health;
+pub use health::{Health, Names, Readings};
 pub use writer::READ_VALID_FOR;
 
 /// Ordered by severity: a step gets the most severe decision about any of its effects.
@@ -28,6 +28,10 @@ pub enum Decision {
     Recheck(Vec<StepId>),
     /// Another step must end first.
     Wait {
+        reason: String,
+    },
+    /// Agents must report the DNS names first.
+    Unread {
         reason: String,
     },
     /// A region that the effect relies on fails its health checks, or has no results. That may change within seconds.
@@ -50,7 +54,7 @@ impl Decision {
     pub const fn is_final(&self) -> bool {
         match self {
             Self::OnlyCopy { .. } | Self::Deny { .. } => true,
-            Self::Allow | Self::Recheck(_) | Self::Wait { .. } | Self::Unhealthy { .. } => false,
+            Self::Allow | Self::Recheck(_) | Self::Wait { .. } | Self::Unread { .. } | Self::Unhealthy { .. } => false,
         }
     }
 
@@ -60,6 +64,7 @@ impl Decision {
             Self::Allow => None,
             Self::Recheck(_) => Some("the other region's databases must be read again first"),
             Self::Wait { reason }
+            | Self::Unread { reason }
             | Self::Unhealthy { reason }
             | Self::OnlyCopy { reason, .. }
             | Self::Deny { reason } => Some(reason),
@@ -84,13 +89,22 @@ pub fn check(
     let healthy = |region: &RegionId| health.map_or(Decision::Allow, |health| health.require(service, region));
     let decide = |effect: &Effect| match effect {
         Effect::Modifies(region) => data::not_active(fleet, service, run, region),
-        Effect::Overwrites(region) => data::not_active(fleet, service, run, region).max(data::copied(service, region)),
-        Effect::Removes(region) => data::removable(fleet, service, run, region).max(healthy(&service.active)),
+        Effect::Overwrites(region) => {
+            data::not_active(fleet, service, run, region).max(data::without_own_writes(fleet, service, region))
+        }
+        Effect::Removes(region) => {
+            let unused = health.map_or(Decision::Allow, |health| health.require_names(service, run));
+            data::removable(fleet, service, run, region).max(healthy(&service.active)).max(unused)
+        }
         Effect::OpensForWrites(region) => {
             writer::only_writer(service, run, direction, region, now).max(undisturbed(fleet, service, run, region))
         }
         Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
         Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
+        Effect::DivertsClients { to, .. } if was_fenced_on_return(fleet, service, to) => Decision::Allow,
+        Effect::DivertsClients { from, to } => {
+            health.map_or(Decision::Allow, |health| health.require_no_worse(service, from, to))
+        }
     };
     effects(service, run, step, direction).iter().map(decide).max().unwrap_or(Decision::Allow)
 }
@@ -98,6 +112,15 @@ pub fn check(
 /// The decision about the question of a migration that lets its clean-up begin.
 pub(crate) fn check_finish(service: &Service, run: &Run) -> Decision {
     data::in_target(service, run)
+}
+
+/// Such a region may fail its checks until the abort that is in progress has reopened it.
+fn was_fenced_on_return(fleet: &Fleet, service: &Service, region: &RegionId) -> bool {
+    let closing = service.closing.get(region).and_then(|closing| fleet.runs.get(&closing.run));
+    closing.is_some_and(|run| {
+        let mut fences = run.steps.values().filter(|step| step.undo.is_some());
+        fences.any(|step| step.forward.state == WorkState::Done)
+    })
 }
 
 /// No region starts to serve while a command of the service's procedure still changes it. The leader withdraws that

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::guard::Readings;
 use crate::ids::{RegionId, ServiceId};
 use crate::manifest::AutomaticMode;
 use crate::time::Timestamp;
@@ -18,6 +19,7 @@ pub struct Judgement {
     pub service: ServiceId,
     pub at: Timestamp,
     pub regions: BTreeMap<RegionId, RegionVerdict>,
+    pub readings: Readings,
     /// In the order of evaluation.
     pub rules: Vec<RuleResult>,
     pub conclusion: Conclusion,

@@ -80,6 +80,8 @@ pub fn phases(run: &Run, now: Timestamp) -> Vec<Phase<'_>> {
         phase.steps += 1;
         phase.ends = phase.ends.max(ended);
         match &work.state {
+            // A rollback skips every step that has not run.
+            WorkState::Skipped { .. } if run.unwind.is_some() => {}
             WorkState::Done | WorkState::Skipped { .. } => phase.done += 1,
             WorkState::Open | WorkState::Backoff { .. } => phase.open.push(own),
             WorkState::Failed { reason } => phase.failed.push((&step.id, reason)),
@@ -150,8 +152,9 @@ pub fn pause(moved: &Run) -> Option<Duration> {
 /// The steps that ran during the [`pause`], in the order of their start, each with the time that it took. Steps can overlap.
 pub fn pause_parts(moved: &Run) -> Vec<(&StepId, Duration)> {
     let Some((closed, opened)) = paused(moved) else { return Vec::new() };
-    let times =
-        moved.steps.iter().filter_map(|(id, work)| Some((work.forward.started_at?, work.forward.ended_at?, id)));
+    let times = moved.steps.iter().filter_map(|(id, work)| {
+        Some((work.forward.first_attempt_at().or(work.forward.started_at)?, work.forward.ended_at?, id))
+    });
     let mut within: Vec<_> = times.filter(|(started, ended, _)| *started >= closed && *ended <= opened).collect();
     within.sort();
     within.into_iter().map(|(started, ended, id)| (id, ended.since(started))).collect()
@@ -161,12 +164,7 @@ fn paused(moved: &Run) -> Option<(Timestamp, Timestamp)> {
     let work = |step: &Step| moved.work(&step.id, Direction::Forward);
     let closes = |step: &&Step| matches!(step.action.role(), Role::Fence | Role::StopRequests);
     let steps = &moved.plan.steps;
-    // `started_at` is that of the latest read, if the guard has read the fence again.
-    let began = |step: &Step| {
-        let work = work(step)?;
-        work.intents.first().map(|intent| intent.opened_at).into_iter().chain(work.started_at).min()
-    };
-    let closed = steps.iter().filter(closes).filter_map(began).min()?;
+    let closed = steps.iter().filter(closes).filter_map(|step| work(step)?.first_attempt_at()).min()?;
     let opens = |step: &&Step| step.action.lets_write() || step.action == Action::Grant;
     let opened = steps.iter().filter(opens).map(|step| work(step)?.ended_at).collect::<Option<Vec<Timestamp>>>()?;
     Some((closed, opened.into_iter().max()?))

@@ -92,7 +92,8 @@ impl Timers {
                 true => Impact::None,
                 false => detect::impact(service, region, evidence),
             };
-            let impact = serving::left_fenced(fleet, service, region, now).unwrap_or_else(by_checks);
+            let fenced = || serving::seen_fenced(service, region, judgement);
+            let impact = serving::left_fenced(fleet, service, region, now).or_else(fenced).unwrap_or_else(by_checks);
             let new =
                 RegionTimer { serves_since, evaluated_at: now, impact: Impact::None, impaired_for: Duration::ZERO };
             self.regions.entry(region.clone()).or_insert(new).record(impact, alert_after(service), now);

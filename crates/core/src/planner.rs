@@ -136,7 +136,7 @@ fn moving<'s>(service: &'s Service, to: &'s RegionId) -> Result<Builder<'s>, Pla
     if manifest.traffic.is_empty() && manifest.resources.is_empty() {
         return Err(PlanError::NothingToMove { service: manifest.service.clone() });
     }
-    let target_is_new = !service.authority.contains_key(to);
+    let target_is_new = !service.authority.contains_key(to) || service.rejoined.contains(to);
     Ok(Builder { manifest, from, to, target_is_new, steps: Vec::new() })
 }
 

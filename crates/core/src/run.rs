@@ -178,6 +178,7 @@ pub struct StepRun {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Work {
     pub state: WorkState,
+    /// When its timeout began. A retry, a resume and a repeated read set it again.
     pub started_at: Option<Timestamp>,
     pub ended_at: Option<Timestamp>,
     /// Oldest first; at most one, the last, has no outcome.
@@ -350,6 +351,11 @@ impl Work {
         self.intents.last().filter(|intent| intent.outcome.is_none())
     }
 
+    /// When the step was first given to an agent. Unlike `started_at`, it never changes.
+    pub fn first_attempt_at(&self) -> Option<Timestamp> {
+        self.intents.first().map(|intent| intent.opened_at)
+    }
+
     /// Whether the provider does not answer the agent that has the open intent.
     pub fn is_unanswered(&self) -> bool {
         self.state == WorkState::Open && self.stall.as_ref().is_some_and(|stall| stall.kind == StallKind::Unanswered)
@@ -495,7 +501,13 @@ impl Step {
 
     /// The bound on all attempts in this direction.
     pub fn timeout_in(&self, direction: Direction) -> Duration {
-        if self.is_recheck(direction) { self.timeout.min(RECHECK_TIMEOUT) } else { self.timeout }
+        let reopens = direction == Direction::Undo && self.undo.as_ref().is_some_and(Action::lets_write);
+        match self.is_recheck(direction) {
+            true => self.timeout.min(RECHECK_TIMEOUT),
+            // The read that it waits for must fail first: two people can skip only that.
+            false if reopens => self.timeout.max(RECHECK_TIMEOUT.saturating_mul(2)),
+            false => self.timeout,
+        }
     }
 }
 

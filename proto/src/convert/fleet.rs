@@ -41,6 +41,7 @@ messages! {
         closing,
         left_behind,
         unreplicated,
+        rejoined,
         unconfirmed,
         named,
         newer,

@@ -1081,6 +1081,7 @@ pub fn service() -> Service {
         }),
         lease_longest: ms(17_000),
         unreplicated: Default::default(),
+        rejoined: Default::default(),
     }
 }
 
@@ -1239,6 +1240,7 @@ pub fn services() -> Vec<Service> {
             merged_asks: Some(MergedAsks::of_anybody(5)),
             lease_longest: LEASE_DEFAULT,
             unreplicated: Default::default(),
+            rejoined: Default::default(),
             ..service()
         },
     ]

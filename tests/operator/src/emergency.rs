@@ -2,7 +2,7 @@
 //!
 //! This takes the place of `agent/src/emergency`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use mesh_core::attention::stall;
@@ -27,7 +27,8 @@ pub struct Emergency {
 }
 
 impl Simulation {
-    pub fn order_emergency(&mut self, to: usize) -> Result<(), String> {
+    /// `gives_up`: the signers give up each third region in which no agent answers.
+    pub fn order_emergency(&mut self, to: usize, gives_up: bool) -> Result<(), String> {
         let conductor = self.agents_of(to).find(|agent| self.is_running(*agent)).ok_or("no agent answers")?;
         let (agent, now) = (&self.agents[conductor], self.now());
         let peers: Vec<usize> = (0..self.agents.len()).filter(|peer| self.is_peer(conductor, *peer)).collect();
@@ -40,7 +41,11 @@ impl Simulation {
         }
         let known = agent.known().ok_or("no leader has reported the service")?;
         let plan = emergency::plan(&known, &region_id(to), now).map_err(|refused| refused.to_string())?;
-        let order = Order { plan_hash: hash(&plan), plan, made_at: now };
+        let answering: BTreeSet<_> = peers.iter().map(|peer| region_id(self.agents[*peer].region)).collect();
+        let third = emergency::third_regions(&known.manifest, &plan);
+        let given_up = third.filter(|region| gives_up && !answering.contains(region)).cloned().collect();
+        let order = Order { plan_hash: hash(&plan), plan, made_at: now, given_up };
+        emergency::check_third_regions(&known.manifest, &order, &answering).map_err(|refused| refused.to_string())?;
         emergency::check(&known, &order, false, now).map_err(|refused| refused.to_string())?;
         for known in peers.iter().filter_map(|peer| self.agents[*peer].known()) {
             emergency::check_current(&known, &order.plan, false).map_err(|refused| refused.to_string())?;
@@ -50,8 +55,9 @@ impl Simulation {
         let fleet = fleet.map_err(|refused| refused.to_string())?;
         let approvals = self.signatures(&order.subject().expect("a run's name"));
         let leases_end_at = self.world.now + duration_millis(emergency::leases_end_after(&known.manifest));
-        self.world.regions[region_of(&order.plan.from)].given_up = true;
-        self.world.regions[to].ordered_unchecked |= peers.len() < self.agents.len();
+        for region in order.given_up.iter().chain([&order.plan.from]) {
+            self.world.regions[region_of(region)].given_up = true;
+        }
         self.emergency = Some(Emergency { fleet, conductor, order, approvals, leases_end_at });
         Ok(())
     }
@@ -66,6 +72,7 @@ impl Simulation {
             (0..self.agents.len()).map(|peer| self.is_peer(conductor, peer) && !self.is_connected(peer)).collect();
         let (now, stalls) = (self.now(), self.stalls(|agent| joined[agent]));
         let Some(Emergency { fleet, order, approvals, leases_end_at, .. }) = &self.emergency else { return };
+        let health = self.own_health(conductor, &fleet.services[&order.plan.service]);
         let (plan, mut agents) = (&order.plan, BTreeMap::new());
         let authority = fleet.services[&plan.service].authority.get(&plan.to);
         let is_over = self.world.now >= *leases_end_at;
@@ -85,7 +92,7 @@ impl Simulation {
             agent_silence: AGENT_SILENCE,
             led_since: order.made_at,
             active: BTreeMap::new(),
-            health: BTreeMap::new(),
+            health: BTreeMap::from([(plan.service.clone(), health)]),
         };
         let run = &fleet.runs[&order.run().expect("a run's name")];
         let mut due = if is_over { emergency::consent(run, order, approvals, now) } else { Vec::new() };

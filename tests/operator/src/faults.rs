@@ -82,6 +82,9 @@ impl Simulation {
                 here.hook_closed = false;
                 self.opened_by_hand(region);
             }
+            "fence" if here.link != Link::Lost && here.database.accepts_writes() => {
+                (here.database.fenced, here.database.old_sessions) = (true, false);
+            }
             "deploy" if self.world.applications[ORDERS].destroyed[region] => self.world.deploy(region),
             _ => return Err(format!("nothing to {verb}")),
         }

@@ -52,7 +52,7 @@ const THEMES: [&[(u64, &str)]; 14] = [
         (1, "kill-before-next-call"),
         (1, "kill-after-next-call"),
     ],
-    &[(3, "promote {o}"), (4, "reopen {r}"), (2, "move-record {s} {r}")],
+    &[(3, "promote {o}"), (4, "reopen {r}"), (1, "fence {a}"), (2, "move-record {s} {r}")],
     &[
         (2, "meshctl apply orders no-migration"),
         (1, "meshctl apply orders migration"),
@@ -190,7 +190,14 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             &[(3, "meshctl unfreeze {s}"), (2, "meshctl unfreeze")],
         ),
         (!service.armed, &[(20, "meshctl arm {s}"), (10, "meshctl arm {s} --writer {r}")]),
-        (simulation.leader.is_none(), &[(20, "meshctl emergency {s} --to {o}"), (10, "start-coordinators")]),
+        (
+            simulation.leader.is_none(),
+            &[
+                (14, "meshctl emergency {s} --to {o}"),
+                (6, "meshctl emergency {s} --to {o} --give-up"),
+                (10, "start-coordinators"),
+            ],
+        ),
     ];
     conditions.into_iter().filter(|(holds, _)| *holds).flat_map(|(_, lines)| lines).copied().collect()
 }

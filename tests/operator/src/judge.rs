@@ -5,7 +5,6 @@
 
 mod fence_stays;
 mod guard_at_effect;
-pub mod known;
 mod no_silent_outage;
 mod nothing_destroyed;
 mod one_writer;

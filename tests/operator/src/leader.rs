@@ -123,7 +123,7 @@ impl Simulation {
             agent_silence: AGENT_SILENCE,
             led_since: Timestamp::from_millis(leader.since),
             active: active.collect(),
-            health: leader.judgements.iter().map(|(id, it)| (id.clone(), Health::from_verdicts(&it.regions))).collect(),
+            health: leader.judgements.iter().map(|(id, it)| (id.clone(), Health::from_judgement(it))).collect(),
         }
     }
 

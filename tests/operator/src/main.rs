@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns false if an invariant was violated. For a swarm, known gaps do not count.
+/// Returns false if an invariant was violated.
 fn run(arguments: &[&str]) -> Result<bool, String> {
     let (arguments, bug) = match arguments {
         [rest @ .., "--planted", name] => {
@@ -52,11 +52,8 @@ fn swarm(first: u64, count: u64, bug: Option<Bug>) -> bool {
     let swarm = Swarm::play(first..first + count, bug);
     let (seconds, rounds) = (began.elapsed().as_secs(), swarm.coverage.rounds);
     println!("Sequences in which two features met:\n{}\n", swarm.coverage);
-    for (violation, finding) in swarm.findings.iter().filter(|(violation, _)| violation.is_known()) {
-        println!("known gap, in {} sequences: {violation}", finding.sequences);
-    }
     let reports = swarm.reports(bug);
     reports.iter().for_each(|report| println!("\n{report}"));
-    println!("{count} sequences, {rounds} rounds, {seconds} s: {} new classes of violations", reports.len());
+    println!("{count} sequences, {rounds} rounds, {seconds} s: {} classes of violations", reports.len());
     reports.is_empty()
 }

@@ -89,7 +89,7 @@ impl Simulation {
                 return self.start(plan, BY, Cause::Asked);
             }
             "failback" => return self.failback(line.service),
-            "emergency" => return self.order_emergency(line.region.ok_or("no region")?),
+            "emergency" => return self.order_emergency(line.region.ok_or("no region")?, line.has("--give-up")),
             "approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
             "migrate cutover" => return self.answer(line.service, migration::CUTOVER),
             "migrate finish" => return self.answer(line.service, migration::FINISH),

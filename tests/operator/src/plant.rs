@@ -109,7 +109,7 @@ impl Simulation {
 
     pub fn plant_in_view(&self, view: &mut View) {
         for health in view.health.values_mut().filter(|_| self.bug == Some(Bug::HealthIsAssumed)) {
-            *health = (0..3).map(|region| (region_id(region), true)).collect();
+            health.serves = (0..3).map(|region| (region_id(region), true)).collect();
         }
     }
 }

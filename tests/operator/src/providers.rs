@@ -87,8 +87,9 @@ fn run(world: &mut World, here: usize, program: &Program) -> Result<(), &'static
         ("destroy", [region]) => world.destroy(*region),
         (verb @ ("copy" | "verify"), [from, to]) => {
             let (source, target) = world.regions[*from].table.zip(world.regions[*to].table).ok_or("no such table")?;
+            // Any write that only the target has may be to an item that the copy overwrites.
             if verb == "copy" {
-                world.regions[*to].table = Some(source | target);
+                world.regions[*to].table = Some(source);
             } else if !(source - target).is_empty() {
                 return Err("the tables differ");
             }

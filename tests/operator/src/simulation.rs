@@ -183,7 +183,7 @@ impl Simulation {
         let plan = &self.fleet.runs[run].plan;
         let (from, to) = (region_of(&plan.from), region_of(&plan.to));
         let target = &mut self.world.regions[to];
-        (target.given_up, target.ordered_unchecked) = (false, false);
+        target.given_up = false;
         let migrates = self.orders().procedure.as_ref().is_some_and(|run| self.fleet.runs[run].plan.is_migration());
         if self.orders().manifest.migration.is_none() && !migrates {
             self.world.discarded = self.world.discarded | self.world.regions[from].table.unwrap_or_default();

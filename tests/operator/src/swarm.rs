@@ -37,10 +37,8 @@ impl Swarm {
         swarm
     }
 
-    /// A report of each violation that is not a known gap.
     pub fn reports(&self, bug: Option<Bug>) -> Vec<String> {
-        let new = self.findings.iter().filter(|(violation, _)| !violation.is_known());
-        new.map(|(violation, finding)| finding.report(violation, bug)).collect()
+        self.findings.iter().map(|(violation, finding)| finding.report(violation, bug)).collect()
     }
 }
 

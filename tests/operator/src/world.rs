@@ -42,8 +42,6 @@ pub struct Region {
     pub given_up: bool,
     /// An outsider made it accept writes, and the mesh has neither fenced it nor chosen it since.
     pub opened_by_hand: bool,
-    /// It was the target of an emergency order that some agent could not be asked about.
-    pub ordered_unchecked: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

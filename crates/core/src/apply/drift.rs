@@ -10,7 +10,7 @@ use super::yields::STOPS_WITHIN;
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
 use crate::drift::{kind_of, obstacle, open_alert};
 use crate::episode::{DriftPhase, Episode, Kind};
-use crate::fleet::{Closing, Entity, Fleet, Refusal, Reply, Service};
+use crate::fleet::{Closing, Entity, Fleet, LeftBehind, Refusal, Reply, Service};
 use crate::ids::{Generation, Hash32, IntentSeq, RegionId, RunId, ServiceId, StepId};
 use crate::notice;
 use crate::plan::{Plan, PlanKind, PredictedLoss, Step, System};
@@ -50,6 +50,13 @@ impl Fleet {
             None => {
                 notice::begin(service, kind, Episode::new(kind, now, phase.name(), region, text, &service.manifest))
             }
+        }
+        // A run that fences the region records its writes itself.
+        let is_recorded = phase == DriftPhase::Correcting || service.unclosed().any(|(unclosed, _)| unclosed == region);
+        let has_data = kind == Kind::SecondWriter || (kind == Kind::Unfenced && service.manifest.copies_data());
+        let is_listed = |left: &LeftBehind| left.region == *region && left.closed_at.is_none();
+        if has_data && !is_recorded && (!is_corrected || service.unreconciled().any(is_listed)) {
+            service.record_open(region, is_corrected.then_some(now));
         }
         Ok(changed(id, text.to_owned()))
     }

@@ -12,7 +12,7 @@ use crate::ids::{RegionId, RunId, StepId};
 use crate::plan::{Action, PlanKind, Role, Step, System};
 use crate::progress::consent::{Approved, keys};
 use crate::progress::fence::{before_grant, was_given_up};
-use crate::progress::successors;
+use crate::progress::{shows_standby, successors, was_seen_promoted};
 use crate::run::{Direction, Need, OutcomeResult, Run, RunState, Work, WorkState};
 use crate::shift::Shares;
 use crate::time::Timestamp;
@@ -78,6 +78,20 @@ impl Fleet {
         touched
     }
 
+    /// Call it when `step` is done. Returns the service if the run has now seen all databases of a former writer as replicas.
+    pub(super) fn record_rejoined(&mut self, id: &RunId, step: &Step) -> Option<Entity> {
+        let run = self.runs.get(id)?;
+        let shows_replica = |step: &Step| step.action.checks_replica() || shows_standby(run, step);
+        let is_replica = |step: &Step| {
+            run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done)
+                && !was_seen_promoted(run, &step.id, Direction::Forward)
+        };
+        let are_replicas = shows_replica(step) && run.plan.steps.iter().filter(|it| shows_replica(it)).all(is_replica);
+        let service = self.services.get_mut(&run.plan.service).filter(|_| are_replicas)?;
+        let is_new = service.authority.contains_key(&run.plan.to) && service.rejoined.insert(run.plan.to.clone());
+        is_new.then(|| Entity::Service(run.plan.service.clone()))
+    }
+
     /// The service serves from the target of this run.
     pub(super) fn activate_target(&mut self, id: &RunId) {
         let Some(run) = self.runs.get(id) else { return };
@@ -99,6 +113,7 @@ impl Service {
         }
         let left = std::mem::replace(&mut self.active, region.clone());
         self.unreplicated.remove(region);
+        self.adopt_writes(region);
         if leaves_writes {
             self.unreplicated.insert(left, now);
         }

@@ -89,6 +89,27 @@ impl Service {
         }
     }
 
+    /// `region` has accepted writes although it is not active, and no run accounts for them.
+    pub(super) fn record_open(&mut self, region: &RegionId, closed_at: Option<Timestamp>) {
+        if let Some(entry) = self.open_entry(region) {
+            self.record_reopened(&entry, region, closed_at);
+        }
+    }
+
+    /// The service has moved to `region`, with the writes that [`Self::record_open`] has listed there.
+    pub(super) fn adopt_writes(&mut self, region: &RegionId) {
+        let entry = self.open_entry(region);
+        let is_adopted = |left: &LeftBehind| Some(&left.run) == entry.as_ref() && left.data_directories.is_empty();
+        self.left_behind.retain(|left| !is_adopted(left));
+    }
+
+    fn open_entry(&self, region: &RegionId) -> Option<RunId> {
+        let name = format!("{}-open-{region}", self.manifest.service);
+        // A name that is too long loses its beginning.
+        let fits = |start: usize| RunId::new(name.get(start..)?).ok();
+        (0..name.len()).find_map(fits)
+    }
+
     fn replace_lost_writes(&mut self, failover: &RunId, found: Option<LeftBehind>) {
         let known = self.left_behind.iter_mut().find(|left| left.run == *failover);
         match (known, found) {

@@ -246,6 +246,7 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
         closing: BTreeMap::new(),
         left_behind: Vec::new(),
         unreplicated: BTreeMap::new(),
+        rejoined: Default::default(),
         unconfirmed: false,
         unheard: None,
         named: false,

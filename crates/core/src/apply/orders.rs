@@ -13,7 +13,9 @@ use crate::ids::{RegionId, RunId, StepId};
 use crate::migration;
 use crate::plan::{Action, PlanKind, Step, System};
 use crate::progress::consent::{Approved, approved};
-use crate::progress::{can_be_skipped, essential_left, one_way_step_taken, predecessors_settled, stalled};
+use crate::progress::{
+    can_be_skipped, essential_left, one_way_step_taken, predecessors_settled, stalled, was_seen_promoted,
+};
 use crate::run::{
     Approval, BY_MESH, Direction, Intent, Need, Outcome as StepOutcome, OutcomeResult, Pause, Run, RunState, Unwind,
     Work, WorkState,
@@ -75,6 +77,10 @@ impl Fleet {
             return self.end_displaced(id, by, reason, &active);
         }
         let open_calls = calls_left_open(run, Direction::Forward, now);
+        let has_opened_target = run.plan.steps.iter().any(|step| {
+            let work = run.work(&step.id, Direction::Forward);
+            step.action.lets_write() && work.is_some_and(|work| may_have_had_effect(step, work))
+        });
         let (service_id, from, to, kind) =
             (run.plan.service.clone(), run.plan.from.clone(), run.plan.to.clone(), run.plan.kind);
         let service =
@@ -87,6 +93,9 @@ impl Fleet {
         if by == BY_MESH && kind == PlanKind::Failover {
             // It changed nothing, so no cool-down begins.
             service.automatic_at = None;
+        }
+        if kind.moves() && has_opened_target && service.manifest.copies_data() {
+            service.record_open(&to, None);
         }
         let leased = service.manifest.fence.is_leased();
         if !kind.moves() && (kind != PlanKind::Procedure || service.current_run.is_none()) {
@@ -140,6 +149,7 @@ impl Fleet {
 
     /// After the promotion and the move of traffic, only checks and notices are left to give up.
     fn abandon(&mut self, id: &RunId, by: &str, reason: &str, one_way: &str) -> Outcome {
+        let now = self.now;
         let run = self.live_run(id)?;
         if essential_left(run) {
             let next = match run.state {
@@ -155,8 +165,12 @@ impl Fleet {
                 "step {one_way} of {id} cannot be undone, so the run can only go forward: {next}"
             )));
         }
-        if run.open_intents().next().is_some() {
-            return Err(precondition(format!("a step of {id} is running: `meshctl pause {id}` first, then abort")));
+        if let Some((step, ..)) = run.open_intents().find(|(step, ..)| step.action.mutates()) {
+            return Err(precondition(format!("step {} of {id} is running: abort again when it has ended", step.id)));
+        }
+        for work in run.steps.values_mut().map(|step| &mut step.forward).filter(|work| work.open_intent().is_some()) {
+            give_up_looking(work, now);
+            work.state = WorkState::Skipped { reason: "aborted".to_owned() };
         }
         let left: Vec<String> = run
             .plan
@@ -200,6 +214,13 @@ impl Fleet {
             return Err(precondition(format!("{region} is not proven closed yet, and until then nobody may write")));
         }
         let run = self.live_run(id)?;
+        if let Some(check) = unanswered_recheck(run) {
+            return Err(precondition(format!(
+                "{} would stay fenced, and nobody could write. When {} answers, run `meshctl retry {id}`. If you know \
+                 that it accepts no writes, two people run `meshctl approve {id} --skip {}`",
+                run.plan.from, check.region, check.id
+            )));
+        }
         let left: Vec<String> = run
             .plan
             .steps
@@ -364,6 +385,13 @@ impl Fleet {
     }
 }
 
+/// The read of the target that an aborted run is held for, unless it has shown that the target accepts writes.
+fn unanswered_recheck(run: &Run) -> Option<&Step> {
+    let RunState::Held { need: Need::Decision { step }, .. } = &run.state else { return None };
+    let check = run.plan.step(step).filter(|step| step.is_recheck(Direction::Undo))?;
+    (!was_seen_promoted(run, step, Direction::Undo)).then_some(check)
+}
+
 /// Whether the last attempt was lost and no agent has since reported that the command may have run. A person who
 /// retries now is unaware of that, so the doubt is kept: the next attempt resolves it or asks.
 fn hides_a_doubt(work: &Work) -> bool {
@@ -427,8 +455,9 @@ pub(super) fn begin_windows(run: &mut Run, now: Timestamp) {
     }
 }
 
-/// Drops attempts that no longer matter, so that a retry always has room. Keeps the latest attempts, the first doubtful
-/// one (it shows since when a call may have been sent), and all whose calls may still arrive.
+/// Drops attempts that no longer matter, so that a retry always has room. Keeps the first attempt (for
+/// [`Work::first_attempt_at`]), the latest ones, the first doubtful one (it shows since when a call may have been sent), and
+/// all whose calls may still arrive.
 pub(super) fn make_room(work: &mut Work, now: Timestamp) {
     let doubtful =
         |intent: &Intent| intent.outcome.as_ref().is_none_or(|outcome| outcome.result == OutcomeResult::Unknown);
@@ -438,7 +467,7 @@ pub(super) fn make_room(work: &mut Work, now: Timestamp) {
     work.intents.retain(|intent| {
         position += 1;
         let settled = intent.closed_at.is_some_and(|at| at.plus(CALL_LIFETIME) <= now);
-        position > newest || !settled || Some(intent.seq) == first_doubtful
+        position == 1 || position > newest || !settled || Some(intent.seq) == first_doubtful
     });
 }
 

@@ -204,6 +204,7 @@ impl Fleet {
             };
             service.authority.insert(region, Authority { generation, state });
         }
+        service.rejoined.clear();
         let writer = service.active.clone();
         service.authority.insert(writer.clone(), Authority { generation, state: AuthorityState::Granted });
         if leased {

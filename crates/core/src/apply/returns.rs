@@ -17,7 +17,7 @@ use crate::lease::Proof;
 use crate::plan::{Plan, PlanKind, Step};
 use crate::planner::closing::{LOOK, closing_plan};
 use crate::progress::fence::{closing_steps, leaves_old_region, needs_a_proof};
-use crate::run::{Cause, Direction, Intent, OutcomeResult, Run, RunState, Unwind, Work, WorkState};
+use crate::run::{BY_MESH, Cause, Direction, Intent, OutcomeResult, Run, RunState, Unwind, Work, WorkState};
 use crate::time::Timestamp;
 
 /// Longest pause after an attempt that failed at once: a refusal that lasts for days must not fill the log.
@@ -57,7 +57,8 @@ impl Fleet {
         let Some(id) = closing_id(failover) else { return Vec::new() };
         let planned = self.runs.get(failover).into_iter().flat_map(|run| &run.plan.steps);
         let checks: Vec<Step> = planned.filter(|step| step.action.checks_replica()).cloned().collect();
-        let Some(run) = self.runs.get_mut(&id).filter(|run| run.unwind.is_none()) else { return Vec::new() };
+        let Some(id) = self.run_to_unwind(id) else { return Vec::new() };
+        let Some(run) = self.runs.get_mut(&id) else { return Vec::new() };
         // The guard reads the failover's target with these steps before it reopens anything.
         for check in checks {
             run.steps.entry(check.id.clone()).or_default();
@@ -68,7 +69,6 @@ impl Fleet {
         let open = calls_left_open(run, Direction::Forward, now);
         run.unwind = Some(Unwind { generation, by: "mesh".to_owned(), reason: reason.clone(), at: now });
         run.state = RunState::Unwinding;
-        run.ended_at = None;
         note(run, now, None, reason);
         prepare_undo(run, now);
         self.keep_open_calls(&service, open);
@@ -78,6 +78,19 @@ impl Fleet {
         let mut touched = self.settle(&id);
         touched.push(Entity::Service(service));
         touched
+    }
+
+    /// The closing run itself while it is in progress. A finished run never changes (invariant Truthful), so a new run
+    /// takes over the results of its steps.
+    fn run_to_unwind(&mut self, closing: RunId) -> Option<RunId> {
+        let run = self.runs.get(&closing).filter(|run| run.unwind.is_none())?;
+        if !run.state.is_terminal() {
+            return Some(closing);
+        }
+        let id = RunId::new(format!("{}-undo", begun_by(&closing)?)).ok().filter(|id| !self.runs.contains_key(id))?;
+        let new = Run::new(id.clone(), &run.plan, run.plan_hash, BY_MESH, &Cause::Asked, self.now);
+        self.runs.insert(id.clone(), Run { steps: run.steps.clone(), ..new });
+        Some(id)
     }
 
     /// If the fence shows that the region is closed, records that.
@@ -180,7 +193,9 @@ pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &S
     };
     let resource = step.action.resource(&step.region);
     let reopened = blocking_call(&service.open_calls, &resource, intent.generation, now);
-    match (outcome.result, reopened) {
+    // Agents keep reading a fence that is closed again, so its reboot need not wait for the older call.
+    let is_watched = service.closing.get(&step.region).is_some_and(|closing| closing.again);
+    match (outcome.result, reopened.filter(|_| !is_watched)) {
         // An older call that opens the region again may still arrive: check once more after that.
         (OutcomeResult::Done, Some(call)) if step.action.mutates() => WorkState::Backoff {
             until: call.until,

@@ -416,7 +416,7 @@ pub(super) fn go_on_by_consent(run: &mut Run, now: Timestamp) {
 /// Two people accept what the fence could not prove: its unfinished steps are skipped and the run continues.
 fn skip_by_consent(run: &mut Run, now: Timestamp) {
     let keys: Vec<String> = consenting_keys(run, now).iter().map(ToString::to_string).collect();
-    let reason = format!("closed by consent of {}", keys.join(" and "));
+    let reason = format!("given up by consent of {}", keys.join(" and "));
     let closing: Vec<StepId> =
         run.plan.steps.iter().filter(|step| leaves_old_region(&run.plan, step)).map(|step| step.id.clone()).collect();
     for id in closing {

@@ -178,6 +178,9 @@ impl Fleet {
             touched.push(Entity::Service(service));
         }
         touched.extend(self.settle(id));
+        if advances && direction == Direction::Forward && outcome.result == OutcomeResult::Done {
+            touched.extend(self.record_rejoined(id, &step));
+        }
         Ok(Change { reply: Reply::Ok, touched, text })
     }
 
@@ -324,6 +327,7 @@ impl Fleet {
             authority.state = closed;
         }
         service.authority.insert(to.clone(), Authority { generation, state: AuthorityState::Granted });
+        service.rejoined.remove(&from);
         service.reset_leases();
         let unproven = service.authority.get(&from).is_some_and(|old| old.state.is_unproven());
         let run = self.live_run(id)?;

@@ -15,6 +15,7 @@ use crate::fleet::{Command, Fleet, Service};
 use crate::ids::{RegionId, RunId, StepId};
 use crate::manifest::StandbyServes;
 use crate::plan::{Step, System};
+use crate::role::Role;
 use crate::run::{Direction, Run, RunState};
 use crate::signal::{FenceState, Reading};
 use crate::wording::words;
@@ -65,6 +66,26 @@ pub(super) fn due(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Vec<
     let again = |(region, steps)| Command::FenceAgain { service: id.clone(), region, generation, steps };
     commands.extend(by_region.into_iter().map(again));
     commands
+}
+
+/// The resource of the active region that agents see fenced, although no run moves the service.
+pub(super) fn closed_in_active(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Option<String> {
+    let is_closed_here = |sight: &Sight| {
+        sight.signal.region == service.active
+            && matches!(sight.signal.reading, Reading::Fence { state: FenceState::Closed | FenceState::Partial, .. })
+    };
+    let is_expected = fleet.moving(service).is_some() || service.awaits_writer();
+    if is_expected || !evidence.of_service(&service.manifest.service).iter().any(is_closed_here) {
+        return None;
+    }
+    let is_closed = |fence: &Step| {
+        // Each half of PostgreSQL's fence stops clients. A security group that the manifest does not name may admit them.
+        let stops = |state| state == FenceState::Closed || (state == FenceState::Partial && fence.action.is_postgres());
+        fence.action.role() == Role::Fence
+            && latest(fleet, service, fence, evidence).is_some_and(|seen| stops(seen.state))
+    };
+    let fence = watched(&service.manifest, &service.active).into_iter().find(is_closed)?;
+    Some(fence.action.resource(&fence.region))
 }
 
 impl Watch<'_> {

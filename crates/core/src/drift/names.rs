@@ -11,6 +11,8 @@ use super::{end, has_run, is_down, kind_of, note, open_alert, runs, watched};
 use crate::detect::{Evidence, Sight};
 use crate::episode::{DriftPhase, Kind};
 use crate::fleet::{Command, Fleet, Service};
+use crate::guard::Names;
+use crate::guard::health::is_editable;
 use crate::ids::{Hash32, RegionId};
 use crate::manifest::{StandbyServes, TrafficRecord};
 use crate::plan::{Plan, PlanKind, Step};
@@ -27,6 +29,8 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 const FRESH_FOR: Duration = Duration::from_secs(600);
 /// A repair relies on no older reading.
 const REPAIR_FRESH_FOR: Duration = Duration::from_secs(60);
+/// The removal of a region relies on no older reading.
+const REMOVAL_FRESH_FOR: Duration = Duration::from_secs(120);
 /// A name that drifts again this soon is changed by a program, which would undo every repair.
 const REPAIRS_APART: Duration = Duration::from_secs(900);
 
@@ -81,6 +85,21 @@ pub(super) fn due(
         approvals: Vec::new(),
     };
     plan.map(start).into_iter().collect()
+}
+
+/// What the guard needs to know before a migration removes a region.
+pub(super) fn read(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Names {
+    if service.procedure.is_none() || fleet.changing(service).is_some() {
+        return Names::Unknown;
+    }
+    let editable = service.manifest.traffic.iter().filter(|name| is_editable(name.steer));
+    let readings: Vec<Option<&Sight>> = editable.map(|name| newest(fleet, service, name, evidence)).collect();
+    if let Some(drifted) = readings.iter().flatten().find_map(|sight| drift(service, sight)) {
+        return Names::Drifted(drifted.reason.to_owned());
+    }
+    // `None` is the minimum.
+    let oldest = readings.iter().map(|sight| sight.map(|sight| sight.observed_at)).min().flatten();
+    oldest.filter(|at| evidence.now.since(*at) <= REMOVAL_FRESH_FOR).map_or(Names::Unknown, Names::AsCommitted)
 }
 
 /// The newest reading of the name, by an agent of the active region that knew the present record sets.

@@ -6,6 +6,7 @@ use super::{READ_TIMEOUT, read_every, runs, subject};
 use crate::detect::{Evidence, Sight};
 use crate::fleet::{Fleet, Service};
 use crate::plan::{PlanKind, Step};
+use crate::run::{Direction, Run, RunState};
 use crate::signal::{FenceState, Reading};
 use crate::time::Timestamp;
 
@@ -48,7 +49,38 @@ pub(super) fn latest(fleet: &Fleet, service: &Service, fence: &Step, evidence: &
         evidence.of_service(&service.manifest.service).iter().filter(counts).filter_map(known).collect();
     let newest = *all.iter().max_by_key(|one| one.at)?;
     let since = all.iter().filter(|one| one.state.admits()).map(|one| one.since).min();
-    Some(Latest { since: since.unwrap_or(newest.at), ..newest })
+    let state = match newest.state == FenceState::Closed && is_incomplete(fleet, service, fence) {
+        true => FenceState::Partial,
+        false => newest.state,
+    };
+    Some(Latest { state, since: since.unwrap_or(newest.at), ..newest })
+}
+
+/// Whether the last run that closed the fence again was ended before the steps that complete it. Sessions outlive a
+/// security group until the reboot, and no reading shows them.
+fn is_incomplete(fleet: &Fleet, service: &Service, fence: &Step) -> bool {
+    let resource = &fence.action.resource(&fence.region);
+    let last_attempt = |run: &Run, step: &Step| {
+        let work = run.steps.get(&step.id).filter(|_| step.action.mutates())?;
+        let attempts = work.forward.intents.iter().chain(work.undo.iter().flat_map(|undo| &undo.intents));
+        attempts.map(|intent| intent.seq).max().filter(|_| step.action.resource(&step.region) == *resource)
+    };
+    let is_interrupted = |run: &Run| {
+        let is_left = |step: &Step| {
+            step.after.contains(&fence.id)
+                && step.action.role().closes()
+                && run.work(&step.id, Direction::Forward).is_some_and(|work| !work.state.is_settled())
+        };
+        run.plan.kind == PlanKind::Fence
+            && matches!(run.state, RunState::Refused { .. })
+            && run.plan.steps.iter().any(is_left)
+    };
+    if !runs(fleet, service).any(is_interrupted) {
+        return false;
+    }
+    let attempts = runs(fleet, service)
+        .flat_map(|run| run.plan.steps.iter().filter_map(move |step| Some((last_attempt(run, step)?, run))));
+    attempts.max_by_key(|(seq, _)| *seq).is_some_and(|(_, run)| is_interrupted(run))
 }
 
 /// When the fence's resource was last changed by a step, or named by a manifest.

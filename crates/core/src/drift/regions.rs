@@ -12,13 +12,14 @@ pub(super) fn writer<'f>(fleet: &'f Fleet, service: &'f Service) -> &'f RegionId
     fleet.moving(service).filter(|run| has_promoted(run)).map_or(&service.active, |run| &run.plan.to)
 }
 
-/// The run that may open or rebuild `region`. Until its promotions are done, a move can end in any region.
+/// The run that may open or rebuild `region`. Until its promotions are done, a move can end in either of its regions.
 pub(super) fn claimed_by<'f>(fleet: &'f Fleet, service: &Service, region: &RegionId) -> Option<&'f Run> {
     fleet.changing(service).filter(|run| {
         // A rebuild is often held because the database is open.
         let is_held = matches!(run.state, RunState::Held { .. });
         let rebuilds = matches!(run.plan.kind, PlanKind::Protect | PlanKind::Rejoin) && run.plan.to == *region;
-        (run.plan.kind.moves() && !has_promoted(run)) || (rebuilds && !is_held)
+        let is_party = run.plan.from == *region || run.plan.to == *region;
+        (run.plan.kind.moves() && is_party && !has_promoted(run)) || (rebuilds && !is_held)
     })
 }
 
@@ -56,7 +57,10 @@ pub(super) fn stopped(fleet: &Fleet, service: &Service, now: Timestamp) -> Optio
 }
 
 fn has_promoted(run: &Run) -> bool {
-    let mut promotions = run.plan.steps.iter().filter(|step| step.action.is_promotion()).peekable();
+    // Without a database, the steps that open the target take the place of its promotion.
+    let has_database = run.plan.steps.iter().any(|step| step.action.is_promotion());
+    let opens = |step: &&Step| if has_database { step.action.is_promotion() } else { step.action.lets_write() };
+    let mut promotions = run.plan.steps.iter().filter(opens).peekable();
     let is_done =
         |step: &Step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done);
     run.unwind.is_none() && promotions.peek().is_some() && promotions.all(is_done)

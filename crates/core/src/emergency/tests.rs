@@ -14,7 +14,7 @@ fn known() -> Known {
 
 fn order(known: &Known) -> Order {
     let plan = plan(known, &region(WEST), at(NOW)).expect("a plan");
-    Order { plan, plan_hash: HASH, made_at: at(NOW) }
+    Order { plan, plan_hash: HASH, made_at: at(NOW), given_up: BTreeSet::new() }
 }
 
 fn keys() -> BTreeMap<KeyId, EnrolledKey> {

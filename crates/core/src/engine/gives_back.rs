@@ -29,7 +29,7 @@ pub(crate) fn has_other_writer(run: &Run) -> bool {
 /// When the old region is opened again, if nothing is promoted by then.
 pub fn at(run: &Run) -> Option<Timestamp> {
     let closing = run.plan.steps.iter().filter(|step| closes_old_region(&run.plan, step));
-    let begun = closing.filter_map(|step| run.steps.get(&step.id)?.forward.started_at).min()?;
+    let begun = closing.filter_map(|step| run.steps.get(&step.id)?.forward.first_attempt_at()).min()?;
     Some(begun.plus(reopens_within(&run.plan)?)).filter(|_| may(run))
 }
 

@@ -25,7 +25,7 @@ pub(super) fn not_active(fleet: &Fleet, service: &Service, run: &Run, region: &R
 }
 
 /// Requires that no failover has left writes in the region that were never copied.
-pub(super) fn copied(service: &Service, region: &RegionId) -> Decision {
+fn copied(service: &Service, region: &RegionId) -> Decision {
     service.unreplicated.get(region).map_or(Decision::Allow, |since| only_copy(service, region, *since))
 }
 
@@ -53,7 +53,7 @@ fn without_clients(fleet: &Fleet, service: &Service, region: &RegionId) -> Decis
 
 /// Lost writes of a database count too: their copy is kept in the same region. One person's `reconcile` does not give
 /// them up.
-fn without_own_writes(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
+pub(super) fn without_own_writes(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
     match (copied(service, region), service.left_behind.iter().find(|lost| lost.region == *region)) {
         (Decision::Allow, Some(lost)) => {
             let began = fleet.runs.get(&lost.run).map(|failover| failover.started_at);
@@ -79,8 +79,7 @@ pub(super) fn in_target(service: &Service, run: &Run) -> Decision {
 
 fn only_copy(service: &Service, region: &RegionId, since: Timestamp) -> Decision {
     let reason = format!(
-        "{region} may have writes of {} that {} lacks, since a failover left it at {since}, and this step could destroy \
-         them",
+        "{region} may have writes of {} that {} lacks (recorded at {since}), and this step could destroy them",
         service.manifest.service, service.active
     );
     Decision::OnlyCopy { reason, region: region.clone(), since }

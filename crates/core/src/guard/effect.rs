@@ -8,7 +8,7 @@ use crate::ids::RegionId;
 use crate::manifest::Manifest;
 use crate::migration::{self, BUILD, CLEAN_UP};
 use crate::plan::{Action, PlanKind, Program, Role, Step};
-use crate::progress::fence::{before_grant, leaves_old_region};
+use crate::progress::fence::{before_grant, leaves_old_region, was_given_up};
 use crate::run::{Direction, Run, WorkState};
 use crate::shift::Shares;
 
@@ -26,6 +26,12 @@ pub enum Effect {
     MovesClients(RegionId),
     /// Sends more clients to the region, although another one serves them now.
     SendsClients(RegionId),
+    /// Publishes `to`, although `from` may serve those clients now. Unlike with `SendsClients`, `to` need not have results
+    /// of its checks: it may be idle.
+    DivertsClients {
+        from: RegionId,
+        to: RegionId,
+    },
 }
 
 impl Effect {
@@ -33,7 +39,9 @@ impl Effect {
     pub const fn destroys(&self) -> Option<&RegionId> {
         match self {
             Self::Modifies(region) | Self::Overwrites(region) | Self::Removes(region) => Some(region),
-            Self::OpensForWrites(_) | Self::MovesClients(_) | Self::SendsClients(_) => None,
+            Self::OpensForWrites(_) | Self::MovesClients(_) | Self::SendsClients(_) | Self::DivertsClients { .. } => {
+                None
+            }
         }
     }
 }
@@ -76,20 +84,43 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<Effect> {
     let (plan, before) = (&run.plan, service.shares_now());
     let sends = |regions: Vec<&RegionId>| regions.into_iter().cloned().map(Effect::SendsClients).collect();
     match (plan.kind, direction) {
-        (PlanKind::Shift, Direction::Forward) => sends(gaining(&service.manifest, &before, &plan.shares)),
-        (PlanKind::Shift, Direction::Undo) => sends(gaining(&service.manifest, &plan.shares, &before)),
+        (PlanKind::Shift, Direction::Forward) => shift(&service.manifest, &before, &plan.shares),
+        (PlanKind::Shift, Direction::Undo) => shift(&service.manifest, &plan.shares, &before),
         (PlanKind::TrafficRepair, _) => sends(gaining(&service.manifest, &Shares::default(), &before)),
         (PlanKind::Failover | PlanKind::Switchover, Direction::Undo) if !has_closed_old_region(run) => {
             sends(gaining(&service.manifest, &Shares::whole(plan.to.as_str()), &before))
         }
         (PlanKind::Failover | PlanKind::Switchover, _) => {
-            vec![Effect::MovesClients(destination(run, direction).clone())]
+            let (to, from) = match direction {
+                Direction::Forward => (plan.to.clone(), plan.from.clone()),
+                Direction::Undo => (plan.from.clone(), plan.to.clone()),
+            };
+            let has_choice = match direction {
+                Direction::Forward => !has_closed_old_region(run),
+                Direction::Undo => was_given_up(run),
+            };
+            let diverts = has_choice.then(|| Effect::DivertsClients { from, to: to.clone() });
+            diverts.into_iter().chain([Effect::MovesClients(to)]).collect()
         }
         // A setup keeps the answers of its names, and the other plans have no step on names.
         (PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure, _) => {
             Vec::new()
         }
     }
+}
+
+/// The name may not answer `before` any more, so a region that only keeps a share can gain clients too. Variants are exempt:
+/// a failing one fails the checks of its region, and the way back to the other must stay open.
+fn shift(manifest: &Manifest, before: &Shares, after: &Shares) -> Vec<Effect> {
+    let has_variants = |region: &RegionId| {
+        manifest.traffic.iter().flat_map(|name| name.variants.values()).any(|variant| variant.region == *region)
+    };
+    let published = manifest.regions.keys().filter(|to| after.weight_in(manifest, to) > 0 && !has_variants(to));
+    let diverts = published.flat_map(|to| {
+        let others = manifest.regions.keys().filter(move |from| *from != to);
+        others.map(|from| Effect::DivertsClients { from: from.clone(), to: to.clone() })
+    });
+    gaining(manifest, before, after).into_iter().cloned().map(Effect::SendsClients).chain(diverts).collect()
 }
 
 /// The regions whose share grows. A shift between two variants in one region leaves that region's share as it is.

@@ -1,4 +1,4 @@
-//! The leader's current health checks, as far as the guard uses them.
+//! The leader's current health checks and readings of DNS names, as far as the guard uses them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,29 +6,85 @@ use std::time::Duration;
 use super::Decision;
 use crate::fleet::Service;
 use crate::ids::RegionId;
+use crate::judgement::Judgement;
+use crate::manifest::{Manifest, Steer};
+use crate::migration;
+use crate::run::{Direction, Run};
+use crate::signal::{Reading, Signal};
+use crate::time::Timestamp;
 use crate::verdict::{Pattern, RegionVerdict, Verdict};
 
 /// How long a step waits for a region to pass its checks before its run is held. New capacity, and a new leader's first
 /// signals, need a few check intervals.
 pub const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// Whether each region of one service serves clients. A region without an entry has no current results.
+/// How long a removal waits for readings of the names. Agents read a name every 30 s, and less often if they have many.
+pub const READING_WAIT_MAX: Duration = Duration::from_secs(300);
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health(BTreeMap<RegionId, bool>);
+pub struct Health {
+    /// Whether each region of one service serves clients. A region without an entry has no current results.
+    pub serves: BTreeMap<RegionId, bool>,
+    pub readings: Readings,
+}
+
+/// What agents have read of the active region's fences and names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Readings {
+    /// The resource that is fenced, although no run moves the service. Health checks can miss that.
+    pub fenced: Option<String>,
+    /// Known only during a procedure, since only a migration removes a region.
+    pub names: Names,
+}
+
+/// What agents have read of the DNS names that people can edit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Names {
+    /// Some name has no current reading.
+    #[default]
+    Unknown,
+    /// All had the committed answers, at this time or later.
+    AsCommitted(Timestamp),
+    /// How a name differs.
+    Drifted(String),
+}
 
 impl Health {
+    pub fn from_judgement(judgement: &Judgement) -> Self {
+        Self { readings: judgement.readings.clone(), ..Self::from_verdicts(&judgement.regions) }
+    }
+
+    /// What one agent's own probes show. Without a leader, there is nothing else.
+    pub fn from_signals(manifest: &Manifest, signals: &[Signal]) -> Self {
+        let serves = |region: &RegionId| {
+            let is_of_region = |signal: &&Signal| signal.service == manifest.service && signal.region == *region;
+            let checks = manifest.checks.iter().filter(|check| !check.observe_only);
+            let results = checks.filter_map(|check| {
+                let signal = signals.iter().filter(is_of_region).find(|signal| signal.subject == check.name)?;
+                let passes = matches!(signal.reading, Reading::Passing { .. });
+                (passes || matches!(signal.reading, Reading::Failing { .. })).then_some(passes)
+            });
+            Some((region.clone(), results.min()?))
+        };
+        manifest.regions.keys().filter_map(serves).collect()
+    }
+
     pub fn from_verdicts(verdicts: &BTreeMap<RegionId, RegionVerdict>) -> Self {
         verdicts.iter().filter_map(|(region, verdict)| Some((region.clone(), serves(verdict)?))).collect()
     }
 
     /// Requires that the region serves. A service without a check of the region has declared no way to know that.
     pub(super) fn require(&self, service: &Service, region: &RegionId) -> Decision {
+        if let Some(resource) = self.readings.fenced.as_ref().filter(|_| *region == service.active) {
+            let reason = format!("{resource} accepts no writes, and after this step clients would depend on {region}");
+            return Decision::Unhealthy { reason };
+        }
         let manifest = &service.manifest;
         let mut checks = manifest.checks.iter().filter(|check| !check.observe_only);
         if !checks.any(|check| check.regions(manifest).contains(&region)) {
             return Decision::Allow;
         }
-        let state = match self.0.get(region) {
+        let state = match self.serves.get(region) {
             Some(true) => return Decision::Allow,
             Some(false) => "fails its health checks",
             None => "has no current results of its health checks",
@@ -40,11 +96,60 @@ impl Health {
             ),
         }
     }
+
+    /// Requires that `to` does not fail while `from` serves.
+    pub(super) fn require_no_worse(&self, service: &Service, from: &RegionId, to: &RegionId) -> Decision {
+        if (self.serves.get(from), self.serves.get(to)) != (Some(&true), Some(&false)) {
+            return Decision::Allow;
+        }
+        let id = &service.manifest.service;
+        Decision::Unhealthy {
+            reason: format!(
+                "{to} fails its health checks while {from} passes them, and this step would send clients to {to} \
+                 (`meshctl why-not {id}`)"
+            ),
+        }
+    }
+
+    /// Requires that agents have read the names since people ordered the removal of a region, and found the committed
+    /// answers.
+    pub(super) fn require_names(&self, service: &Service, run: &Run) -> Decision {
+        let approved = || run.steps.iter().find(|(id, _)| id.as_str() == migration::FINISH)?.1.forward.ended_at;
+        let ordered_at = match run.direction() {
+            Direction::Forward => approved(),
+            Direction::Undo => run.unwind.as_ref().map(|unwind| unwind.at),
+        };
+        let id = &service.manifest.service;
+        match &self.readings.names {
+            _ if !service.manifest.traffic.iter().any(|name| is_editable(name.steer)) => Decision::Allow,
+            Names::AsCommitted(at) if Some(*at) >= ordered_at => Decision::Allow,
+            Names::AsCommitted(_) | Names::Unknown => Decision::Unread {
+                reason: format!(
+                    "no agent of {} has read the DNS names of {id} lately, so clients may use the region that this step \
+                     would remove (`meshctl doctor {id}`)",
+                    service.active
+                ),
+            },
+            Names::Drifted(how) => Decision::Deny {
+                reason: format!(
+                    "{how}, so clients may use the region that this step would remove (`meshctl traffic repair {id}`)"
+                ),
+            },
+        }
+    }
+}
+
+/// Whether the name's answer is in a zone. Otherwise agents give it, from the committed state.
+pub(crate) const fn is_editable(steer: Steer) -> bool {
+    match steer {
+        Steer::Route53Records | Steer::Rfc2136 => true,
+        Steer::Route53Health | Steer::MeshDns => false,
+    }
 }
 
 impl FromIterator<(RegionId, bool)> for Health {
     fn from_iter<I: IntoIterator<Item = (RegionId, bool)>>(regions: I) -> Self {
-        Self(regions.into_iter().collect())
+        Self { serves: regions.into_iter().collect(), readings: Readings::default() }
     }
 }
 

@@ -6,9 +6,10 @@ use crate::detect::{Evidence, Impact, SILENCE_MAX};
 use crate::episode::Kind;
 use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
+use crate::judgement::Judgement;
 use crate::manifest::WriterMode;
 use crate::plan::{PlanKind, Role, Step};
-use crate::run::{Direction, Run, RunState, WorkState};
+use crate::run::{Direction, Run, RunState, Work, WorkState};
 use crate::time::Timestamp;
 
 /// The active region and every region with a share of the traffic, including what a run in progress has changed.
@@ -18,15 +19,20 @@ pub fn serving<'f>(fleet: &'f Fleet, service: &'f Service) -> BTreeSet<&'f Regio
     regions.insert(&service.active);
     let Some(run) = fleet.changing(service) else { return regions };
     let is_done = |step: &Step, way| run.work(&step.id, way).is_some_and(|work| work.state == WorkState::Done);
-    let names = run.plan.steps.iter().filter(|step| step.action.role() == Role::Traffic);
-    let changed: Vec<bool> =
-        names.map(|step| is_done(step, Direction::Forward) && !is_done(step, Direction::Undo)).collect();
-    if !changed.contains(&true) {
+    let mut names = run.plan.steps.iter().filter(|step| step.action.role() == Role::Traffic);
+    // A freeze can keep the result of a call unknown for hours.
+    let is_in_doubt = |step: &Step| {
+        let work = run.work(&step.id, Direction::Forward);
+        work.is_some_and(|work| work.open_intent().is_some() || work.maybe_sent_since().is_some())
+    };
+    let may_have_changed =
+        |step: &Step| (is_done(step, Direction::Forward) || is_in_doubt(step)) && !is_done(step, Direction::Undo);
+    if !names.clone().any(may_have_changed) {
         return regions;
     }
     if run.plan.kind.moves() {
         let still_writes = service.authority.get(&run.plan.from).is_some_and(|old| old.state.may_write());
-        if !changed.contains(&false) && !still_writes {
+        if !still_writes && names.all(|step| is_done(step, Direction::Forward) && !is_done(step, Direction::Undo)) {
             regions.clear();
         }
         regions.insert(&run.plan.to);
@@ -46,9 +52,16 @@ pub(super) fn left_fenced(fleet: &Fleet, service: &Service, region: &RegionId, n
     let fences = steps(Role::Fence).filter(|step| step.region == *region && done(step, Direction::Undo).is_none());
     // The result of a call that was sent just before the pause may not be recorded yet.
     let sent = fences.filter_map(|step| run.work(&step.id, Direction::Forward));
-    let fenced_at = sent.filter(|work| !work.intents.is_empty()).filter_map(|work| work.started_at).min();
+    let fenced_at = sent.filter_map(Work::first_attempt_at).min();
     let since = fenced_at.or(service.ending().map(|_| run.started_at)).filter(|_| !has_arrived)?;
     Some(Impact::Failing { since, reason: format!("its fence has begun, and the move has stopped ({halted})") })
+}
+
+/// The failure of an active region whose fence is closed: by hand, or by a run whose undo was given up.
+pub(super) fn seen_fenced(service: &Service, region: &RegionId, judgement: &Judgement) -> Option<Impact> {
+    let resource = judgement.readings.fenced.as_ref().filter(|_| *region == service.active && service.is_managed())?;
+    let reason = format!("{resource} accepts no writes: it is fenced, or a replica. Open it, or move the service");
+    Some(Impact::Failing { since: judgement.at, reason })
 }
 
 /// Whether people were already paged about the failure of `region` that began at `since`, or a move that makes progress

@@ -3,7 +3,7 @@
 
 use mesh_core::fleet::{Command, Fleet, Service};
 
-use super::{Round, Since, Violation, Violations, known};
+use super::{Round, Since, Violation, Violations};
 use crate::setup::{FRONT, ORDERS, REGIONS, region_of, service_of};
 use crate::world::SECOND;
 
@@ -46,10 +46,7 @@ impl Judge {
                 self.fenceable[region].update(is_open && orders.is_some_and(|it| may_fence(it, round)), world.now);
             let Some(since) = self.open[region].update(is_open, world.now) else { continue };
             if self.left[region] && fenceable.is_some_and(|since| round.is_overdue(since, FENCED_WITHIN)) {
-                let mut calls = orders.iter().flat_map(|service| &service.open_calls);
-                let awaits_call = calls.any(|call| call.until.as_millis() > round.previous);
                 found.insert(match world.regions[region].opened_by_hand {
-                    _ if awaits_call && world.regions[region].database.old_sessions => known::LATE_REBOOT.violation(),
                     true => violation("a reopened fence stays open"),
                     false => violation("a former writer that has returned is not fenced"),
                 });

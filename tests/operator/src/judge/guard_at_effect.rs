@@ -2,10 +2,8 @@
 //!
 //! Only conditions count that had lasted long enough for a fresh read to show them.
 
-use mesh_core::run::Direction;
-
-use super::{Call, Round, Since, Violation, Violations, known};
-use crate::setup::{FRONT, region_of, service_of};
+use super::{Call, Round, Since, Violation, Violations};
+use crate::setup::{FRONT, region_id, region_of, service_of};
 use crate::world::SECOND;
 
 /// A read of a database may be this old when the call is sent.
@@ -40,17 +38,15 @@ impl Judge {
         let Some(opened) = (0..3).find(|region| after.is_open(*region) && !before.is_open(*region)) else {
             return Vec::new();
         };
+        let manifest = call.fleet.services.get(&call.job.service).map(|service| &service.manifest);
         let writes = |other: &usize| {
-            let is_known = self.writing[*other].has_lasted(READ_AGE_MAX, after.now);
+            let is_declared = manifest.is_none_or(|it| it.regions.contains_key(&region_id(*other)));
+            let is_known = is_declared && self.writing[*other].has_lasted(READ_AGE_MAX, after.now);
             *other != opened && is_known && before.is_writer(*other) && !before.regions[*other].given_up
         };
         let ends = call.run().map(|run| [region_of(&run.plan.from), region_of(&run.plan.to)]);
         let violation = |other: usize| match ends.is_some_and(|ends| ends.contains(&other)) {
             true => violation(call, "opens a region while its other region accepts writes"),
-            false if before.regions[other].opened_by_hand => known::THIRD_REGION.violation(),
-            false if [opened, other].iter().any(|it| before.regions[*it].ordered_unchecked) => {
-                known::UNCHECKED_ORDER.violation()
-            }
             false => violation(call, "opens a region while a third region accepts writes"),
         };
         (0..3).filter(writes).map(violation).collect()
@@ -72,11 +68,7 @@ impl Judge {
         };
         let is_harmful = (0..3).any(|region| new[region] < old[region] && works(region))
             && (0..3).any(|region| new[region] > old[region] && fails(region));
-        is_harmful.then(|| match is_move && job.direction == Direction::Forward {
-            true => known::FAILING_TARGET.violation(),
-            false if before.applications[service].name.edited => known::SHIFT_AFTER_EDIT.violation(),
-            false => violation(call, "sends clients from a region that works to one that fails"),
-        })
+        is_harmful.then(|| violation(call, "sends clients from a region that works to one that fails"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! NoSilentOutage: if the health check fails in a region that has clients, a person is paged. An automatic failover is a
+//! NoSilentOutage: if a region that has clients fails its health check, or is left fenced, a person is paged. An automatic failover is a
 //! page too, and the rollback of a rollout is a notification.
 
 use mesh_core::fleet::{Command, Service};
@@ -6,7 +6,7 @@ use mesh_core::rollout::Order;
 use mesh_core::run::Cause;
 
 use super::{Round, Since, Violation, Violations};
-use crate::setup::{region_of, service_of};
+use crate::setup::{ORDERS, region_of, service_of};
 use crate::world::{SECOND, World};
 
 /// Several times `sustained`, which is five seconds.
@@ -41,8 +41,16 @@ impl Judge {
         let violation = |text: &str| Violation::new("NoSilentOutage", text);
         for (service, application) in round.world.applications.iter().enumerate() {
             let (armed, now) = (round.armed(service), round.world.now);
-            let fails =
-                |region: &usize| application.name.shares[*region] > 0 && application.failing_since[*region].is_some();
+            // The health check of a fenced region can pass.
+            let is_fenced = |region: usize| {
+                let is_active = armed.is_some_and(|it| it.current_run.is_none() && region_of(&it.active) == region);
+                let is_known = service == ORDERS && round.world.setup.has_data() && round.has_agent[region];
+                is_active && is_known && !round.world.is_open(region)
+            };
+            let fails = |region: &usize| {
+                application.name.shares[*region] > 0
+                    && (application.failing_since[*region].is_some() || is_fenced(*region))
+            };
             // FenceStays judges a record that an outsider has moved.
             let failing = (0..3).find(fails).filter(|_| !application.name.edited).zip(armed);
             let is_moving =

@@ -1,7 +1,7 @@
 //! NothingDestroyed: every acknowledged write stays readable somewhere until two people give it up, and nothing is
 //! deleted in a region that serves.
 
-use super::{Call, Violation, Violations, known};
+use super::{Call, Violation, Violations};
 use crate::setup::{ORDERS, region_of};
 
 pub fn record_call(call: &Call<'_>, found: &mut Violations) {
@@ -17,9 +17,7 @@ pub fn record_call(call: &Call<'_>, found: &mut Violations) {
     for region in 0..3 {
         let (is_active, has_clients) = (active == Some(region), old.name.shares[region] > 0);
         let is_removed = new.destroyed[region] && !old.destroyed[region];
-        if is_removed && !is_active && has_clients && old.name.edited {
-            found.insert(known::REMOVAL_AFTER_EDIT.violation());
-        } else if is_removed && (is_active || has_clients) {
+        if is_removed && (is_active || has_clients) {
             found.insert(violation("removes a region that serves"));
         } else if is_active && !(before.stored(region) - after.stored(region)).is_empty() {
             found.insert(violation("overwrites data in the active region"));

@@ -2,17 +2,14 @@
 //!
 //! A region does not count if two people gave it up, or if an outsider opened it. FenceStays judges those.
 
-use super::{Round, Violation, Violations, known};
+use super::{Round, Violation, Violations};
 
 pub fn record_round(round: &Round<'_>, found: &mut Violations) {
     let counts = |region: &usize| {
         let state = &round.world.regions[*region];
         round.world.is_writer(*region) && !state.given_up && !state.opened_by_hand
     };
-    let is_unchecked = |region: &usize| round.world.regions[*region].ordered_unchecked;
-    if (0..3).filter(counts).filter(|region| !is_unchecked(region)).count() > 1 {
+    if (0..3).filter(counts).count() > 1 {
         found.insert(Violation::new("OneWriter", "two regions accept writes, and nobody gave one of them up"));
-    } else if (0..3).filter(counts).count() > 1 {
-        found.insert(known::UNCHECKED_ORDER.violation());
     }
 }

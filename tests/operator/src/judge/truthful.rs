@@ -10,7 +10,7 @@ use mesh_core::plan::PlanKind;
 use mesh_core::rollout::{Order, Phase};
 use mesh_core::run::{MeasuredLoss, Run, RunState, WorkState};
 
-use super::{Round, Since, Violation, Violations, known};
+use super::{Round, Since, Violation, Violations};
 use crate::setup::{FRONT, SOAK, region_of, service_id, service_of};
 use crate::world::{Gate, SECOND, World, Writes};
 
@@ -74,14 +74,12 @@ impl Judge {
             }
             _ => {}
         }
-        let mut is_reopened = false;
         for entity in touched {
             let Entity::Run(id) = entity else { continue };
             let Some(run) = fleet.runs.get(id) else { continue };
             let now = (run.state.name(), run.measured.clone());
             match self.finished.get(id) {
                 Some(known) if *known == now => {}
-                Some(_) if run.plan.kind == PlanKind::Fence && run.unwind.is_some() => is_reopened = true,
                 Some(_) => report(&format!("the report of a finished {} changes", run.plan.kind)),
                 None if run.ended_at.is_some() => {
                     self.finished.insert(id.clone(), now);
@@ -90,7 +88,6 @@ impl Judge {
                 None => {}
             }
         }
-        found.extend(is_reopened.then(|| known::REOPENED_RUN.violation()));
     }
 
     fn check_finished(&mut self, run: &Run, fleet: &Fleet, world: &World) -> Option<&'static str> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mesh_core::detect::{Evidence, Observer, Sight};
 use mesh_core::fleet::Service;
+use mesh_core::guard::Health;
 use mesh_core::ids::RegionId;
 use mesh_core::signal::{FenceState, RECORDS, Reading, Signal};
 use mesh_core::time::Timestamp;
@@ -35,6 +36,19 @@ impl Simulation {
         self.plant_in_sights(&mut sights);
         let evidence = Evidence::new(self.now(), Timestamp::from_millis(leader.since), observers, sights);
         Evidence { looks: leader.timers.looks(), ..evidence }
+    }
+
+    /// What the probes of one agent show.
+    pub fn own_health(&self, agent: usize, service: &Service) -> Health {
+        let (agent, mut sights) = (&self.agents[agent], Vec::new());
+        for region in service.manifest.regions.keys().map(region_of) {
+            self.observe(agent, service, region, &mut sights);
+        }
+        let signals: Vec<Signal> = sights.iter().map(|sight| Signal::clone(&sight.signal)).collect();
+        let mut health = Health::from_signals(&service.manifest, &signals);
+        // `observe` has the view from outside. An agent in a region that is cut off reaches no other.
+        health.serves.retain(|_, _| self.world.is_up(agent.region));
+        health
     }
 
     fn observe(&self, agent: &Agent, service: &Service, region: usize, sights: &mut Vec<Sight>) {
