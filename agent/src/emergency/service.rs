@@ -103,7 +103,9 @@ impl Rpc for Served {
         };
         let (plan, begun) = (&signed.order.plan, self.0.has_begun(&signed.order));
         let current = match self.0.known_of(&plan.service) {
-            Ok(known) if !asked.granted => emergency::check_current(&known, plan, begun),
+            Ok(known) if !asked.granted => emergency::check_current(&known, plan, begun).and_then(|()| {
+                emergency::check_own_region(&known.manifest, &signed.order, &self.0.region, &self.0.board.present())
+            }),
             // Once the target writes, ending the older rights is the safe answer.
             Ok(_) | Err(_) => emergency::check_generation(self.0.leases.newest(&plan.service).0, plan, begun),
         };

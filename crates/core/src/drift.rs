@@ -40,6 +40,7 @@ pub fn due(fleet: &Fleet, service: &Service, evidence: &Evidence, hash: &dyn Fn(
 pub(crate) fn readings(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Readings {
     Readings {
         fenced: fences::closed_in_active(fleet, service, evidence),
+        writers: fences::writers(fleet, service, evidence),
         names: names::read(fleet, service, evidence),
     }
 }

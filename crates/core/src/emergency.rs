@@ -10,14 +10,16 @@ use std::time::Duration;
 
 use crate::access;
 use crate::apply::GENERATION_MARGIN;
+use crate::drift;
 use crate::fleet::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Removed, Reply, Service};
 use crate::guard::health::is_editable;
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId};
 use crate::lease::stretched;
 use crate::manifest::{Manifest, WriterMode};
-use crate::plan::{Plan, PlanKind};
+use crate::plan::{Plan, PlanKind, Role, Step, System};
 use crate::planner::{self, Evidence};
 use crate::run::{Approval, Cause, Need, Run, RunState, run_id};
+use crate::signal::{FenceState, Reading, Signal};
 use crate::time::Timestamp;
 
 /// Long enough for a person to review a plan, wake a second person and sign. An older plan may be out of date.
@@ -82,6 +84,8 @@ pub enum Refused {
          `--give-up {0}`"
     )]
     SilentRegion(RegionId),
+    #[error("{0} accepts writes, and the plan does not fence it. Close it, or make a plan with `--to {0}`")]
+    ThirdWriter(RegionId),
     #[error("it does not match the manifest and the active region that this agent knows. Make a new plan")]
     OtherPlan,
     #[error("it needs the signatures of {needed} people, and has {have}", needed = access::APPROVALS_NEEDED, have = .0)]
@@ -181,6 +185,29 @@ pub fn check_third_regions(manifest: &Manifest, order: &Order, answering: &BTree
     let is_unchecked = |region: &&RegionId| !answering.contains(region) && !order.given_up.contains(region);
     let silent = third_regions(manifest, &order.plan).find(is_unchecked);
     silent.map_or(Ok(()), |region| Err(Refused::SilentRegion(region.clone())))
+}
+
+/// Checks that an agent of `region`, with these signals of its own, sees no writer there that the order would leave open.
+pub fn check_own_region(
+    manifest: &Manifest,
+    order: &Order,
+    region: &RegionId,
+    signals: &[Signal],
+) -> Result<(), Refused> {
+    let is_open = |fence: &Step| {
+        let is_about = |signal: &&Signal| signal.service == manifest.service && signal.subject == drift::subject(fence);
+        let mut readings = signals.iter().filter(is_about).map(|signal| &signal.reading);
+        // The hook of a standby that has never served may be open on purpose.
+        let counts = fence.action.system() != System::Hook || !order.given_up.contains(region);
+        fence.action.role() == Role::Fence
+            && counts
+            && readings.any(|reading| matches!(reading, Reading::Fence { state: FenceState::Open, .. }))
+    };
+    let is_third = third_regions(manifest, &order.plan).any(|third| third == region);
+    match is_third && drift::watched(manifest, region).iter().any(is_open) {
+        true => Err(Refused::ThirdWriter(region.clone())),
+        false => Ok(()),
+    }
 }
 
 /// The regions that can be the only writer, apart from the two of the plan.

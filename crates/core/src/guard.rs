@@ -86,25 +86,26 @@ pub fn check(
     let Some(service) = fleet.services.get(&run.plan.service) else {
         return Decision::Deny { reason: format!("the mesh has no service {}", run.plan.service) };
     };
-    let healthy = |region: &RegionId| health.map_or(Decision::Allow, |health| health.require(service, region));
+    let observed = |require: &dyn Fn(&Health) -> Decision| health.map_or(Decision::Allow, require);
+    let healthy = |region: &RegionId| observed(&|health| health.require(service, region));
+    let no_writer_in = |region: &RegionId| observed(&|health| health.require_no_writer(service, |it| it == region));
+    let is_third = |region: &RegionId| *region != run.plan.from && *region != run.plan.to;
     let decide = |effect: &Effect| match effect {
         Effect::Modifies(region) => data::not_active(fleet, service, run, region),
-        Effect::Overwrites(region) => {
-            data::not_active(fleet, service, run, region).max(data::without_own_writes(fleet, service, region))
-        }
-        Effect::Removes(region) => {
-            let unused = health.map_or(Decision::Allow, |health| health.require_names(service, run));
-            data::removable(fleet, service, run, region).max(healthy(&service.active)).max(unused)
-        }
-        Effect::OpensForWrites(region) => {
-            writer::only_writer(service, run, direction, region, now).max(undisturbed(fleet, service, run, region))
-        }
+        Effect::Overwrites(region) => data::not_active(fleet, service, run, region)
+            .max(data::without_own_writes(fleet, service, region))
+            .max(no_writer_in(region)),
+        Effect::Removes(region) => data::removable(fleet, service, run, region)
+            .max(healthy(&service.active))
+            .max(no_writer_in(region))
+            .max(observed(&|health| health.require_names(service, run))),
+        Effect::OpensForWrites(region) => writer::only_writer(service, run, direction, region, now)
+            .max(observed(&|health| health.require_no_writer(service, is_third)))
+            .max(undisturbed(fleet, service, run, region)),
         Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
         Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
         Effect::DivertsClients { to, .. } if was_fenced_on_return(fleet, service, to) => Decision::Allow,
-        Effect::DivertsClients { from, to } => {
-            health.map_or(Decision::Allow, |health| health.require_no_worse(service, from, to))
-        }
+        Effect::DivertsClients { from, to } => observed(&|health| health.require_no_worse(service, from, to)),
     };
     effects(service, run, step, direction).iter().map(decide).max().unwrap_or(Decision::Allow)
 }

@@ -87,7 +87,8 @@ pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
     // In an aborted run, people state that the target, which does not answer, accepts no writes.
     if run.unwind.is_some() {
         let is_due = run.work(id, Direction::Undo).is_some_and(|work| matches!(work.state, WorkState::Failed { .. }));
-        return step.action.checks_replica() && is_due && !was_seen_promoted(run, id, Direction::Undo);
+        let reads_target = step.action.checks_replica() || fence::opens_target_hook(&run.plan, step);
+        return reads_target && is_due && !was_seen_promoted(run, id, Direction::Undo);
     }
     let keeps_one_writer = closes_old_region(&run.plan, step) || step.action.role().keeps_one_writer();
     let asks = matches!(step.action, Action::Approve { .. });

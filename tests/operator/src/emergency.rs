@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use mesh_core::attention::stall;
-use mesh_core::emergency::{self, Known, Order};
+use mesh_core::emergency::{self, Known, Order, Refused};
 use mesh_core::engine::{self, View};
 use mesh_core::execute::Job;
 use mesh_core::fleet::{AuthorityState, Command, Fleet, Reply};
+use mesh_core::guard::Health;
 use mesh_core::run::Approval;
 use mesh_core::time::duration_millis;
 
@@ -50,6 +51,7 @@ impl Simulation {
         for known in peers.iter().filter_map(|peer| self.agents[*peer].known()) {
             emergency::check_current(&known, &order.plan, false).map_err(|refused| refused.to_string())?;
         }
+        self.check_own_regions(conductor, &order).map_err(|refused| refused.to_string())?;
         let agents = self.agents.iter().map(|agent| (agent.id.clone(), region_id(agent.region))).collect();
         let fleet = emergency::begin("model", &known, &order, &agents, &self.fleet.keys, now);
         let fleet = fleet.map_err(|refused| refused.to_string())?;
@@ -62,6 +64,15 @@ impl Simulation {
         Ok(())
     }
 
+    /// Each agent that takes part checks this whenever it receives the order, until the grant.
+    fn check_own_regions(&self, conductor: usize, order: &Order) -> Result<(), Refused> {
+        (0..self.agents.len()).filter(|peer| self.is_peer(conductor, *peer)).try_for_each(|peer| {
+            let Some(known) = self.agents[peer].known() else { return Ok(()) };
+            let region = region_id(self.agents[peer].region);
+            emergency::check_own_region(&known.manifest, order, &region, &self.own_signals(peer))
+        })
+    }
+
     pub fn conduct_emergency(&mut self) {
         let Some(conductor) = self.emergency.as_ref().map(|emergency| emergency.conductor) else { return };
         if self.is_connected(conductor) || !self.is_running(conductor) {
@@ -72,11 +83,15 @@ impl Simulation {
             (0..self.agents.len()).map(|peer| self.is_peer(conductor, peer) && !self.is_connected(peer)).collect();
         let (now, stalls) = (self.now(), self.stalls(|agent| joined[agent]));
         let Some(Emergency { fleet, order, approvals, leases_end_at, .. }) = &self.emergency else { return };
-        let health = self.own_health(conductor, &fleet.services[&order.plan.service]);
+        let health = Health::from_signals(&fleet.services[&order.plan.service].manifest, &self.own_signals(conductor));
         let (plan, mut agents) = (&order.plan, BTreeMap::new());
         let authority = fleet.services[&plan.service].authority.get(&plan.to);
         let is_over = self.world.now >= *leases_end_at;
         let is_granted = is_over && authority.is_some_and(|it| it.state == AuthorityState::Granted);
+        if !is_granted && self.check_own_regions(conductor, order).is_err() {
+            self.emergency = None;
+            return;
+        }
         for (agent, _) in self.agents.iter_mut().zip(&joined).filter(|(_, joined)| **joined) {
             agent.order = agent.order.max(Some((plan.generation, is_granted && agent.region == region_of(&plan.to))));
             agent.holders[ORDERS].end(plan.generation);

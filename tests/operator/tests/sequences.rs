@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use mesh_core::fleet::Command;
 use mesh_operator::generate;
-use mesh_operator::judge::known;
 use mesh_operator::plant::Bug;
 use mesh_operator::script::Script;
 use mesh_operator::swarm::Swarm;
@@ -85,8 +84,18 @@ fn the_seeds_use_every_command_and_violate_no_invariant() {
     assert!(reports.is_empty(), "{}", reports.join("\n"));
 
     let verbs = RPCS.iter().flat_map(|(_, verbs)| *verbs).copied();
-    let faults =
-        ["lose", "cut", "return", "kill-leader", "kill-agent", "promote", "reopen", "move-record", "stop-database"];
+    let faults = [
+        "lose",
+        "cut",
+        "return",
+        "kill-leader",
+        "kill-agent",
+        "promote",
+        "reopen",
+        "fence",
+        "move-record",
+        "stop-database",
+    ];
     let unused: Vec<&str> = verbs.chain(faults).filter(|verb| !swarm.coverage.verbs.contains_key(*verb)).collect();
     assert_eq!(unused, [""; 0], "these lines never had an effect");
     assert!(swarm.coverage.faulty_calls > 0, "no fault hit a call");
@@ -101,9 +110,7 @@ fn each_planted_bug_is_found_by_its_invariant() {
     for (bug, invariant) in Bug::ALL {
         let finds = |seed: &u64| {
             let found = generate::play(*seed, Some(bug)).violations;
-            found.iter().any(|it| {
-                it.invariant == invariant && !it.is_known() && !generate::play(*seed, None).violations.contains(it)
-            })
+            found.iter().any(|it| it.invariant == invariant && !generate::play(*seed, None).violations.contains(it))
         };
         assert!((1..=PLANTED_SEEDS).any(|seed| finds(&seed)), "{invariant} does not find {bug:?}");
     }
@@ -112,11 +119,9 @@ fn each_planted_bug_is_found_by_its_invariant() {
 #[test]
 fn a_failure_shrinks_to_a_short_script_that_repeats_it() {
     let bug = Some(Bug::PagesAreDropped);
-    let played = (1..=PLANTED_SEEDS)
-        .map(|seed| generate::play(seed, bug))
-        .find(|played| played.violations.iter().any(|it| !it.is_known()));
+    let played = (1..=PLANTED_SEEDS).map(|seed| generate::play(seed, bug)).find(|played| !played.violations.is_empty());
     let played = played.expect("the bug is found");
-    let violation = played.violations.iter().find(|it| !it.is_known()).unwrap();
+    let violation = played.violations.first().unwrap();
     assert_eq!(played.script.play(bug, false), played.violations, "the script repeats its seed");
 
     let shrunk: Script = played.script.shrink(violation, bug).to_string().parse().unwrap();
@@ -125,23 +130,10 @@ fn a_failure_shrinks_to_a_short_script_that_repeats_it() {
 }
 
 #[test]
-fn each_known_gap_still_exists() {
-    for known in known::ALL {
-        let found = known.script.parse::<Script>().unwrap().play(None, false);
-        assert!(found.contains(&known.violation()), "remove {known:?} from the list, and from the known gaps");
-    }
-}
-
-#[test]
-fn a_rollback_does_not_remove_a_replica_that_was_promoted_by_hand() {
-    let script = "postgres off migration; promote us-west-2; meshctl migrate start orders --to us-west-2; wait 1s; meshctl migrate rollback orders";
-    assert_eq!(script.parse::<Script>().unwrap().play(None, false), BTreeSet::new());
-}
-
-#[test]
-fn a_switchover_does_not_adopt_an_instance_that_was_promoted_before_it_caught_up() {
-    let script = "rds off passive-standby; meshctl switchover orders --to us-west-2; wait 2s; promote us-west-2";
-    assert_eq!(script.parse::<Script>().unwrap().play(None, false), BTreeSet::new());
+fn no_script_that_once_failed_violates_an_invariant() {
+    let scripts = include_str!("regressions.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let fails = |script: &&str| !script.parse::<Script>().unwrap().play(None, false).is_empty();
+    assert_eq!(scripts.filter(fails).collect::<Vec<_>>(), [""; 0]);
 }
 
 /// Rust cannot list the variants of an enum, but serde names them all when it refuses an unknown one.

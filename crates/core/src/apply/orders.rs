@@ -13,6 +13,7 @@ use crate::ids::{RegionId, RunId, StepId};
 use crate::migration;
 use crate::plan::{Action, PlanKind, Step, System};
 use crate::progress::consent::{Approved, approved};
+use crate::progress::fence::opens_target_hook;
 use crate::progress::{
     can_be_skipped, essential_left, one_way_step_taken, predecessors_settled, stalled, was_seen_promoted,
 };
@@ -118,6 +119,7 @@ impl Fleet {
             }
         }
         self.keep_open_calls(&service_id, open_calls);
+        let is_dead_man = self.services.get(&service_id).is_some_and(|it| it.manifest.fence.closes_without_agents());
         let mut reopened = Vec::new();
         let regained = |service: &crate::fleet::Service| {
             service.authority.get(&from).is_some_and(|authority| authority.state == AuthorityState::Granted)
@@ -131,6 +133,9 @@ impl Fleet {
         run.paused = None;
         note(run, now, None, format!("aborted by {by}: {reason}"));
         prepare_undo(run, now);
+        if !is_dead_man {
+            close_target_hooks(run);
+        }
         for step in &taken_over {
             if let Some(work) = run.steps.get_mut(step) {
                 work.undo.get_or_insert_default();
@@ -503,6 +508,21 @@ pub(super) fn prepare_undo(run: &mut Run, now: Timestamp) {
         if !work.forward.state.is_settled() && work.forward.open_intent().is_none() {
             work.forward.state = WorkState::Skipped { reason: "aborted".to_owned() };
         }
+    }
+}
+
+/// After the grant, a person may have opened the target in the run's place. Without a database that the guard could read,
+/// its hooks are closed before the old region is reopened.
+fn close_target_hooks(run: &mut Run) {
+    let is_granted = |step: &Step| {
+        step.action == Action::Grant
+            && run.work(&step.id, Direction::Forward).is_some_and(|it| it.state == WorkState::Done)
+    };
+    if !run.plan.steps.iter().any(is_granted) || run.plan.steps.iter().any(|step| step.action.checks_replica()) {
+        return;
+    }
+    for step in run.plan.steps.iter().filter(|step| step.undo.is_some() && opens_target_hook(&run.plan, step)) {
+        run.steps.entry(step.id.clone()).or_default().undo.get_or_insert_default();
     }
 }
 

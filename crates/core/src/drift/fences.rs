@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::readings::{Latest, fresh_for, latest};
+use super::readings::{Latest, fresh_for, is_incomplete, latest};
 use super::regions::{claimed_by, obstacle, writer};
 use super::{end, has_run, is_down, kind_of, note, open_alert, watched};
 use crate::detect::{Evidence, SETTLE, Sight};
@@ -86,6 +86,23 @@ pub(super) fn closed_in_active(fleet: &Fleet, service: &Service, evidence: &Evid
     };
     let fence = watched(&service.manifest, &service.active).into_iter().find(is_closed)?;
     Some(fence.action.resource(&fence.region))
+}
+
+/// The regions besides the writing one in which agents see a database or a hook open. Only the guard of a run needs them.
+pub(super) fn writers(fleet: &Fleet, service: &Service, evidence: &Evidence) -> BTreeSet<RegionId> {
+    if service.current_run.is_none() && service.procedure.is_none() {
+        return BTreeSet::new();
+    }
+    let watch = Watch { fleet, service, evidence, writer: writer(fleet, service) };
+    let is_open = |sight: &&Sight| matches!(sight.signal.reading, Reading::Fence { state: FenceState::Open, .. });
+    let sights = evidence.of_service(&service.manifest.service).iter().filter(is_open);
+    let alerted = open_alert(service, Kind::SecondWriter).map(|alert| &alert.to);
+    let suspects: BTreeSet<&RegionId> = sights.map(|sight| &sight.signal.region).chain(alerted).collect();
+    let is_writing = |fence: &Step| {
+        fence.action.role() == Role::Fence && watch.latest(fence).is_some_and(|seen| seen.state == FenceState::Open)
+    };
+    let others = suspects.into_iter().filter(|region| *region != watch.writer);
+    others.filter(|region| watch.fences_of(region).iter().any(is_writing)).cloned().collect()
 }
 
 impl Watch<'_> {
@@ -211,7 +228,8 @@ impl Watch<'_> {
         let mut fences = self.fences_of(region);
         fences.retain(|fence| kind_of(fence) == kind);
         let Some(longest) = fences.iter().map(fresh_for).max() else { return Some(end(service, kind)) };
-        if service.closing.get(region).is_some_and(|closing| closing.again) {
+        let is_closing = service.closing.get(region).is_some_and(|closing| closing.again);
+        if is_closing || fences.iter().any(|fence| is_incomplete(self.fleet, service, fence)) {
             return None;
         }
         let is_acknowledged = alert.acknowledged.is_some();

@@ -50,7 +50,7 @@ pub(super) fn latest(fleet: &Fleet, service: &Service, fence: &Step, evidence: &
     let newest = *all.iter().max_by_key(|one| one.at)?;
     let since = all.iter().filter(|one| one.state.admits()).map(|one| one.since).min();
     let state = match newest.state == FenceState::Closed && is_incomplete(fleet, service, fence) {
-        true => FenceState::Partial,
+        true => FenceState::Open,
         false => newest.state,
     };
     Some(Latest { state, since: since.unwrap_or(newest.at), ..newest })
@@ -58,7 +58,7 @@ pub(super) fn latest(fleet: &Fleet, service: &Service, fence: &Step, evidence: &
 
 /// Whether the last run that closed the fence again was ended before the steps that complete it. Sessions outlive a
 /// security group until the reboot, and no reading shows them.
-fn is_incomplete(fleet: &Fleet, service: &Service, fence: &Step) -> bool {
+pub(super) fn is_incomplete(fleet: &Fleet, service: &Service, fence: &Step) -> bool {
     let resource = &fence.action.resource(&fence.region);
     let last_attempt = |run: &Run, step: &Step| {
         let work = run.steps.get(&step.id).filter(|_| step.action.mutates())?;

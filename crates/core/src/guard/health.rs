@@ -1,6 +1,6 @@
 //! The leader's current health checks and readings of DNS names, as far as the guard uses them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Decision;
@@ -28,11 +28,13 @@ pub struct Health {
     pub readings: Readings,
 }
 
-/// What agents have read of the active region's fences and names.
+/// What agents have read of fences and names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readings {
     /// The resource that is fenced, although no run moves the service. Health checks can miss that.
     pub fenced: Option<String>,
+    /// The other regions in which a database or a hook admits writes.
+    pub writers: BTreeSet<RegionId>,
     /// Known only during a procedure, since only a migration removes a region.
     pub names: Names,
 }
@@ -95,6 +97,17 @@ impl Health {
                 "{region} {state}, and after this step clients would depend on it (`meshctl why-not {id}`)"
             ),
         }
+    }
+
+    /// Requires that none of these regions, which are not active, accepts writes. The alert about that comes later,
+    /// and not while a move is in progress there.
+    pub(super) fn require_no_writer(&self, service: &Service, is_meant: impl Fn(&RegionId) -> bool) -> Decision {
+        let id = &service.manifest.service;
+        self.readings.writers.iter().find(|region| is_meant(region)).map_or(Decision::Allow, |region| {
+            Decision::Unhealthy {
+                reason: format!("{region} accepts writes, although {id} is not active there (`meshctl status {id}`)"),
+            }
+        })
     }
 
     /// Requires that `to` does not fail while `from` serves.

@@ -12,12 +12,13 @@ use crate::ledger::Ledger;
 use crate::ledger::closing::{Case, Closing, FenceSeen, closing};
 use crate::ledger::naming::{Naming, naming};
 use crate::manifest::Fencing;
-use crate::plan::{Plan, Role, Step, System};
+use crate::plan::{Plan, Step};
 use crate::planner::plan_closing;
+use crate::progress::fence::opens_target_hook;
 use crate::progress::fence::{
     closing_steps, declared_fences_seen, fence_seen, looks_done, needs_a_proof, unanswered_fence,
 };
-use crate::run::{Cause, Direction, Need, Run, RunState, Work, WorkState};
+use crate::run::{Cause, Direction, Need, Run, RunState, WorkState};
 use crate::time::Timestamp;
 
 /// An agent that has been silent for this long is removed from the ask lists, so that the others can get a hold without
@@ -271,16 +272,14 @@ pub fn case_of_returned<'a>(
 
 /// The fence state of a target that the run opened and has to close again.
 fn seen_closed_again(run: &Run) -> FenceSeen {
-    let by_hook = |step: &&Step| (step.action.role(), step.action.system()) == (Role::Admit, System::Hook);
-    let opened = |step: &&Step| by_hook(step) && step.region == run.plan.to;
-    let mut steps = run.plan.steps.iter().filter(opened).peekable();
+    let mut steps = run.plan.steps.iter().filter(|step| opens_target_hook(&run.plan, step)).peekable();
     if steps.peek().is_none() {
         return FenceSeen::NoSteps;
     }
-    let is_closed = |step: &Step| {
-        let done = |work: &Work| matches!(work.state, WorkState::Done);
-        let untouched = run.work(&step.id, Direction::Forward).is_some_and(|work| work.intents.is_empty());
-        untouched || run.work(&step.id, Direction::Undo).is_some_and(done)
+    let is_closed = |step: &Step| match run.work(&step.id, Direction::Undo) {
+        // Only two people can skip it.
+        Some(undo) => matches!(undo.state, WorkState::Done | WorkState::Skipped { .. }),
+        None => run.work(&step.id, Direction::Forward).is_some_and(|work| work.intents.is_empty()),
     };
     if steps.all(is_closed) { FenceSeen::Closed } else { FenceSeen::Open }
 }

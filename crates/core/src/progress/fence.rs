@@ -29,6 +29,13 @@ pub(crate) fn stops_requests(plan: &Plan, step: &crate::plan::Step) -> bool {
     (plan.kind.moves() || plan.kind == PlanKind::Fence) && step.action.role() == Role::StopRequests
 }
 
+/// Whether the step opens a hook in the target of a move. Its undo closes the hook, and reads it back.
+pub(crate) fn opens_target_hook(plan: &Plan, step: &Step) -> bool {
+    plan.kind.moves()
+        && step.region == plan.to
+        && (step.action.role(), step.action.system()) == (Role::Admit, System::Hook)
+}
+
 /// A failover's fence step that gets no answer from the old region, and so cannot succeed before the region is back.
 /// Steps of a closing run do not count, since no consent ends those.
 pub fn unanswered_fence(run: &Run) -> Option<(&Step, &Stall)> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::drill::{Kind, Outcome, Stage};
-use mesh_core::fleet::{Command, Entity, Fleet};
+use mesh_core::fleet::{Command, Entity, Fleet, LeftBehind};
 use mesh_core::ids::RunId;
 use mesh_core::plan::PlanKind;
 use mesh_core::rollout::{Order, Phase};
@@ -22,11 +22,11 @@ const LISTED_WITHIN: u64 = 300 * SECOND;
 
 #[derive(Default)]
 pub struct Judge {
-    /// The writes of the old region when each move got its grant.
-    at_grant: BTreeMap<RunId, Writes>,
+    /// The writes of the old region when each move got its grant, and whether an outsider had reopened its fence.
+    at_grant: BTreeMap<RunId, (Writes, bool)>,
     finished: BTreeMap<RunId, (&'static str, Option<MeasuredLoss>)>,
     /// Moves that lost writes: the run, its service, its old region, and since when that region answers.
-    unlisted: Vec<(RunId, usize, usize, Since)>,
+    unlisted: Vec<(Option<RunId>, usize, usize, Since)>,
     /// The time for which the gate has passed in the present stage of the rollout, and in the migration's watch.
     soaked: [u64; 3],
     watched: [u64; 3],
@@ -49,7 +49,8 @@ impl Judge {
         match command {
             Command::Restored { .. } => *self = Self::default(),
             Command::Grant { run, .. } => {
-                self.at_grant.insert(run.clone(), world.stored(region_of(&fleet.runs[run].plan.from)));
+                let from = region_of(&fleet.runs[run].plan.from);
+                self.at_grant.insert(run.clone(), (world.stored(from), world.regions[from].opened_by_hand));
             }
             Command::Rollout { service, order: order @ (Order::Start | Order::Next), .. } => {
                 let soaked = std::mem::take(&mut self.soaked[service_of(service)]);
@@ -110,17 +111,23 @@ impl Judge {
         if has_passed && self.returned_early[index] {
             return Some("a drill passes, although it moved home before the TTL had expired");
         }
-        let missing = self.at_grant.remove(&run.id)? - world.stored(region_of(&plan.to)) - world.discarded;
+        let (at_grant, was_reopened) = self.at_grant.remove(&run.id)?;
+        let missing = at_grant - world.stored(region_of(&plan.to)) - world.discarded;
         if index == FRONT || run.state != RunState::Done || missing.is_empty() {
             return None;
         }
         match run.measured {
+            // The report is about the writes up to the fence. Later ones must be listed, under any name.
+            _ if was_reopened => {
+                self.unlisted.push((None, index, region_of(&plan.from), Since::default()));
+                None
+            }
             _ if plan.kind == PlanKind::Switchover => Some("a switchover is done, and its target lacks writes"),
             Some(MeasuredLoss::Nothing { .. } | MeasuredLoss::Bytes { lost: 0, .. }) => {
                 Some("a failover reports no loss, and its target lacks writes")
             }
             _ => {
-                self.unlisted.push((run.id.clone(), index, region_of(&plan.from), Since::default()));
+                self.unlisted.push((Some(run.id.clone()), index, region_of(&plan.from), Since::default()));
                 None
             }
         }
@@ -145,7 +152,9 @@ impl Judge {
             let Some(service) = round.fleet.services.get(&service_id(*service)) else { return false };
             let database = &round.world.regions[*region].database;
             let answers = round.has_agent[*region] && !database.stopped;
-            let is_listed = service.left_behind.iter().any(|lost| lost.run == *run);
+            let is_about =
+                |lost: &LeftBehind| run.as_ref().map_or(region_of(&lost.region) == *region, |run| lost.run == *run);
+            let is_listed = service.left_behind.iter().any(is_about);
             if !is_listed
                 && since.update(answers, round.world.now).is_some_and(|at| round.is_overdue(at, LISTED_WITHIN))
             {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use mesh_core::detect::{Evidence, Observer, Sight};
 use mesh_core::fleet::Service;
-use mesh_core::guard::Health;
 use mesh_core::ids::RegionId;
 use mesh_core::signal::{FenceState, RECORDS, Reading, Signal};
 use mesh_core::time::Timestamp;
@@ -38,17 +37,16 @@ impl Simulation {
         Evidence { looks: leader.timers.looks(), ..evidence }
     }
 
-    /// What the probes of one agent show.
-    pub fn own_health(&self, agent: usize, service: &Service) -> Health {
+    /// What the probes of one agent show about `orders`.
+    pub fn own_signals(&self, agent: usize) -> Vec<Signal> {
         let (agent, mut sights) = (&self.agents[agent], Vec::new());
-        for region in service.manifest.regions.keys().map(region_of) {
-            self.observe(agent, service, region, &mut sights);
+        for region in self.orders().manifest.regions.keys().map(region_of) {
+            self.observe(agent, self.orders(), region, &mut sights);
         }
-        let signals: Vec<Signal> = sights.iter().map(|sight| Signal::clone(&sight.signal)).collect();
-        let mut health = Health::from_signals(&service.manifest, &signals);
-        // `observe` has the view from outside. An agent in a region that is cut off reaches no other.
-        health.serves.retain(|_, _| self.world.is_up(agent.region));
-        health
+        // `observe` has the view from outside, which an agent in a region that is cut off lacks.
+        let is_seen =
+            |signal: &Signal| self.world.is_up(agent.region) || matches!(signal.reading, Reading::Fence { .. });
+        sights.iter().map(|sight| Signal::clone(&sight.signal)).filter(is_seen).collect()
     }
 
     fn observe(&self, agent: &Agent, service: &Service, region: usize, sights: &mut Vec<Sight>) {

@@ -128,6 +128,92 @@ fn two_people_can_state_that_a_lost_target_accepts_no_writes() {
 }
 
 #[test]
+fn a_second_abort_does_not_leave_the_only_primary_fenced() {
+    let (mut fleet, mut databases) = held_at("rds-promote");
+    give(&mut fleet, &abort());
+    databases.play(&mut fleet, &[WEST]);
+    let Reply::Refused(refusal) = give(&mut fleet, &abort()) else { panic!("nobody could write afterwards") };
+    assert!(refusal.message.contains(&format!("--skip {CHECK}")), "{}", refusal.message);
+}
+
+#[test]
+fn an_abort_is_held_for_the_read_of_its_target_however_short_the_fence_timeout_is() {
+    let (mut fleet, _) = held_at("rds-promote");
+    let steps = &mut fleet.runs.get_mut(&run_id()).expect("it is held").plan.steps;
+    steps
+        .iter_mut()
+        .filter(|step| step.action.name() == "rds-fence")
+        .for_each(|step| step.timeout = Duration::from_secs(2));
+    give(&mut fleet, &abort());
+    let from = fleet.now.as_millis() / 1000 + 1;
+    play(&mut fleet, from, &[], &mut |_, _, _| Some(outcome(OutcomeResult::Refused { retry: true })));
+    assert!(advice(&fleet).contains(&format!("--skip {CHECK}")), "{}", advice(&fleet));
+}
+
+#[test]
+fn a_former_writer_can_be_adopted_only_if_it_was_seen_as_a_replica_since() {
+    let adopts = |fleet: &Fleet, to: &str| {
+        let Command::StartRun { plan, .. } = start(fleet, to) else { panic!("a start") };
+        let adopts = |step: &crate::plan::Step| {
+            matches!(&step.action, Action::Rds(crate::plan::RdsStep::CheckReplica { standalone_ok: true, .. }))
+        };
+        plan.steps.iter().any(adopts)
+    };
+    let fail_over = |fleet: &mut Fleet, to: &str, refuses| {
+        let begin = start(fleet, to);
+        let Reply::RunStarted { run, .. } = give(fleet, &begin) else { panic!("it starts") };
+        Databases { refuses, ..Databases::default() }.play(fleet, &[]);
+        run
+    };
+    let mut fleet = fleet();
+    fail_over(&mut fleet, WEST, None);
+    assert!(!adopts(&fleet, EAST), "its data is outdated");
+
+    let run = fail_over(&mut fleet, EAST, Some("rds-await-caught-up"));
+    give(&mut fleet, &Command::Abort { run, by: "ann".to_owned(), reason: "stay".to_owned() });
+    Databases::default().play(&mut fleet, &[]);
+    assert!(adopts(&fleet, EAST), "the aborted run saw it replicate");
+
+    fail_over(&mut fleet, EAST, None);
+    fail_over(&mut fleet, WEST, None);
+    assert!(!adopts(&fleet, EAST), "it has written since");
+}
+
+#[test]
+fn repeated_reads_of_a_fence_do_not_change_when_it_began() {
+    let (mut fleet, mut databases) = held_at("rds-promote");
+    let fence = StepId::new("rds-fence-database").expect("a name");
+    let began = |fleet: &Fleet| run(fleet).steps[&fence].forward.first_attempt_at();
+    let first = began(&fleet).expect("it is fenced");
+    databases.refuses = Some("rds-promote");
+    for _ in 0..20 {
+        fleet.now = fleet.now.plus(Duration::from_secs(600));
+        assert_eq!(give(&mut fleet, &retry()), Reply::Ok);
+        databases.play(&mut fleet, &[]);
+    }
+    assert_eq!(databases.done.iter().filter(|name| **name == "rds-fence").count(), 20);
+    assert_eq!(began(&fleet), Some(first));
+}
+
+#[test]
+fn an_abort_ends_a_moved_run_whose_verification_is_still_in_progress() {
+    let mut fleet = fleet();
+    let begin = start(&fleet, WEST);
+    accepted(&mut fleet, at(1), &begin);
+    let mut verifying = None;
+    play(&mut fleet, 2, &[], &mut |fleet, _, job| {
+        if job.action.role() == crate::plan::Role::Verify {
+            verifying.get_or_insert_with(|| fleet.clone());
+        }
+        Some(done(job))
+    });
+    let mut fleet = verifying.expect("the plan verifies");
+    assert_eq!(give(&mut fleet, &abort()), Reply::Ok);
+    assert!(run(&fleet).state.is_terminal() && run(&fleet).open_intents().next().is_none());
+    assert_eq!(fleet.services[&service("maip")].active, region(WEST));
+}
+
+#[test]
 fn a_read_of_the_target_does_not_outlast_a_pause() {
     let (mut fleet, mut databases) = held_at("rds-promote");
     give(&mut fleet, &abort());

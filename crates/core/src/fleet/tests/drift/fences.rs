@@ -217,3 +217,43 @@ fn the_event_sources_of_a_lost_region_of_a_multi_service_are_disabled_when_it_re
     assert_eq!(mesh.carry_out(), ["lambda-disable us-east-1"]);
     assert_eq!(mesh.maip().unreconciled().count(), 0, "no database was open");
 }
+
+#[test]
+fn writes_behind_a_fence_that_the_mesh_may_not_close_are_listed() {
+    let mut mesh = Watched::moved(|_| {});
+    mesh.fleet.services.values_mut().for_each(|service| service.left_behind.clear());
+    mesh.apply(&freeze(mesh.now + 3600));
+    mesh.both_open(DATABASE);
+    mesh.lead();
+    let listed = |mesh: &Watched| -> Vec<_> {
+        mesh.maip().unreconciled().map(|lost| (lost.run.to_string(), lost.closed_at.is_some())).collect()
+    };
+    assert_eq!(listed(&mesh), [("maip-open-us-east-1".to_owned(), false)]);
+    mesh.read(EAST, DATABASE, FenceState::Closed);
+    mesh.lead();
+    assert_eq!(listed(&mesh), [("maip-open-us-east-1".to_owned(), true)], "somebody has closed it by hand");
+}
+
+#[test]
+fn a_repeated_fence_that_was_stopped_before_its_reboot_is_completed_later() {
+    let mut mesh = Watched::moved(|_| {});
+    mesh.both_open(DATABASE);
+    mesh.lead();
+    let mut fenced = None;
+    play(&mut mesh.fleet, mesh.now, &[], &mut |fleet, view, job| {
+        if job.action.name() == "rds-reboot" {
+            fenced.get_or_insert_with(|| fleet.clone());
+        }
+        all_done(fleet, view, job)
+    });
+    mesh.fleet = fenced.expect("the fence is followed by a reboot");
+    mesh.now += 60;
+    mesh.apply(&freeze(mesh.now + 1200));
+    assert!(!mesh.is_fencing());
+
+    mesh.now += 1300;
+    mesh.read(EAST, DATABASE, FenceState::Closed);
+    mesh.read(WEST, DATABASE, FenceState::Open);
+    mesh.lead();
+    assert_eq!(mesh.carry_out(), ["rds-fence us-east-1", "rds-reboot us-east-1"]);
+}
