@@ -7,6 +7,7 @@ use crate::detect::Verdict;
 use crate::engine::{AgentPresence, View};
 use crate::execute::Job;
 use crate::fleet::{Command, Fleet, Reply};
+use crate::guard::{Health, Names, Readings};
 use crate::ids::{AgentId, Hash32, RegionId, ServiceId};
 use crate::kinds::Declared;
 use crate::kinds::dynamodb::DynamodbGlobalTable;
@@ -181,8 +182,10 @@ pub fn view(fleet: &Fleet, now: Timestamp, without: &[&str]) -> View {
     let active = fleet.services.keys().map(|id| (id.clone(), Verdict::Down)).collect();
     // Every region that has agents passes its checks.
     let serves = |id: &RegionId| (id.clone(), !without.contains(&id.as_str()));
-    let health =
-        fleet.services.iter().map(|(id, known)| (id.clone(), known.manifest.regions.keys().map(serves).collect()));
+    let readings = Readings { names: Names::AsCommitted(now), ..Readings::default() };
+    let health = fleet.services.iter().map(|(id, known)| {
+        (id.clone(), Health { serves: known.manifest.regions.keys().map(serves).collect(), readings: readings.clone() })
+    });
     View { now, agents, agent_silence: Duration::from_secs(6), led_since: at(0), active, health: health.collect() }
 }
 

@@ -89,7 +89,11 @@ pub fn check(
     let observed = |require: &dyn Fn(&Health) -> Decision| health.map_or(Decision::Allow, require);
     let healthy = |region: &RegionId| observed(&|health| health.require(service, region));
     let no_writer_in = |region: &RegionId| observed(&|health| health.require_no_writer(service, |it| it == region));
-    let is_third = |region: &RegionId| *region != run.plan.from && *region != run.plan.to;
+    // `only_writer` reads the old region of the run again, and its target if that has a database.
+    let is_unread = |region: &RegionId| match *region == run.plan.to {
+        true => direction == Direction::Undo && !run.plan.steps.iter().any(|step| step.action.checks_replica()),
+        false => *region != run.plan.from,
+    };
     let decide = |effect: &Effect| match effect {
         Effect::Modifies(region) => data::not_active(fleet, service, run, region),
         Effect::Overwrites(region) => data::not_active(fleet, service, run, region)
@@ -100,10 +104,11 @@ pub fn check(
             .max(no_writer_in(region))
             .max(observed(&|health| health.require_names(service, run))),
         Effect::OpensForWrites(region) => writer::only_writer(service, run, direction, region, now)
-            .max(observed(&|health| health.require_no_writer(service, is_third)))
+            .max(observed(&|health| health.require_no_writer(service, is_unread)))
             .max(undisturbed(fleet, service, run, region)),
         Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
         Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
+        Effect::KeepsClients(region) => observed(&|health| health.require_no_gain(service, region)),
         Effect::DivertsClients { to, .. } if was_fenced_on_return(fleet, service, to) => Decision::Allow,
         Effect::DivertsClients { from, to } => observed(&|health| health.require_no_worse(service, from, to)),
     };

@@ -47,6 +47,8 @@ pub(crate) struct Round<'a> {
     pub notifications: &'a [Notification],
     /// The regions of which an agent is connected to a leader.
     pub has_agent: [bool; 3],
+    /// The regions in which an agent runs that the mesh can reach, with or without a leader.
+    pub is_observed: [bool; 3],
     /// The time of the previous round.
     pub previous: u64,
     /// The mesh did nothing in this round and in the previous one.

@@ -135,11 +135,15 @@ impl Simulation {
         self.continue_failback();
         self.coverage.record_round(&self.fleet, &self.world, self.emergency.is_some());
         let has_agent = [0, 1, 2].map(|region| self.agents_of(region).any(|agent| self.is_connected(agent)));
+        let runs_agent =
+            |region| self.world.is_up(region) && self.agents_of(region).any(|agent| self.is_running(agent));
+        let is_observed = if self.leader.is_some() { has_agent } else { [0, 1, 2].map(runs_agent) };
         self.judges.record_round(&Round {
             world: &self.world,
             fleet: &self.fleet,
             notifications: &self.notifications,
             has_agent,
+            is_observed,
             previous,
             is_idle: was_idle && !self.is_busy,
         });
@@ -182,8 +186,8 @@ impl Simulation {
     fn record_grant(&mut self, run: &RunId) {
         let plan = &self.fleet.runs[run].plan;
         let (from, to) = (region_of(&plan.from), region_of(&plan.to));
-        let target = &mut self.world.regions[to];
-        target.given_up = false;
+        // The signers of an order that is still carried out somewhere have given up what these coordinators do.
+        self.world.regions[to].given_up &= self.emergency.is_some();
         let migrates = self.orders().procedure.as_ref().is_some_and(|run| self.fleet.runs[run].plan.is_migration());
         if self.orders().manifest.migration.is_none() && !migrates {
             self.world.discarded = self.world.discarded | self.world.regions[from].table.unwrap_or_default();

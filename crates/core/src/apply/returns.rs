@@ -183,7 +183,15 @@ pub fn begun_by(id: &RunId) -> Option<RunId> {
 }
 
 /// The state of a step after an attempt. Steps that close the region are retried without limit; a snapshot is not.
-pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &Service, now: Timestamp) -> WorkState {
+/// `begun` is the generation at which the region lost its authority: no call since then opens it.
+pub(super) fn state_after(
+    work: &Work,
+    step: &Step,
+    intent: &Intent,
+    service: &Service,
+    begun: Generation,
+    now: Timestamp,
+) -> WorkState {
     let Some(outcome) = &intent.outcome else { return WorkState::Open };
     let again = |reason: &str| {
         let times = u32::try_from(work.intents.len().saturating_sub(1)).unwrap_or(u32::MAX).min(16);
@@ -192,7 +200,7 @@ pub(super) fn state_after(work: &Work, step: &Step, intent: &Intent, service: &S
         WorkState::Backoff { until: intent.opened_at.plus(pause).max(now), reason: reason.to_owned() }
     };
     let resource = step.action.resource(&step.region);
-    let reopened = blocking_call(&service.open_calls, &resource, intent.generation, now);
+    let reopened = blocking_call(&service.open_calls, &resource, begun, now);
     // Agents keep reading a fence that is closed again, so its reboot need not wait for the older call.
     let is_watched = service.closing.get(&step.region).is_some_and(|closing| closing.again);
     match (outcome.result, reopened.filter(|_| !is_watched)) {

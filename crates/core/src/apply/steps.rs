@@ -113,7 +113,7 @@ impl Fleet {
         let step = run.plan.step(step_id).ok_or_else(|| not_found(format!("run {id} has no step {step_id}")))?.clone();
         let terminal = run.state.is_terminal();
         let endless = run.is_endless(direction);
-        let service = self.services.get(&run.plan.service);
+        let (service, begun) = (self.services.get(&run.plan.service), run.plan.generation);
         let work = work_mut(run, step_id, direction)?;
         let last = work.intents.last().map(|intent| intent.seq);
         let intent = work
@@ -142,7 +142,7 @@ impl Fleet {
         let advances = !work.state.is_settled();
         if advances {
             work.state = match service.filter(|_| endless) {
-                Some(service) => super::returns::state_after(work, &step, &intent, service, now),
+                Some(service) => super::returns::state_after(work, &step, &intent, service, begun, now),
                 None => state_after(work, &step, outcome, now),
             };
             work.state = super::procedures::failure_allowed(&step, std::mem::take(&mut work.state));

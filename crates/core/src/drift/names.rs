@@ -15,7 +15,7 @@ use crate::guard::Names;
 use crate::guard::health::is_editable;
 use crate::ids::{Hash32, RegionId};
 use crate::manifest::{StandbyServes, TrafficRecord};
-use crate::plan::{Plan, PlanKind, Step};
+use crate::plan::{Plan, PlanKind};
 use crate::planner::plan_traffic_repair;
 use crate::role::Role;
 use crate::run::{BY_MESH, Cause, Run};
@@ -29,8 +29,8 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 const FRESH_FOR: Duration = Duration::from_secs(600);
 /// A repair relies on no older reading.
 const REPAIR_FRESH_FOR: Duration = Duration::from_secs(60);
-/// The removal of a region relies on no older reading.
-const REMOVAL_FRESH_FOR: Duration = Duration::from_secs(120);
+/// The guard relies on no older reading.
+const GUARD_FRESH_FOR: Duration = Duration::from_secs(120);
 /// A name that drifts again this soon is changed by a program, which would undo every repair.
 const REPAIRS_APART: Duration = Duration::from_secs(900);
 
@@ -87,9 +87,10 @@ pub(super) fn due(
     plan.map(start).into_iter().collect()
 }
 
-/// What the guard needs to know before a migration removes a region.
+/// What the guard needs to know before a shift, or before a migration removes a region.
 pub(super) fn read(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Names {
-    if service.procedure.is_none() || fleet.changing(service).is_some() {
+    let is_idle = service.procedure.is_none() && service.current_run.is_none();
+    if is_idle || fleet.changing(service).is_some_and(has_touched_names) {
         return Names::Unknown;
     }
     let editable = service.manifest.traffic.iter().filter(|name| is_editable(name.steer));
@@ -99,13 +100,12 @@ pub(super) fn read(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Nam
     }
     // `None` is the minimum.
     let oldest = readings.iter().map(|sight| sight.map(|sight| sight.observed_at)).min().flatten();
-    oldest.filter(|at| evidence.now.since(*at) <= REMOVAL_FRESH_FOR).map_or(Names::Unknown, Names::AsCommitted)
+    oldest.filter(|at| evidence.now.since(*at) <= GUARD_FRESH_FOR).map_or(Names::Unknown, Names::AsCommitted)
 }
 
 /// The newest reading of the name, by an agent of the active region that knew the present record sets.
 fn newest<'e>(fleet: &Fleet, service: &Service, name: &TrafficRecord, evidence: &'e Evidence) -> Option<&'e Sight> {
-    let changes = |step: &Step| step.action.role() == Role::Traffic;
-    let ends = runs(fleet, service).filter(|run| run.plan.steps.iter().any(changes));
+    let ends = runs(fleet, service).filter(|run| has_touched_names(run));
     let changed_at = ends.map(last_change).fold(service.applied_at, Timestamp::max).plus(KNOWN_WITHIN);
     let counts = |sight: &&Sight| {
         let observer = evidence.observers.get(&sight.signal.observer);
@@ -117,6 +117,11 @@ fn newest<'e>(fleet: &Fleet, service: &Service, name: &TrafficRecord, evidence: 
             && evidence.now.since(sight.observed_at) <= FRESH_FOR
     };
     evidence.of_service(&service.manifest.service).iter().filter(counts).max_by_key(|sight| sight.observed_at)
+}
+
+fn has_touched_names(run: &Run) -> bool {
+    let mut names = run.plan.steps.iter().filter(|step| step.action.role() == Role::Traffic);
+    names.any(|step| run.steps.get(&step.id).is_some_and(|work| !work.forward.intents.is_empty()))
 }
 
 /// A run that still watches clients has not ended, but its steps on names have.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::fleet::Service;
 use crate::ids::RegionId;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, WriterMode};
 use crate::migration::{self, BUILD, CLEAN_UP};
 use crate::plan::{Action, PlanKind, Program, Role, Step};
 use crate::progress::fence::{before_grant, leaves_old_region, was_given_up};
@@ -26,6 +26,8 @@ pub enum Effect {
     MovesClients(RegionId),
     /// Sends more clients to the region, although another one serves them now.
     SendsClients(RegionId),
+    /// Leaves the region a share of the clients. That is a gain if the name no longer has its committed answers.
+    KeepsClients(RegionId),
     /// Publishes `to`, although `from` may serve those clients now. Unlike with `SendsClients`, `to` need not have results
     /// of its checks: it may be idle.
     DivertsClients {
@@ -39,9 +41,11 @@ impl Effect {
     pub const fn destroys(&self) -> Option<&RegionId> {
         match self {
             Self::Modifies(region) | Self::Overwrites(region) | Self::Removes(region) => Some(region),
-            Self::OpensForWrites(_) | Self::MovesClients(_) | Self::SendsClients(_) | Self::DivertsClients { .. } => {
-                None
-            }
+            Self::OpensForWrites(_)
+            | Self::MovesClients(_)
+            | Self::SendsClients(_)
+            | Self::KeepsClients(_)
+            | Self::DivertsClients { .. } => None,
         }
     }
 }
@@ -99,8 +103,11 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<Effect> {
                 Direction::Forward => !has_closed_old_region(run),
                 Direction::Undo => was_given_up(run),
             };
-            let diverts = has_choice.then(|| Effect::DivertsClients { from, to: to.clone() });
-            diverts.into_iter().chain([Effect::MovesClients(to)]).collect()
+            // Without a single writer, any region may have the clients.
+            let may_serve = |region: &&RegionId| **region == from || service.manifest.writer == WriterMode::Multi;
+            let others = service.manifest.regions.keys().filter(may_serve).filter(|_| has_choice);
+            let diverts = others.map(|from| Effect::DivertsClients { from: from.clone(), to: to.clone() });
+            diverts.chain([Effect::MovesClients(to.clone())]).collect()
         }
         // A setup keeps the answers of its names, and the other plans have no step on names.
         (PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure, _) => {
@@ -109,18 +116,15 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<Effect> {
     }
 }
 
-/// The name may not answer `before` any more, so a region that only keeps a share can gain clients too. Variants are exempt:
-/// a failing one fails the checks of its region, and the way back to the other must stay open.
+/// Regions with variants are exempt: a failing variant fails the checks of its region, and the way back to the other must
+/// stay open.
 fn shift(manifest: &Manifest, before: &Shares, after: &Shares) -> Vec<Effect> {
     let has_variants = |region: &RegionId| {
         manifest.traffic.iter().flat_map(|name| name.variants.values()).any(|variant| variant.region == *region)
     };
     let published = manifest.regions.keys().filter(|to| after.weight_in(manifest, to) > 0 && !has_variants(to));
-    let diverts = published.flat_map(|to| {
-        let others = manifest.regions.keys().filter(move |from| *from != to);
-        others.map(|from| Effect::DivertsClients { from: from.clone(), to: to.clone() })
-    });
-    gaining(manifest, before, after).into_iter().cloned().map(Effect::SendsClients).chain(diverts).collect()
+    let keeps = published.cloned().map(Effect::KeepsClients);
+    gaining(manifest, before, after).into_iter().cloned().map(Effect::SendsClients).chain(keeps).collect()
 }
 
 /// The regions whose share grows. A shift between two variants in one region leaves that region's share as it is.

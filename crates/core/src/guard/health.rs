@@ -35,7 +35,7 @@ pub struct Readings {
     pub fenced: Option<String>,
     /// The other regions in which a database or a hook admits writes.
     pub writers: BTreeSet<RegionId>,
-    /// Known only during a procedure, since only a migration removes a region.
+    /// Known only while the service has a run, and until that changes a name.
     pub names: Names,
 }
 
@@ -122,6 +122,15 @@ impl Health {
                  (`meshctl why-not {id}`)"
             ),
         }
+    }
+
+    /// A shift may leave a share to a region that fails only if the names are known to send it those clients already.
+    pub(super) fn require_no_gain(&self, service: &Service, region: &RegionId) -> Decision {
+        let is_editable = service.manifest.traffic.iter().any(|name| is_editable(name.steer));
+        if !is_editable || matches!(self.readings.names, Names::AsCommitted(_)) {
+            return Decision::Allow;
+        }
+        self.serves.keys().map(|from| self.require_no_worse(service, from, region)).max().unwrap_or(Decision::Allow)
     }
 
     /// Requires that agents have read the names since people ordered the removal of a region, and found the committed

@@ -9,6 +9,7 @@ use mesh_core::engine::procedures::{self, Start};
 use mesh_core::engine::{self, AgentPresence, View};
 use mesh_core::execute::{self, CallResult, Job, Next};
 use mesh_core::fleet::{Command, Fleet, Reply, Service};
+use mesh_core::guard::{Health, Names, Readings};
 use mesh_core::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
 use mesh_core::lease::{Holder, Stamp};
 use mesh_core::ledger::{Ledger, due};
@@ -372,8 +373,9 @@ impl Mesh {
         let is_planned =
             matches!(self.the_run().plan.kind, PlanKind::Switchover | PlanKind::Protect | PlanKind::Procedure);
         let verdict = if is_planned { Verdict::Healthy } else { Verdict::Down };
-        let healthy = |service: &mesh_core::fleet::Service| {
-            service.manifest.regions.keys().map(|region| (region.clone(), true)).collect()
+        let healthy = |service: &mesh_core::fleet::Service| Health {
+            serves: service.manifest.regions.keys().map(|region| (region.clone(), true)).collect(),
+            readings: Readings { names: Names::AsCommitted(Timestamp::from_millis(self.now)), ..Readings::default() },
         };
         View {
             now: Timestamp::from_millis(self.now),

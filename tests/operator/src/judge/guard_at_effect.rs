@@ -15,6 +15,8 @@ const HEALTH_AGE_MAX: u64 = 15 * SECOND;
 #[derive(Default)]
 pub struct Judge {
     writing: [Since; 3],
+    /// The same, while an agent there could report it. The loss of a third region must not stop a move.
+    seen_writing: [Since; 3],
     broken: [[Since; 3]; 3],
 }
 
@@ -22,6 +24,8 @@ impl Judge {
     pub fn record_round(&mut self, round: &Round<'_>) {
         for region in 0..3 {
             self.writing[region].update(round.world.is_writer(region), round.world.now);
+            self.seen_writing[region]
+                .update(round.world.is_writer(region) && round.is_observed[region], round.world.now);
             for service in 0..3 {
                 self.broken[service][region].update(round.world.is_broken(service, region), round.world.now);
             }
@@ -39,13 +43,15 @@ impl Judge {
             return Vec::new();
         };
         let manifest = call.fleet.services.get(&call.job.service).map(|service| &service.manifest);
+        let ends = call.run().map(|run| [region_of(&run.plan.from), region_of(&run.plan.to)]);
+        let is_third = |other: usize| ends.is_none_or(|ends| !ends.contains(&other));
         let writes = |other: &usize| {
+            let since = if is_third(*other) { self.seen_writing[*other] } else { self.writing[*other] };
             let is_declared = manifest.is_none_or(|it| it.regions.contains_key(&region_id(*other)));
-            let is_known = is_declared && self.writing[*other].has_lasted(READ_AGE_MAX, after.now);
+            let is_known = is_declared && since.has_lasted(READ_AGE_MAX, after.now);
             *other != opened && is_known && before.is_writer(*other) && !before.regions[*other].given_up
         };
-        let ends = call.run().map(|run| [region_of(&run.plan.from), region_of(&run.plan.to)]);
-        let violation = |other: usize| match ends.is_some_and(|ends| ends.contains(&other)) {
+        let violation = |other: usize| match !is_third(other) {
             true => violation(call, "opens a region while its other region accepts writes"),
             false => violation(call, "opens a region while a third region accepts writes"),
         };
@@ -60,7 +66,8 @@ impl Judge {
         // Clients have to follow the only writer, also into a region that fails.
         let follows_writer = is_move && service != FRONT && before.setup.has_data();
         let works = |region: usize| {
-            let writes = before.is_writer(region) && !before.regions[region].given_up;
+            let state = &before.regions[region];
+            let writes = before.is_writer(region) && !state.given_up && !state.opened_by_hand;
             !before.is_broken(service, region) && (writes || !follows_writer)
         };
         let fails = |region: usize| {

@@ -349,11 +349,13 @@ fn a_region_that_an_abort_cannot_open_again_asks_for_a_person() {
     let now = play(&mut fleet, now + 2, &[], &mut refusing);
     accepted(&mut fleet, at(now + 1), &Command::Abort { run: run_id(), by: "ann".to_owned(), reason: "x".to_owned() });
     let now = play(&mut fleet, now + 2, &[], &mut refusing);
-    assert!(matches!(closing_run(&fleet).state, RunState::Held { .. }), "{:?}", closing_run(&fleet).state);
+    assert_eq!(closing_run(&fleet).state, RunState::Done, "a finished run does not change");
+    let undo = RunId::new("maip-g1-undo").expect("a valid name");
+    assert!(matches!(fleet.runs[&undo].state, RunState::Held { .. }), "{:?}", fleet.runs[&undo].state);
     let items = attention::items(&fleet, at(now + 1));
     let asked: Vec<&str> = items.iter().map(|item| item.subject.as_str()).collect();
-    assert!(asked.iter().any(|subject| subject.starts_with("maip-g1-fence/")), "{asked:?}");
-    assert_eq!(attention::of_run(&fleet, &closing(), at(now + 1)).len(), 1);
+    assert!(asked.iter().any(|subject| subject.starts_with("maip-g1-undo/")), "{asked:?}");
+    assert_eq!(attention::of_run(&fleet, &undo, at(now + 1)).len(), 1);
     assert_eq!(attention::of_run(&fleet, &run_id(), at(now + 1)), []);
 }
 

@@ -4,7 +4,7 @@ use super::{accepted, all_done, at, outcome, play};
 use crate::engine;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service, start, view};
 use crate::fleet::{Command, Fleet, Reply, Service};
-use crate::guard::Health;
+use crate::guard::{Health, Names};
 use crate::ids::RunId;
 use crate::manifest::{Check, Probe, RecordSet, Resource, Routing, StandbyServes, Vantage, WriterMode};
 use crate::plan::{Action, DnsStep, Plan};
@@ -220,7 +220,13 @@ fn checked(shares: &Shares) -> Fleet {
 
 /// Plays a minute in which both regions have agents, and the first has this health. Returns whether a name was changed.
 fn changes_a_name(fleet: &mut Fleet, east: Option<bool>) -> bool {
-    let health: Health = east.map(|serves| (region(EAST), serves)).into_iter().chain([(region(WEST), true)]).collect();
+    changes_a_name_read_as(fleet, east, Names::Unknown)
+}
+
+fn changes_a_name_read_as(fleet: &mut Fleet, east: Option<bool>, names: Names) -> bool {
+    let mut health: Health =
+        east.map(|serves| (region(EAST), serves)).into_iter().chain([(region(WEST), true)]).collect();
+    health.readings.names = names;
     let (from, mut changed) = (fleet.now.as_millis() / 1000, false);
     for second in from..from + 60 {
         let seen = engine::View { health: [(service("maip"), health.clone())].into(), ..view(fleet, at(second), &[]) };
@@ -248,11 +254,16 @@ fn no_shift_sends_more_clients_to_a_region_that_fails_its_checks_or_has_no_resul
 }
 
 #[test]
-fn clients_can_be_shifted_away_from_a_region_that_fails_its_checks() {
-    let mut fleet = checked(&ten_percent());
-    let away = begin(plan(&fleet, &Shares::split(WEST, 50, EAST)));
-    accepted(&mut fleet, at(1_000), &away);
-    assert!(changes_a_name(&mut fleet, Some(false)));
+fn a_region_that_fails_its_checks_keeps_a_share_only_if_the_name_is_known_to_send_it_more() {
+    let (half, all) = (Shares::split(WEST, 50, EAST), Shares::whole(WEST));
+    let cases =
+        [(&half, Names::AsCommitted(at(990)), true), (&half, Names::Unknown, false), (&all, Names::Unknown, true)];
+    for (shares, names, changes) in cases {
+        let mut fleet = checked(&ten_percent());
+        let away = begin(plan(&fleet, shares));
+        accepted(&mut fleet, at(1_000), &away);
+        assert_eq!(changes_a_name_read_as(&mut fleet, Some(false), names), changes, "{shares}");
+    }
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn no_sentence_that_apply_composes_is_among_the_facts() {
     let abort = Command::Abort { run: run_id(), by: "ann".to_owned(), reason: "x".to_owned() };
     accepted(&mut fleet, at(now + 1), &abort);
     play(&mut fleet, now + 2, &[], &mut all_done);
-    let opened = fleet.runs.values().find(|run| run.plan.kind == PlanKind::Fence).expect("the region was closed");
+    let opened = fleet.runs.values().rfind(|run| run.plan.kind == PlanKind::Fence).expect("the region was closed");
     assert!(opened.unwind.is_some(), "it is opened again, for a reason that `apply` composed");
     assert!(!sentences(&format!("{opened:?}")).is_empty(), "the test sees sentences where there are some");
 }

@@ -241,15 +241,16 @@ fn a_repeated_fence_that_was_stopped_before_its_reboot_is_completed_later() {
     mesh.lead();
     let mut fenced = None;
     play(&mut mesh.fleet, mesh.now, &[], &mut |fleet, view, job| {
-        if job.action.name() == "rds-reboot" {
+        if job.action.name() == "rds-fence" {
             fenced.get_or_insert_with(|| fleet.clone());
         }
         all_done(fleet, view, job)
     });
-    mesh.fleet = fenced.expect("the fence is followed by a reboot");
+    mesh.fleet = fenced.expect("the fence is called");
     mesh.now += 60;
     mesh.apply(&freeze(mesh.now + 1200));
     assert!(!mesh.is_fencing());
+    assert_eq!(mesh.carry_out(), ["rds-fence us-east-1"]);
 
     mesh.now += 1300;
     mesh.read(EAST, DATABASE, FenceState::Closed);
