@@ -89,10 +89,14 @@ pub fn check(
     let observed = |require: &dyn Fn(&Health) -> Decision| health.map_or(Decision::Allow, require);
     let healthy = |region: &RegionId| observed(&|health| health.require(service, region));
     let no_writer_in = |region: &RegionId| observed(&|health| health.require_no_writer(service, |it| it == region));
-    // `only_writer` reads the old region of the run again, and its target if that has a database.
-    let is_unread = |region: &RegionId| match *region == run.plan.to {
-        true => direction == Direction::Undo && !run.plan.steps.iter().any(|step| step.action.checks_replica()),
-        false => *region != run.plan.from,
+    let opens = |region: &RegionId| {
+        let read = writer::only_writer(service, run, direction, region, now);
+        // An agent may see the target open although the run has no step that reads it, or two people have skipped that.
+        let is_other = |other: &RegionId| match *other == run.plan.to {
+            true => direction == Direction::Undo && read == Decision::Allow,
+            false => *other != run.plan.from,
+        };
+        observed(&|health| health.require_no_writer(service, is_other)).max(read)
     };
     let decide = |effect: &Effect| match effect {
         Effect::Modifies(region) => data::not_active(fleet, service, run, region),
@@ -103,9 +107,7 @@ pub fn check(
             .max(healthy(&service.active))
             .max(no_writer_in(region))
             .max(observed(&|health| health.require_names(service, run))),
-        Effect::OpensForWrites(region) => writer::only_writer(service, run, direction, region, now)
-            .max(observed(&|health| health.require_no_writer(service, is_unread)))
-            .max(undisturbed(fleet, service, run, region)),
+        Effect::OpensForWrites(region) => opens(region).max(undisturbed(fleet, service, run, region)),
         Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
         Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
         Effect::KeepsClients(region) => observed(&|health| health.require_no_gain(service, region)),

@@ -183,7 +183,12 @@ impl Simulation {
         let step = |flag: &str| line.value(flag).and_then(|name| StepId::new(name).ok()).or_else(|| held_at.cloned());
         let asks = matches!(run.state, RunState::Held { need: Need::Approval { .. }, .. });
         if line.has("--skip") {
-            self.sign(id, &access::skip_subject(id, &step("--skip").ok_or("no step to skip")?, hash))
+            self.sign(id, &access::skip_subject(id, &step("--skip").ok_or("no step to skip")?, hash))?;
+            // In an aborted run, the signers state that a silent target accepts no writes.
+            let target = region_of(&run.plan.to);
+            let is_silent = !self.agents_of(target).any(|agent| self.is_connected(agent));
+            self.world.regions[target].given_up |= run.unwind.is_some() && is_silent;
+            Ok(())
         } else if let RunState::Held { need: Need::Discard { region, since, .. }, .. } = &run.state {
             self.sign(id, &access::discard_subject(id, hash, region, *since))?;
             let region = region_of(region);

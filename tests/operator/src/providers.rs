@@ -8,6 +8,7 @@ mod rds;
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::findings::Findings;
 use mesh_core::manifest::{RecordData, RecordSet, Routing};
+use mesh_core::migration::BEGINS_COPY_BACK;
 use mesh_core::plan::{Action, DnsStep, Program};
 
 use crate::setup::{region_in, region_of, service_of};
@@ -42,6 +43,8 @@ pub fn call(world: &mut World, job: &Job) -> CallResult {
         }
         Action::HookFence { .. } => world.regions[region].hook_closed = true,
         Action::HookUnfence { .. } => world.regions[region].hook_closed = false,
+        // It only notes where the copy back begins.
+        Action::RunProgram { .. } if job.step.as_str().starts_with(BEGINS_COPY_BACK) => {}
         Action::RunProgram { program } => {
             if let Err(reason) = run(world, region, program) {
                 return CallResult::Rejected { reason: reason.to_owned() };

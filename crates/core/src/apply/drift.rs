@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::notices::changed;
+use super::returns::begun_by;
 use super::runs::note;
 use super::yields::STOPS_WITHIN;
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
@@ -36,6 +37,7 @@ impl Fleet {
             return Err(invalid(format!("{} is not an alert about drift", kind.name())));
         }
         let now = self.now;
+        let is_recorded = self.is_recorded_by_run(id, region, phase);
         let service = self.noting(id)?;
         let is_corrected = phase == DriftPhase::Corrected;
         let is_new = |alert: &Episode| {
@@ -51,14 +53,21 @@ impl Fleet {
                 notice::begin(service, kind, Episode::new(kind, now, phase.name(), region, text, &service.manifest))
             }
         }
-        // A run that fences the region records its writes itself.
-        let is_recorded = phase == DriftPhase::Correcting || service.unclosed().any(|(unclosed, _)| unclosed == region);
         let has_data = kind == Kind::SecondWriter || (kind == Kind::Unfenced && service.manifest.copies_data());
         let is_listed = |left: &LeftBehind| left.region == *region && left.closed_at.is_none();
         if has_data && !is_recorded && (!is_corrected || service.unreconciled().any(is_listed)) {
             service.record_open(region, is_corrected.then_some(now));
         }
         Ok(changed(id, text.to_owned()))
+    }
+
+    /// Whether the run that fences the region lists its writes. The fence after a restore or an emergency lists none.
+    fn is_recorded_by_run(&self, id: &ServiceId, region: &RegionId, phase: DriftPhase) -> bool {
+        let mut unclosed = self.services.get(id).into_iter().flat_map(Service::unclosed);
+        match unclosed.find(|(unclosed, _)| *unclosed == region) {
+            Some((_, closing)) => begun_by(&closing.run).is_some_and(|failover| self.runs.contains_key(&failover)),
+            None => phase == DriftPhase::Correcting,
+        }
     }
 
     /// Repeats these fence steps, and those that follow them. If a run is already closing the region, it gets the steps.

@@ -134,6 +134,12 @@ impl Fleet {
         // The next grant must be newer than any reported generation, and than any that an earlier naming revoked.
         let heard = service.newer.as_ref().map_or(service.generation, |newer| newer.generation);
         service.generation = service.generation.max(heard).next();
+        if service.manifest.copies_data() {
+            // The service may have been in any of them meanwhile.
+            for region in service.manifest.regions.keys().filter(|region| *region != writer) {
+                service.unreplicated.entry(region.clone()).or_insert(self.now);
+            }
+        }
         if service.active != *writer {
             service.record_unseen_move();
             service.activate(writer, service.manifest.copies_data(), self.now);

@@ -1,5 +1,6 @@
 //! Which region writes, and when the mesh must leave the fences of another one alone.
 
+use crate::engine::barred_until;
 use crate::fleet::{Fleet, Service};
 use crate::ids::RegionId;
 use crate::plan::{PlanKind, Step};
@@ -19,7 +20,8 @@ pub(super) fn claimed_by<'f>(fleet: &'f Fleet, service: &Service, region: &Regio
         let is_held = matches!(run.state, RunState::Held { .. });
         let rebuilds = matches!(run.plan.kind, PlanKind::Protect | PlanKind::Rejoin) && run.plan.to == *region;
         let is_party = run.plan.from == *region || run.plan.to == *region;
-        (run.plan.kind.moves() && is_party && !has_promoted(run)) || (rebuilds && !is_held)
+        (run.plan.kind.moves() && is_party && !has_promoted(run))
+            || (rebuilds && !is_held && !awaits_older_call(fleet, service, run))
     })
 }
 
@@ -54,6 +56,15 @@ pub(super) fn stopped(fleet: &Fleet, service: &Service, now: Timestamp) -> Optio
     }
     let run = &fleet.runs.get(service.current_run.as_ref()?).filter(|run| run.paused.is_some())?.id;
     Some(format!("run {run} is paused (`meshctl resume {run}`)"))
+}
+
+/// Whether the run has changed nothing in its target, and cannot for up to ten minutes.
+fn awaits_older_call(fleet: &Fleet, service: &Service, run: &Run) -> bool {
+    let mut changes = run.plan.steps.iter().filter(|step| step.region == run.plan.to && step.action.mutates());
+    let is_ahead = |step: &Step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.intents.is_empty());
+    let is_barred =
+        |step: &Step| barred_until(service, run, step, Direction::Forward).is_some_and(|until| until > fleet.now);
+    changes.clone().all(is_ahead) && changes.any(is_barred)
 }
 
 fn has_promoted(run: &Run) -> bool {
