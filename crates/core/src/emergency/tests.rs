@@ -277,7 +277,7 @@ fn a_service_that_writes_everywhere_moves_again_once_a_person_has_said_where_it_
 #[test]
 fn a_silent_third_region_stops_an_order_unless_its_signers_give_it_up() {
     let (mut order, mut manifest, third) = (order(&known()), maip(), region("eu-central-1"));
-    let standby = manifest.regions[&region(WEST)].clone();
+    let standby = manifest.regions[&region(WEST)];
     manifest.regions.insert(third.clone(), standby);
     let (nobody, answering) = (BTreeSet::new(), BTreeSet::from([third.clone()]));
     assert_eq!(check_third_regions(&manifest, &order, &nobody), Err(Refused::SilentRegion(third)));

@@ -98,6 +98,26 @@ fn read_back(run: &Run, step: &str) -> String {
 }
 
 #[tokio::test]
+async fn a_primary_that_somebody_makes_read_only_is_an_outage_although_its_checks_pass() {
+    let Some(orders) = raise("off").await else { return };
+    for (read_only, is_outage) in [("on", true), ("off", false)] {
+        let set = format!("ALTER SYSTEM SET default_transaction_read_only = {read_only}");
+        for statement in [set.as_str(), "SELECT pg_reload_conf()"] {
+            orders.pair.primary.sql(statement).await.expect("a superuser can");
+        }
+        let deadline = Instant::now() + SETTLES_WITHIN;
+        loop {
+            let status = orders.ctl(&["status"]).await.unwrap_or_else(|why| why);
+            if status.contains("accepts no writes") == is_outage {
+                break;
+            }
+            assert!(Instant::now() < deadline, "with read-only {read_only}: {status}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_move_ends_when_no_client_is_left_in_the_old_region() {
     let Some(orders) = raise("off").await else { return };
     let stored = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");

@@ -55,6 +55,8 @@ async fn a_lost_region_that_two_people_gave_up_is_fenced_when_it_is_back() {
         .says("snapshot maip-prod-postgres-left-at-g");
     let left = rig.ctl(&["reconcile"]).await.expect(0);
     left.says("us-east-1 may have accepted writes").says("snapshot maip-prod-postgres-left-at-g");
+    rig.ctl(&["reconcile", "maip"]).await.expect(3);
+    rig.ctl(&["reconcile", run.as_str(), "--note", " "]).await.expect(2);
     rig.ctl(&["reconcile", run.as_str(), "--note", "two orders entered again"]).await.expect(0);
     rig.ctl(&["reconcile"]).await.expect(0).says("No failover has left unresolved writes behind");
 }
