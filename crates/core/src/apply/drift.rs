@@ -58,7 +58,11 @@ impl Fleet {
         if has_data && !is_recorded && (!is_corrected || service.unreconciled().any(is_listed)) {
             service.record_open(region, is_corrected.then_some(now));
         }
-        Ok(changed(id, text.to_owned()))
+        let mut change = changed(id, text.to_owned());
+        if kind != Kind::DnsDrift && !is_corrected {
+            change.touched.extend(self.end_backoff(id, region));
+        }
+        Ok(change)
     }
 
     /// Whether the run that fences the region lists its writes. The fence after a restore or an emergency lists none.

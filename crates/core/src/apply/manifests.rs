@@ -276,7 +276,8 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
     let keeps = manifest.regions == former.regions
         && manifest.resources == former.resources
         && manifest.fence == former.fence
-        && manifest.writer == former.writer;
+        && manifest.writer == former.writer
+        && (manifest.copies_data() || !former.copies_data());
     match run.map(|run| &run.id) {
         Some(run) if !is_held => {
             return Err(conflict(format!(
@@ -285,8 +286,8 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
         }
         Some(run) if !keeps => {
             return Err(conflict(format!(
-                "run {run} of {id} is held: until it ends, `regions`, `resources` and `fence` cannot change. `meshctl \
-                 report {run}` shows what it waits for"
+                "run {run} of {id} is held: until it ends, `regions`, `resources` and `fence` cannot change, and \
+                 `migration.data` cannot be removed. `meshctl report {run}` shows what it waits for"
             )));
         }
         Some(_) | None => {}

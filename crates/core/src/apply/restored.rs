@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::steps::calls_left_open;
 use super::{CALL_LIFETIME, Change, Outcome, invalid, not_found, precondition};
 use crate::drill;
+use crate::episode::Kind;
 use crate::fleet::{Authority, AuthorityState, Entity, Fleet, NewerHeard, OpenCall, Reply, Service};
 use crate::ids::{AgentId, Generation, Hash32, IntentSeq, NameError, RegionId, RunId, ServiceId};
 use crate::lease::Proof;
@@ -26,6 +27,8 @@ pub const INTENT_MARGIN: u64 = 1_000_000;
 /// that the first restored group gave out, and do not carry out an intent whose number they know as settled.
 const GENERATIONS_A_SECOND: u64 = 1;
 const INTENTS_A_SECOND: u64 = 1_000;
+/// The alerts that follow from current readings.
+const OBSERVED: [Kind; 5] = [Kind::SecondWriter, Kind::Unfenced, Kind::DnsDrift, Kind::Outage, Kind::Unobserved];
 
 impl Fleet {
     pub(super) fn restored(&mut self, backup: Hash32, made_at: Timestamp, lost_at: Timestamp) -> Outcome {
@@ -42,6 +45,8 @@ impl Fleet {
         for (id, service) in &mut self.services {
             ended.extend(service.begin_unconfirmed("the mesh was restored from a backup", now));
             service.newer = None;
+            // These may have been resolved at the receivers since the backup. The leader raises them again if they hold.
+            service.episodes.retain(|kind, _| !OBSERVED.contains(kind) && !Kind::OF_VERDICT.contains(kind));
             (service.generation, service.intent) = beyond(service.generation, service.intent);
             // One wildcard entry covers all calls that the old group may have sent, known or not.
             service.open_calls.clear();

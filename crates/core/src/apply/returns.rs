@@ -11,8 +11,9 @@ use super::orders::{make_room, prepare_undo};
 use super::runs::note;
 use super::steps::{blocking_call, calls_left_open};
 use super::{Change, Outcome, not_found, precondition};
+use crate::episode::{DriftPhase, Kind};
 use crate::fleet::{AuthorityState, Closing, Entity, Fleet, Refusal, Reply, Service};
-use crate::ids::{Generation, Hash32, RegionId, RunId, StepId};
+use crate::ids::{Generation, Hash32, RegionId, RunId, ServiceId, StepId};
 use crate::lease::Proof;
 use crate::plan::{Plan, PlanKind, Step};
 use crate::planner::closing::{LOOK, closing_plan};
@@ -22,6 +23,8 @@ use crate::time::Timestamp;
 
 /// Longest pause after an attempt that failed at once: a refusal that lasts for days must not fill the log.
 const AGAIN_MAX: Duration = Duration::from_secs(60);
+/// The same, while agents see the region accept writes.
+const AGAIN_MAX_WHILE_OPEN: Duration = Duration::from_secs(10);
 
 impl Fleet {
     /// Call it when the grant of `failover` is applied.
@@ -91,6 +94,17 @@ impl Fleet {
         let new = Run::new(id.clone(), &run.plan, run.plan_hash, BY_MESH, &Cause::Asked, self.now);
         self.runs.insert(id.clone(), Run { steps: run.steps.clone(), ..new });
         Some(id)
+    }
+
+    /// Agents see `region` open, so the failures that its closing run backs off from may be over. Returns that run.
+    pub(super) fn end_backoff(&mut self, service: &ServiceId, region: &RegionId) -> Option<Entity> {
+        let run = self.runs.get_mut(&self.services.get(service)?.closing.get(region)?.run)?;
+        for step in run.steps.values_mut() {
+            if let WorkState::Backoff { until, .. } = &mut step.forward.state {
+                *until = self.now.min(*until);
+            }
+        }
+        Some(Entity::Run(run.id.clone()))
     }
 
     /// If the fence shows that the region is closed, records that.
@@ -193,9 +207,14 @@ pub(super) fn state_after(
     now: Timestamp,
 ) -> WorkState {
     let Some(outcome) = &intent.outcome else { return WorkState::Open };
+    let is_seen_open = |kind| {
+        service.open_alert(kind).is_some_and(|alert| alert.to == step.region && !alert.is_in(DriftPhase::Corrected))
+    };
+    let is_open = is_seen_open(Kind::SecondWriter) || is_seen_open(Kind::Unfenced);
     let again = |reason: &str| {
         let times = u32::try_from(work.intents.len().saturating_sub(1)).unwrap_or(u32::MAX).min(16);
-        let pause = LOOK.backoff_min.saturating_mul(1 << times).min(AGAIN_MAX);
+        let pause =
+            LOOK.backoff_min.saturating_mul(1 << times).min(if is_open { AGAIN_MAX_WHILE_OPEN } else { AGAIN_MAX });
         // An attempt that lasted minutes needs no further backoff.
         WorkState::Backoff { until: intent.opened_at.plus(pause).max(now), reason: reason.to_owned() }
     };
