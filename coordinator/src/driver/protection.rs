@@ -48,6 +48,8 @@ struct Turn {
     /// The last check found no usable standby.
     bad: bool,
     of: (u64, Generation, RegionId),
+    /// The numbers of regions that a failover had left with a closing run, and without a proven fence.
+    closing: (usize, usize),
     /// A run of the service is in progress, and no check is due until it ends.
     waits: bool,
     /// Divides the usual interval for the check that confirms a bad result.
@@ -130,12 +132,15 @@ fn take_turns(
     for (id, service) in fleet.services.iter().filter(|(_, service)| service.armed) {
         let (of, waits) =
             ((service.version, service.generation, service.active.clone()), service.current_run.is_some());
+        let closing = (service.closing.values().filter(|closing| !closing.again).count(), service.unclosed().count());
         let haste = match turns.get(id) {
+            Some(turn) if turn.closing != closing => AT_ONCE,
             Some(turn) if (&turn.of, turn.waits) == (&of, waits) => continue,
             Some(turn) if turn.waits || turn.of.1 != service.generation => AT_ONCE,
             Some(_) | None => SOON,
         };
-        turns.insert(id.clone(), Turn { at: soon(haste), bad: false, of, waits, haste, healthy_standby: None });
+        turns
+            .insert(id.clone(), Turn { at: soon(haste), bad: false, of, closing, waits, haste, healthy_standby: None });
         changed.push(id.clone());
     }
     changed

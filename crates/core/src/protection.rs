@@ -74,7 +74,10 @@ pub fn fitness(
     };
     let (mut obstacles, mut unknown) = (Vec::new(), Vec::new());
     if let Some(closing) = service.closing.get(to).filter(|closing| !closing.again) {
-        let text = format!("{to} is not proven closed since {}, and may still accept writes", closing.since);
+        let text = match service.unclosed().any(|(region, _)| region == to) {
+            true => format!("{to} is not proven closed since {}, and may still accept writes", closing.since),
+            false => format!("run {} has not finished in {to}", closing.run),
+        };
         obstacles.push(Obstacle { cause: Cause::Unclosed, text });
     }
     for (step, seen) in looked {

@@ -44,8 +44,9 @@ async fn until_status(rig: &Rig, words: &str, says: bool) {
     let deadline = Instant::now() + LONG;
     loop {
         let status = rig.ctl(&["status", "maip"]).await.stdout;
-        // However it is wrapped.
-        let text = status.split_whitespace().collect::<Vec<_>>().join(" ");
+        // However it is wrapped, and without the notifications of the past.
+        let lines = status.lines().filter(|line| !line.trim_start().starts_with("notified:"));
+        let text = lines.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
         if text.contains(words) == says {
             return;
         }
