@@ -174,7 +174,11 @@ def test_what_moto_holds_is_found(stand):
     changes = {"Changes": [{"Action": "CREATE", "ResourceRecordSet": balancer}]}
     stand.client("route53").change_resource_record_sets(HostedZoneId=zone_id, ChangeBatch=changes)
     named = ("--resource", "orders", "--resource", "orders-replica")
-    draft = stand.ctl("import", "--service", "found", "--primary", OLD, "--standby", NEW, *named)
+    # On a busy machine, moto needs longer for the first call of all services at once than an agent waits.
+    for _ in range(4):
+        draft = stand.ctl("import", "--service", "found", "--primary", OLD, "--standby", NEW, *named)
+        if "timeout" not in draft:
+            break
     for name in ("instance: orders\n", "instance: orders-replica\n", zone_id, "www.example.com", "oncall.fifo"):
         assert name in draft, f"{name} is missing in:\n{draft}"
 

@@ -114,6 +114,7 @@ impl Fleet {
         let terminal = run.state.is_terminal();
         let endless = run.is_endless(direction);
         let (service, begun) = (self.services.get(&run.plan.service), run.plan.generation);
+        let is_procedure = run.plan.kind == PlanKind::Procedure;
         let work = work_mut(run, step_id, direction)?;
         let last = work.intents.last().map(|intent| intent.seq);
         let intent = work
@@ -133,6 +134,14 @@ impl Fleet {
                 text: format!("intent {seq} of {id} was closed already"),
             });
         }
+        // An agent refuses a procedure's intent if another run has begun meanwhile. The next one has the new generation.
+        let is_outdated = is_procedure && service.is_some_and(|service| intent.generation < service.generation);
+        let outcome = &match outcome.result {
+            OutcomeResult::Refused { .. } if is_outdated && outcome.calls == 0 => {
+                StepOutcome { result: OutcomeResult::Refused { retry: true }, ..outcome.clone() }
+            }
+            OutcomeResult::Done | OutcomeResult::Refused { .. } | OutcomeResult::Unknown => outcome.clone(),
+        };
         intent.closed_at = Some(now);
         intent.outcome = Some(outcome.clone());
         let (agent, intent) = (intent.agent.clone(), intent.clone());

@@ -119,6 +119,23 @@ fn a_wait_is_not_over_before_its_time_whoever_proposes_it() {
 }
 
 #[test]
+fn a_command_that_an_agent_refused_for_its_generation_is_given_out_again() {
+    for is_outdated in [false, true] {
+        let mut fleet = whole();
+        begin(&mut fleet);
+        for command in engine::next(&fleet, &view(&fleet, at(2), &[])) {
+            accepted(&mut fleet, at(2), &command);
+        }
+        let open = run(&fleet).open_intents().next().map(|(step, way, intent)| (step.id.clone(), way, intent.seq));
+        let (step, direction, seq) = open.expect("the copy is given to an agent");
+        fleet.services.values_mut().for_each(|service| service.generation.0 += u64::from(is_outdated));
+        let outcome = Outcome { calls: 0, ..outcome(OutcomeResult::Refused { retry: false }) };
+        accepted(&mut fleet, at(3), &Command::CloseIntent { run: run_id(), step, direction, seq, outcome });
+        assert_eq!(run(&fleet).state == RunState::Running, is_outdated);
+    }
+}
+
+#[test]
 fn a_failover_begins_at_once_and_holds_the_procedure() {
     let mut fleet = whole();
     begin(&mut fleet);
