@@ -158,7 +158,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
     let (current, procedure) = (service.current_run.as_ref().and_then(run), service.procedure.as_ref().and_then(run));
     let migrates = procedure.is_some_and(|run| run.plan.is_migration());
     let has_gate = migrates || service.rolling().is_some();
-    let conditions: [(bool, &[(u64, &str)]); 16] = [
+    let conditions: [(bool, &[(u64, &str)]); 17] = [
         (true, &[(1, "wait 30s")]),
         (
             current.is_some(),
@@ -182,6 +182,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             service.rolling().is_some(),
             &[(1, "meshctl rollout pause {s}"), (1, "meshctl rollout resume {s}"), (2, "meshctl rollout abort {s}")],
         ),
+        (service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some()), &[(12, "meshctl rollout resume {s}")]),
         (service.drill().is_some(), &[(1, "meshctl drill {s} --end")]),
         (service.scheduled.is_some(), &[(1, "meshctl switchover {s} --cancel")]),
         (service.unreconciled().next().is_some(), &[(2, "meshctl reconcile {s}")]),

@@ -19,7 +19,7 @@ pub enum Bug {
     FenceLeavesSessions,
     /// The guard assumes that every region is healthy.
     HealthIsAssumed,
-    /// The check before an unfence takes any database for a replica.
+    /// The guard takes any standby for a replica, in the check before an unfence and in the agents' readings.
     ReplicaIsAssumed,
     RewindKeepsNoCopy,
     /// The state does not keep which region has writes of its own.
@@ -108,6 +108,9 @@ impl Simulation {
     }
 
     pub fn plant_in_view(&self, view: &mut View) {
+        for health in view.health.values_mut().filter(|_| self.bug == Some(Bug::ReplicaIsAssumed)) {
+            health.readings.writers.clear();
+        }
         for health in view.health.values_mut().filter(|_| self.bug == Some(Bug::HealthIsAssumed)) {
             health.serves = (0..3).map(|region| (region_id(region), true)).collect();
         }
