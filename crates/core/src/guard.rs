@@ -17,7 +17,7 @@ pub mod health;
 pub(crate) mod writer;
 
 pub use effect::{Effect, effects};
-pub use health::{Health, Names, Readings};
+pub use health::Health;
 pub use writer::READ_VALID_FOR;
 
 /// Ordered by severity: a step gets the most severe decision about any of its effects.

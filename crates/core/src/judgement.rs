@@ -1,11 +1,10 @@
 //! The mesh's assessment of a service, rule by rule. [`crate::decide`] makes judgements; a run keeps the record of its
 //! own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::guard::Readings;
 use crate::ids::{RegionId, ServiceId};
 use crate::manifest::AutomaticMode;
 use crate::time::Timestamp;
@@ -25,6 +24,29 @@ pub struct Judgement {
     pub conclusion: Conclusion,
     /// When the judgement could change without new evidence.
     pub next_look: Option<Timestamp>,
+}
+
+/// What agents have read of fences and names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Readings {
+    /// The resource that is fenced, although no run moves the service. Health checks can miss that.
+    pub fenced: Option<String>,
+    /// The other regions in which a database or a hook admits writes.
+    pub writers: BTreeSet<RegionId>,
+    /// Known only while the service has a run, and until that changes a name.
+    pub names: Names,
+}
+
+/// What agents have read of the DNS names that people can edit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Names {
+    /// Some name has no current reading.
+    #[default]
+    Unknown,
+    /// All had the committed answers, at this time or later.
+    AsCommitted(Timestamp),
+    /// How a name differs.
+    Drifted(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

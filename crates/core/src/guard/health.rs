@@ -1,17 +1,16 @@
 //! The leader's current health checks and readings of DNS names, as far as the guard uses them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Decision;
 use crate::fleet::Service;
 use crate::ids::RegionId;
-use crate::judgement::Judgement;
+use crate::judgement::{Judgement, Names, Readings};
 use crate::manifest::{Manifest, Steer};
 use crate::migration;
 use crate::run::{Direction, Run};
 use crate::signal::{Reading, Signal};
-use crate::time::Timestamp;
 use crate::verdict::{Pattern, RegionVerdict, Verdict};
 
 /// How long a step waits for a region to pass its checks before its run is held. New capacity, and a new leader's first
@@ -26,29 +25,6 @@ pub struct Health {
     /// Whether each region of one service serves clients. A region without an entry has no current results.
     pub serves: BTreeMap<RegionId, bool>,
     pub readings: Readings,
-}
-
-/// What agents have read of fences and names.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readings {
-    /// The resource that is fenced, although no run moves the service. Health checks can miss that.
-    pub fenced: Option<String>,
-    /// The other regions in which a database or a hook admits writes.
-    pub writers: BTreeSet<RegionId>,
-    /// Known only while the service has a run, and until that changes a name.
-    pub names: Names,
-}
-
-/// What agents have read of the DNS names that people can edit.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Names {
-    /// Some name has no current reading.
-    #[default]
-    Unknown,
-    /// All had the committed answers, at this time or later.
-    AsCommitted(Timestamp),
-    /// How a name differs.
-    Drifted(String),
 }
 
 impl Health {
