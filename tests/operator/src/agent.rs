@@ -206,8 +206,9 @@ impl Simulation {
         });
         for region in 0..3 {
             if self.world.is_open(region) != before.is_open(region) {
+                let is_given_up = self.emergency.as_ref().is_some_and(|emergency| emergency.gives_up(region));
                 let region = &mut self.world.regions[region];
-                (region.opened_by_hand, region.given_up) = (false, false);
+                (region.opened_by_hand, region.given_up) = (false, is_given_up);
             }
         }
         match fault {

@@ -27,6 +27,13 @@ pub struct Emergency {
     leases_end_at: u64,
 }
 
+impl Emergency {
+    /// Whether the signers named this third region. Coordinators that they took for lost may still move the service there.
+    pub fn gives_up(&self, region: usize) -> bool {
+        self.order.given_up.contains(&region_id(region))
+    }
+}
+
 impl Simulation {
     /// `gives_up`: the signers give up each third region in which no agent answers.
     pub fn order_emergency(&mut self, to: usize, gives_up: bool) -> Result<(), String> {
