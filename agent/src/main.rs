@@ -10,7 +10,6 @@ use mesh_agent::agent::{self, Outside};
 use mesh_agent::config::AgentConfig;
 use mesh_agent::guard::{self, GuardArgs};
 use mesh_agent::supervise;
-use mesh_providers::{aws_command, built_in};
 use mesh_runtime::monitor::ask::{self, Check};
 use mesh_runtime::shutdown::{DRAIN_DEFAULT, Shutdown};
 use mesh_runtime::telemetry;
@@ -49,30 +48,6 @@ enum Command {
         #[arg(long)]
         ready: bool,
     },
-    /// Call AWS as an installed AWS command line would: `mesh-agent aws ecs list-clusters`. Steps use it (docs/steps.md).
-    #[command(disable_help_flag = true)]
-    Aws {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "SERVICE OPERATION OPTIONS")]
-        arguments: Vec<String>,
-    },
-    /// Send an HTTP request as curl would: `mesh-agent curl -fsS https://example.com/health`. Steps use it.
-    #[command(disable_help_flag = true)]
-    Curl {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
-    /// Call an EKS cluster as kubectl would: `mesh-agent kubectl --context CLUSTER get nodes`. Steps use it.
-    #[command(disable_help_flag = true)]
-    Kubectl {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
-    /// Run SQL as psql would: `mesh-agent psql -h HOST -U USER -tAc 'SELECT 1'`. Steps use it.
-    #[command(disable_help_flag = true)]
-    Psql {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
     /// Run a program, and kill it and all that it started when standard input is closed.
     #[command(hide = true)]
     RunProgram {
@@ -97,10 +72,6 @@ async fn main() -> ExitCode {
         Some(Command::Health { address, ready }) => {
             return ask::run(address, if *ready { Check::Ready } else { Check::Alive }).await;
         }
-        Some(Command::Aws { arguments }) => return ExitCode::from(aws_command::run(arguments).await),
-        Some(Command::Curl { arguments }) => return ExitCode::from(built_in::curl(arguments).await),
-        Some(Command::Kubectl { arguments }) => return ExitCode::from(built_in::kubectl(arguments).await),
-        Some(Command::Psql { arguments }) => return ExitCode::from(built_in::psql(arguments).await),
         Some(Command::RunProgram { command }) => return supervise::run(command),
         None => {}
     }

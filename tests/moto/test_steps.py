@@ -2,7 +2,6 @@
 
 import json
 import pathlib
-import re
 import shutil
 import stat
 import sys
@@ -313,8 +312,6 @@ def test_the_checkpoints_of_a_new_region_wait_for_what_is_missing_and_change_thi
     urllib.request.urlopen(config, timeout=60)
     key, machine = new_region.create(lambda service: stand.client(service, NEW))
     stand.client("ssm", NEW).put_parameter(**new_region.SEEDED)
-    # The agents' own `aws`, in place of the installed one.
-    stand.restart_agents(NEW, lambda config: re.sub(r'(\[programs\.aws\]\n)path = ".*"\n', r"\1", config))
     adopt(stand, (RUNBOOKS.parent.parent / "examples/checkpoints.yaml").read_text().replace("us-west-1", OLD))
     stand.ctl("run", "new-region", "is-ready", "--yes", "--no-wait")
     run = run_of(stand, "new-region")["run"]

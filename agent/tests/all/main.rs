@@ -3,7 +3,6 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
 mod binary;
-mod built_in;
 mod guard;
 mod promises;
 mod reached;

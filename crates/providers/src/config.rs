@@ -16,9 +16,6 @@ use crate::postgres::PostgresConfig;
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// RDS publishes ReplicaLag once a minute.
 pub const CLOUDWATCH_PERIOD_S: u32 = 60;
-/// The variables that pass the agent's `credentials_dir` and `nameservers` to a built-in program.
-pub(crate) const CREDENTIALS_DIR: &str = "MESH_CREDENTIALS_DIR";
-pub(crate) const NAMESERVERS: &str = "MESH_NAMESERVERS";
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -139,7 +136,7 @@ impl AwsConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProgramConfig {
-    /// The executable. `aws`, `curl`, `kubectl` and `psql` need no path, because they are built into the agent.
+    /// The executable. Without it, the name is looked up in the standard directories.
     #[serde(default)]
     pub path: Option<PathBuf>,
     /// The arguments that it may get, word by word: `*` stands for any text in a word, and as the last word for all that

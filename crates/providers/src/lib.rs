@@ -9,9 +9,7 @@ use async_trait::async_trait;
 use mesh_core::execute::{CallResult, Job, Observation};
 
 mod aws;
-pub mod aws_command;
 pub mod aws_events;
-pub mod built_in;
 mod clients;
 mod clock;
 mod config;

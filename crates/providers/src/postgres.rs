@@ -44,8 +44,7 @@ mod tls;
 mod unfence;
 mod unfenced;
 
-use connect::ConnectError;
-pub(crate) use connect::{Session, Sessions};
+use connect::{ConnectError, Sessions};
 use prospect::Prospect;
 use state::State;
 

@@ -42,7 +42,7 @@ pub use crate::trouble::{Answer, Trouble};
 pub(crate) use deadline::Deadline;
 pub(crate) use dial::{Dialed, Wrap};
 pub(crate) use http::Met;
-pub(crate) use tls::{Alpn, Trust};
+pub(crate) use tls::Alpn;
 
 pub(crate) fn is_url(url: &str) -> bool {
     http::Place::from_url(url).is_ok()

@@ -17,13 +17,10 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use crate::built_in;
 pub use crate::config::ProgramConfig;
-use crate::config::{AwsConfig, CREDENTIALS_DIR, NAMESERVERS, ProvidersConfig};
+use crate::config::{AwsConfig, ProvidersConfig};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
-/// The programs that are built into the agent.
-const BUILT_IN: [&str; 4] = ["aws", "curl", "kubectl", "psql"];
 /// Programs of one agent, patterns of one program, and its variables.
 const PROGRAMS_MAX: usize = 32;
 const PATTERNS_MAX: usize = 64;
@@ -64,7 +61,7 @@ pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
         return Some(format!("at most {PROGRAMS_MAX} programs"));
     }
     programs.iter().find_map(|(name, program)| {
-        if program.path.as_ref().map_or(!BUILT_IN.contains(&name.as_str()), |path| !path.is_absolute()) {
+        if program.path.as_ref().is_some_and(|path| !path.is_absolute()) {
             return Some(format!("{name}: path must be the absolute path of a program"));
         }
         if program.allow.len() > PATTERNS_MAX || program.environment.len() > PATTERNS_MAX {
@@ -83,8 +80,6 @@ pub(crate) struct Programs {
     region: RegionId,
     aws: AwsConfig,
     supervisor: Option<PathBuf>,
-    /// The variables that only built-in programs get.
-    for_built_in: Vec<(&'static str, OsString)>,
     /// Limits the checks that no run waits for. Their jobs are recognized by having no mesh time.
     turns: Semaphore,
 }
@@ -100,13 +95,7 @@ enum Answer {
 
 impl Programs {
     pub(crate) fn new(config: &ProvidersConfig) -> Self {
-        let nameservers: Vec<String> = config.nameservers.iter().map(ToString::to_string).collect();
-        // Programs run in the root directory.
-        let directory = config.credentials_dir.as_ref().and_then(|directory| std::path::absolute(directory).ok());
-        let mut for_built_in = vec![(NAMESERVERS, nameservers.join(",").into())];
-        for_built_in.extend(directory.map(|directory| (CREDENTIALS_DIR, directory.into())));
         Self {
-            for_built_in,
             programs: config.programs.clone(),
             region: config.region.clone(),
             aws: config.aws.clone(),
@@ -188,18 +177,7 @@ impl Programs {
         };
         let program =
             self.programs.get(name).ok_or_else(|| Failed::NotStarted(format!("this agent does not allow {name}")))?;
-        let path = match (&program.path, &self.supervisor) {
-            (Some(path), _) if !path.is_file() => {
-                return Err(Failed::NotStarted(format!("{name}: there is no file {}", path.display())));
-            }
-            (Some(path), _) => path,
-            (None, Some(agent)) => agent,
-            (None, None) => {
-                return Err(Failed::NotStarted(format!(
-                    "{name}: the built-in program is available only in mesh-agent"
-                )));
-            }
-        };
+        let path = executable(name, program).ok_or_else(|| Failed::NotStarted(format!("{name} is not installed")))?;
         let mut command = match &self.supervisor {
             Some(supervisor) => {
                 let mut command = Command::new(supervisor);
@@ -213,9 +191,6 @@ impl Programs {
             }
         };
         command.env_clear().envs(self.environment()).current_dir("/");
-        if program.path.is_none() {
-            command.args([name, "--"]).envs(self.for_built_in.iter().cloned());
-        }
         command.args(arguments);
         process::describe(&mut command, job);
         command.envs(&program.environment);
@@ -247,22 +222,24 @@ impl Programs {
     }
 }
 
+fn executable(name: &str, program: &ProgramConfig) -> Option<PathBuf> {
+    match &program.path {
+        Some(path) => path.is_file().then(|| path.clone()),
+        None => std::env::split_paths(PATH).map(|directory| directory.join(name)).find(|path| path.is_file()),
+    }
+}
+
 /// Why this agent does not run the command, with what would allow it.
 pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, words: &[String]) -> Option<String> {
     let (name, arguments) = words.split_first()?;
     let shown = words::join(words);
     let Some(program) = programs.get(name) else {
-        let is_built_in = BUILT_IN.contains(&name.as_str());
-        let path = if is_built_in { String::new() } else { format!(" with `path = \"/usr/bin/{name}\"`") };
         return Some(format!(
-            "this agent does not allow {name}; to allow it, add `[programs.{name}]`{path} to its configuration and restart it \
+            "this agent does not allow {name}; to allow it, add `[programs.{name}]` to its configuration and restart it \
              (the step runs `{shown}`)"
         ));
     };
     let allowed = program.allow.is_empty() || program.allow.iter().any(|pattern| allows(pattern, arguments));
-    if allowed && program.path.is_none() {
-        return built_in::refusal(name, arguments, &program.environment);
-    }
     (!allowed).then(|| {
         let known = program.allow.iter().map(|pattern| format!("{pattern:?}")).collect::<Vec<_>>().join(", ");
         let pattern = suggested(name, arguments);

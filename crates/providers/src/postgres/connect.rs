@@ -74,7 +74,7 @@ impl From<StatementError> for ConnectError {
     }
 }
 
-pub(crate) struct Session {
+pub(super) struct Session {
     client: Client,
     driver: JoinHandle<()>,
 }
@@ -86,10 +86,6 @@ impl Drop for Session {
 }
 
 impl Session {
-    pub(crate) const fn client(&self) -> &Client {
-        &self.client
-    }
-
     /// Runs statements without parameters in one round trip. Returns the first column of each row, as text.
     pub(super) async fn run(&self, statements: &str) -> Result<Vec<Option<String>>, StatementError> {
         let messages = self.client.simple_query(statements).await.map_err(failed)?;
@@ -125,14 +121,14 @@ fn failed(error: tokio_postgres::Error) -> StatementError {
 }
 
 #[derive(Clone)]
-pub(crate) struct Sessions {
+pub(super) struct Sessions {
     credentials_dir: Option<PathBuf>,
     resolver: Resolver,
     open: Arc<Mutex<BTreeMap<PostgresInstance, Arc<Session>>>>,
 }
 
 impl Sessions {
-    pub(crate) fn new(credentials_dir: Option<PathBuf>, resolver: Resolver) -> Self {
+    pub(super) fn new(credentials_dir: Option<PathBuf>, resolver: Resolver) -> Self {
         Self { credentials_dir, resolver, open: Arc::default() }
     }
 
@@ -181,13 +177,7 @@ impl Sessions {
 
     async fn dial(&self, instance: &PostgresInstance, name: &str) -> Result<Session, Trouble> {
         let mut config = Config::new();
-        config.application_name(name).options(OPTIONS);
-        self.dial_with(instance, config).await
-    }
-
-    /// Opens a session with the caller's own options. The caller bounds the time.
-    pub(crate) async fn dial_with(&self, instance: &PostgresInstance, mut config: Config) -> Result<Session, Trouble> {
-        config.user(&instance.user).dbname(&instance.database);
+        config.user(&instance.user).dbname(&instance.database).application_name(name).options(OPTIONS);
         if let Some(file) = &instance.password_file {
             let password = self.credential(file).await.map_err(Trouble::Own)?;
             config.password(password.trim_ascii_end());

@@ -15,7 +15,7 @@ pub(crate) struct Files {
 }
 
 /// Whether `name` stays within the directory.
-pub(crate) fn is_file_name(name: &str) -> bool {
+fn is_file_name(name: &str) -> bool {
     !name.contains(['/', '\0']) && !name.starts_with('.')
 }
 

@@ -31,7 +31,6 @@ impl Host {
                 ..AwsConfig::default()
             },
             supervisor: None,
-            for_built_in: Vec::new(),
             turns: Semaphore::new(CHECKS_AT_ONCE),
         };
         Self { dir: tempfile::tempdir().expect("a directory"), programs }
@@ -281,39 +280,6 @@ fn a_table_that_could_not_be_used_is_refused() {
     assert!(table("aws", "s3 *", "HOME").is_some_and(|why| why.contains("absolute path")));
     assert!(table("/usr/bin/aws", " ", "HOME").is_some_and(|why| why.contains("pattern")));
     assert!(table("/usr/bin/aws", "s3 *", "MESH_KEY").is_some_and(|why| why.contains("MESH_KEY")));
-    let without_path = |name: &str| fault(&BTreeMap::from([(name.to_owned(), own())]));
-    assert!(BUILT_IN.iter().all(|name| without_path(name).is_none()));
-    assert!(without_path("terraform").is_some_and(|why| why.contains("absolute path")));
-}
-
-fn own() -> ProgramConfig {
-    ProgramConfig { path: None, allow: Vec::new(), environment: BTreeMap::new() }
-}
-
-#[tokio::test]
-async fn what_the_agents_own_aws_does_not_have_is_refused_before_it_runs() {
-    let mut host = Host::new(&[]);
-    host.programs.programs.insert("aws".to_owned(), own());
-    let refused = async |line: &str| {
-        let run = words::split(line).expect("words");
-        let program = Program { run, ..host.program("", "", None) };
-        match host.observe(&program, None).await {
-            Observation::Blocked { reason } => Some(reason),
-            Observation::Ready { .. } => None,
-            other => panic!("{other:?}"),
-        }
-    };
-    assert_eq!(refused("aws dynamodb create-backup --table-name t --backup-name $NAME").await, None);
-    for (line, says) in [
-        ("aws s3 sync s3://a s3://b", "no service s3; an installed AWS command line"),
-        ("aws dynamodb create-backup --table t", "no option --table here"),
-        ("aws dynamodb create-backup --table-name t", "BackupName is missing"),
-        ("aws ecs wait services-done --services a", "no `wait services-done`"),
-        ("aws ecs list-clusters --output table", "prints json and text"),
-        ("aws ecs list-clusters --query 'a['", "--query"),
-    ] {
-        assert!(refused(line).await.is_some_and(|reason| reason.contains(says)), "{line}: {:?}", refused(line).await);
-    }
 }
 
 #[test]

@@ -17,14 +17,6 @@ async fn run(command: &str) -> (Option<i32>, String) {
 }
 
 #[tokio::test]
-async fn an_agent_names_the_missing_certificates_only_when_a_call_needs_them() {
-    let (code, said) = run("mesh-agent aws ecs list-clusters --endpoint-url https://127.0.0.1:1").await;
-    assert!(code == Some(255) && said.contains(NO_CERTIFICATES), "{code:?}: {said}");
-    let (code, said) = run("mesh-agent aws ecs list-clusters --endpoint-url http://127.0.0.1:1").await;
-    assert!(code == Some(255) && said.contains("refused"), "{code:?}: {said}");
-}
-
-#[tokio::test]
 async fn meshctl_names_the_missing_certificates() {
     let (code, said) = run("meshctl copy verify table orders --from us-east-1 --to us-west-2").await;
     assert!(code == Some(1) && said.contains(NO_CERTIFICATES), "{code:?}: {said}");

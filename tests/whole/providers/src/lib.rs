@@ -15,12 +15,6 @@ use mesh_core::survey;
 use mesh_core::time::Timestamp;
 
 pub mod aws_events;
-/// No agent here runs a built-in program.
-mod built_in {
-    pub fn refusal(_: &str, _: &[String], _: &std::collections::BTreeMap<String, String>) -> Option<String> {
-        None
-    }
-}
 #[path = "../../../../crates/providers/src/config.rs"]
 mod config;
 #[allow(dead_code)]
