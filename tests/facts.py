@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the tables of crates/core/src/facts, and the operations that the agent calls, with AWS's newest public service models.
+"""Compares the tables of crates/core/src/facts with AWS's newest public service models.
 
 AWS publishes a new `botocore` on most days. What it has and our tables lack is a fact that a user would meet first.
 
@@ -135,36 +135,6 @@ def private_checks(data):
     return problems
 
 
-def operations(package, data, version):
-    """The operations that the mesh itself calls: are they in the table, and does AWS still have what the table has of them?"""
-    sys.path.insert(0, str(package))
-    import aws_operations
-
-    ours, theirs = aws_operations.members(aws_operations.TABLE.read_text()), aws_operations.members(aws_operations.table(data, version))
-    problems = []
-    for service, name in sorted(calls()):
-        if (service, name) not in ours:
-            problems.append(f"{service} {name} is called, and tests/aws_operations.py leaves it out")
-            continue
-        gone = ours[service, name] - theirs.get((service, name), set())
-        problems += [f"{service} {name}: AWS has no {member} any more" for member in sorted(gone)]
-    return problems
-
-
-def calls():
-    """Service and operation of each call that a module of crates/providers/src/aws makes without an SDK."""
-    sources = FACTS.parents[2] / "providers/src/aws"
-    for file in sources.rglob("*.rs"):
-        if file.relative_to(sources).parts[0].removesuffix(".rs") == "plain":
-            continue
-        parts = [file, *file.with_suffix("").glob("*.rs")]
-        text = "".join(part.read_text() for part in parts)
-        services = set(re.findall(r'\bPlain::new\([^"]*"([a-z0-9-]+)"\)', text))
-        names = re.findall(r'(?:\.(?:read|read_as|change|send)\(|Listed::read\(&?\w+,)\s*"(\w+)"', text)
-        if len(services) == 1:
-            yield from ((*services, name) for name in names)
-
-
 def newest(directory):
     command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", directory, "botocore"]
     subprocess.run(command, check=True, timeout=300)
@@ -177,7 +147,6 @@ def main():
         data = package / "botocore" / "data"
         version = re.search(r"__version__ = '([^']+)'", (package / "botocore" / "__init__.py").read_text())
         problems = states(data) + databases(data) + partitions(data) + route53(data) + private_checks(data)
-        problems += operations(package, data, version.group(1) if version else "?")
     for problem in problems:
         print(problem)
     print(f"botocore {version.group(1) if version else '?'}: {len(problems) or 'no'} differences")

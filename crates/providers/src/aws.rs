@@ -1,5 +1,4 @@
-//! AWS clients, one file per service; they return plain values. RDS, Route 53, DynamoDB and SNS are called with AWS's
-//! SDKs, each used only in its own file, and all other services with [`plain::Plain`].
+//! AWS clients, one file per service. Each wraps the SDK of its service and returns plain values.
 
 pub(crate) mod apigateway;
 pub(crate) mod bearer;
@@ -13,23 +12,11 @@ pub(crate) mod error;
 mod http;
 pub(crate) mod kafka;
 pub(crate) mod lists;
-pub(crate) mod plain;
 pub(crate) mod rds;
+pub(crate) mod reply;
 pub(crate) mod route53;
 pub(crate) mod sns;
 pub(crate) mod sqs;
 pub(crate) mod sts;
-
-/// The error codes that a service's file declares. `service`: its name in the AWS command line.
-fn codes(service: &str) -> &'static error::Codes {
-    match service {
-        "apigatewayv2" => &apigateway::CODES,
-        "ecs" => &ecs::CODES,
-        "eks" => &eks::CODES,
-        "kafka" => &kafka::CODES,
-        "rds" => &rds::CODES,
-        "route53" => &route53::CODES,
-        "sns" => &sns::CODES,
-        _ => &error::Codes::NONE,
-    }
-}
+#[cfg(test)]
+mod tests;

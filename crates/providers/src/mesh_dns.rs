@@ -36,8 +36,7 @@ pub fn fault(zones: &BTreeMap<String, BTreeMap<String, SocketAddr>>) -> Option<S
 pub fn mark(sets: &[RecordSet]) -> String {
     let mut sets: Vec<String> = sets.iter().map(|set| describe(&normal_set(set))).collect();
     sets.sort_unstable();
-    let digest = Sha256::digest(sets.join("\n"));
-    digest.iter().take(MARK_BYTES).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(sets.join("\n")).split_at(MARK_BYTES).0)
 }
 
 /// The answers of a zone's name servers for one name.

@@ -40,7 +40,7 @@ pub use crate::kinds::AwsResource;
 pub use crate::trouble::{Answer, Trouble};
 
 pub(crate) use deadline::Deadline;
-pub(crate) use dial::{Dialed, Wrap};
+pub(crate) use dial::{Dialed, Wrap, refused as handshake_failure};
 pub(crate) use http::Met;
 pub(crate) use tls::Alpn;
 

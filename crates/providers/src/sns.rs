@@ -3,7 +3,6 @@
 //! FIFO topic, and never on a standard one.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -182,13 +181,8 @@ fn fit_id(id: &str) -> String {
     if id.len() <= ID_MAX {
         return id.to_owned();
     }
-    let mut fitted: String = id.chars().filter(char::is_ascii).take(ID_MAX - 33).collect();
-    fitted.push('-');
-    for byte in Sha256::digest(id.as_bytes()).iter().take(16) {
-        // Writing to a String does not fail.
-        let _ = write!(fitted, "{byte:02x}");
-    }
-    fitted
+    let kept: String = id.chars().filter(char::is_ascii).take(ID_MAX - 33).collect();
+    format!("{kept}-{}", hex::encode(Sha256::digest(id.as_bytes()).split_at(16).0))
 }
 
 fn fit_subject(subject: &str) -> String {

@@ -27,7 +27,8 @@ pub const LEVEL_ENV: &str = "MESH_LOG";
 
 /// openraft logs every retry at `info`, and at `warn` every heartbeat that a dead node does not answer: without a
 /// quorum that is 25 lines a second. A configured level can still enable it, as in `info,openraft=info`.
-const QUIET: &str = "openraft=error";
+/// `kube` logs every failed request at `error`; the step that made it reports the failure.
+const QUIET: &str = "openraft=error,kube_client=off";
 
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(3);
 

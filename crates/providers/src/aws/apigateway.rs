@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 
 use aws_config::SdkConfig;
+use aws_sdk_apigatewayv2::Client;
+use aws_sdk_apigatewayv2::types::RouteSettings;
+use futures::TryFutureExt;
 use mesh_core::execute::CallResult;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::error::{Codes, ReadError};
-use super::plain::Plain;
+use super::reply::{call_result, required};
 
 /// Another change of the same API is under way.
 pub(super) const CODES: Codes = Codes { not_now: &["ConflictException"], ..Codes::NONE };
 
 #[derive(Clone, Debug)]
-pub(crate) struct ApiGateway(Plain);
+pub(crate) struct ApiGateway(Client);
 
 /// A stage as GetApi and GetStage describe it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -48,66 +50,37 @@ pub(crate) struct Change {
     pub variable: Option<(String, String)>,
 }
 
-/// Settings of a route or of all others, as API Gateway has them.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct RouteSettings {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    throttling_rate_limit: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    throttling_burst_limit: Option<i32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    detailed_metrics_enabled: Option<bool>,
-}
-
-/// GetApi and GetStage, as API Gateway answers them.
-#[derive(Deserialize)]
-struct Api {
-    #[serde(rename = "ProtocolType", default)]
-    protocol: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Shown {
-    default_route_settings: RouteSettings,
-    route_settings: BTreeMap<String, RouteSettings>,
-    stage_variables: BTreeMap<String, String>,
-}
-
 impl ApiGateway {
     pub(crate) fn new(config: &SdkConfig) -> Self {
-        Self(Plain::new(config, "apigatewayv2"))
+        Self(Client::new(config))
     }
 
     pub(crate) async fn stage(&self, api: &str, stage: &str) -> Result<Stage, ReadError> {
-        let about = self.0.read_as("GetApi", json!({ "ApiId": api }));
-        let shown = self.0.read_as("GetStage", json!({ "ApiId": api, "StageName": stage }));
-        let (about, shown): (Api, Shown) = tokio::try_join!(about, shown)?;
+        let get_api = self.0.get_api().api_id(api).send();
+        let get_stage = self.0.get_stage().api_id(api).stage_name(stage).send();
+        let (api, stage) = tokio::try_join!(
+            get_api.map_err(|error| ReadError::of(&CODES, "apigatewayv2:GetApi", &error)),
+            get_stage.map_err(|error| ReadError::of(&CODES, "apigatewayv2:GetStage", &error)),
+        )?;
+        let routes = stage.route_settings.into_iter().flatten();
         Ok(Stage {
-            protocol: about.protocol,
-            default: shown.default_route_settings.into(),
-            routes: shown.route_settings.into_iter().map(|(key, settings)| (key, settings.into())).collect(),
-            variables: shown.stage_variables,
+            protocol: required(api.protocol_type, "apigatewayv2:GetApi", "ProtocolType")?.to_string(),
+            default: stage.default_route_settings.map(Limits::from).unwrap_or_default(),
+            routes: routes.map(|(key, settings)| (key, settings.into())).collect(),
+            variables: stage.stage_variables.into_iter().flatten().collect(),
         })
     }
 
     pub(crate) async fn update(&self, api: &str, stage: &str, change: &Change) -> CallResult {
-        let routes: BTreeMap<&String, RouteSettings> =
-            change.routes.iter().map(|(key, limits)| (key, (*limits).into())).collect();
-        let variables: Option<BTreeMap<&String, &String>> =
-            change.variable.as_ref().map(|(name, value)| BTreeMap::from([(name, value)]));
-        let input = json!({
-            "ApiId": api,
-            "StageName": stage,
-            "DefaultRouteSettings": RouteSettings::from(change.default),
-            "RouteSettings": Some(routes).filter(|routes| !routes.is_empty()),
-            "StageVariables": variables,
-        });
-        match self.0.change("UpdateStage", input).await {
-            Ok(answer) => answer.accepted(),
-            Err(result) => result,
+        let mut call = self.0.update_stage().api_id(api).stage_name(stage);
+        call = call.default_route_settings(change.default.into());
+        for (key, limits) in &change.routes {
+            call = call.route_settings(key, (*limits).into());
         }
+        if let Some((name, value)) = &change.variable {
+            call = call.stage_variables(name, value);
+        }
+        call_result(&CODES, "apigatewayv2:UpdateStage", call.send().await)
     }
 }
 
@@ -123,10 +96,10 @@ impl From<RouteSettings> for Limits {
 
 impl From<Limits> for RouteSettings {
     fn from(limits: Limits) -> Self {
-        Self {
-            throttling_rate_limit: limits.rate,
-            throttling_burst_limit: limits.burst,
-            detailed_metrics_enabled: limits.metrics,
-        }
+        Self::builder()
+            .set_throttling_rate_limit(limits.rate)
+            .set_throttling_burst_limit(limits.burst)
+            .set_detailed_metrics_enabled(limits.metrics)
+            .build()
     }
 }

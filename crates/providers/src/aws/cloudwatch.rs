@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use aws_config::SdkConfig;
-use aws_smithy_types::DateTime;
-use aws_smithy_types::date_time::Format;
+use aws_sdk_cloudwatch::Client;
+use aws_sdk_cloudwatch::operation::get_metric_statistics::builders::GetMetricStatisticsFluentBuilder;
+use aws_sdk_cloudwatch::types::{Datapoint, Dimension, Statistic};
 use mesh_core::ids::RegionId;
 use mesh_core::time::Timestamp;
-use serde::{Deserialize, Deserializer, de};
-use serde_json::{Value, json};
 
 use super::config::elsewhere;
-use super::date;
+use super::date::{date_time, timestamp};
 use super::error::{Codes, ReadError, is_unreachable};
-use super::plain::Plain;
+use super::reply::{required, signed};
 
 mod metrics;
 
@@ -25,7 +24,7 @@ const WINDOW: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug)]
 pub(crate) struct CloudWatch {
-    client: Plain,
+    client: Client,
     period_s: u32,
 }
 
@@ -45,35 +44,9 @@ pub(crate) enum Latency {
     Unreachable(String),
 }
 
-/// GetMetricStatistics, as CloudWatch answers it.
-#[derive(Deserialize)]
-struct Statistics {
-    #[serde(rename = "Datapoints", default)]
-    points: Vec<Datapoint>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Datapoint {
-    timestamp: At,
-    maximum: Option<f64>,
-}
-
-/// A time as [`Plain`] gives it.
-struct At(Timestamp);
-
-impl<'de> Deserialize<'de> for At {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let time = DateTime::from_str(&text, Format::DateTimeWithOffset).ok();
-        let time = time.and_then(|time| date::timestamp(&time));
-        time.map(Self).ok_or_else(|| de::Error::custom(format!("{text:?} for a time")))
-    }
-}
-
 impl CloudWatch {
     pub(crate) fn new(config: &SdkConfig, period_s: u32) -> Self {
-        Self { client: Plain::new(config, "cloudwatch"), period_s }
+        Self { client: Client::new(config), period_s }
     }
 
     /// CloudWatch of another region, which may be dead.
@@ -84,10 +57,9 @@ impl CloudWatch {
     /// The lag of a read replica over the last ten minutes, oldest first. Periods in which RDS reports -1, that it
     /// does not replicate, are left out.
     pub(crate) async fn replica_lag(&self, instance: &str, now: Timestamp) -> Result<Vec<LagPoint>, ReadError> {
-        let dimensions = json!([{ "Name": "DBInstanceIdentifier", "Value": instance }]);
-        let input = self.asked("AWS/RDS", "ReplicaLag", &dimensions, now);
-        let found = self.client.read_as("GetMetricStatistics", input).await?;
-        Ok(points(found, Duration::try_from_secs_f64))
+        let sent = self.maxima("AWS/RDS", "ReplicaLag", &[("DBInstanceIdentifier", instance)], now).send().await;
+        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, OPERATION, &error))?;
+        points(output.datapoints(), Duration::try_from_secs_f64)
     }
 
     /// The latency of replication to `receiving` over the last ten minutes, as published by DynamoDB in this client's
@@ -98,14 +70,10 @@ impl CloudWatch {
         receiving: &RegionId,
         now: Timestamp,
     ) -> Result<Latency, ReadError> {
-        let dimensions = json!([{ "Name": "TableName", "Value": table }, { "Name": "ReceivingRegion", "Value": receiving.as_str() }]);
-        let input = self.asked("AWS/DynamoDB", "ReplicationLatency", &dimensions, now);
-        match self.client.send("GetMetricStatistics", &input).await {
-            Ok(answer) => {
-                let found = serde_json::from_value(answer.body)
-                    .map_err(|error| ReadError::Unreadable(format!("{OPERATION}: the answer has {error}")))?;
-                Ok(Latency::Measured(points(found, |value| Duration::try_from_secs_f64(value / 1000.0))))
-            }
+        let dimensions = [("TableName", table), ("ReceivingRegion", receiving.as_str())];
+        match self.maxima("AWS/DynamoDB", "ReplicationLatency", &dimensions, now).send().await {
+            Ok(output) => points(output.datapoints(), |millis| Duration::try_from_secs_f64(millis / 1000.0))
+                .map(Latency::Measured),
             Err(error) => {
                 match (is_unreachable(&Codes::NONE, &error), ReadError::of(&Codes::NONE, OPERATION, &error)) {
                     (true, error) => Ok(Latency::Unreachable(error.reason())),
@@ -115,29 +83,39 @@ impl CloudWatch {
         }
     }
 
-    fn asked(&self, namespace: &str, metric: &str, dimensions: &Value, now: Timestamp) -> Value {
+    fn maxima(
+        &self,
+        namespace: &str,
+        metric: &str,
+        dimensions: &[(&str, &str)],
+        now: Timestamp,
+    ) -> GetMetricStatisticsFluentBuilder {
         // The period that `now` is in has not ended.
         let until = now.plus(Duration::from_secs(u64::from(self.period_s)));
-        json!({
-            "Namespace": namespace,
-            "MetricName": metric,
-            "Dimensions": dimensions,
-            "Statistics": ["Maximum"],
-            "Period": self.period_s,
-            "StartTime": seconds(now.minus(WINDOW)),
-            "EndTime": seconds(until),
-        })
+        self.client
+            .get_metric_statistics()
+            .namespace(namespace)
+            .metric_name(metric)
+            .set_dimensions(Some(dimensions.iter().map(dimension).collect()))
+            .statistics(Statistic::Maximum)
+            .period(signed(self.period_s))
+            .start_time(date_time(now.minus(WINDOW)))
+            .end_time(date_time(until))
     }
 }
 
-/// As [`Plain`] takes a time.
-fn seconds(at: Timestamp) -> f64 {
-    date::date_time(at).as_secs_f64()
+fn dimension((name, value): &(&str, &str)) -> Dimension {
+    Dimension::builder().name(*name).value(*value).build()
 }
 
-fn points<E>(found: Statistics, lag: impl Fn(f64) -> Result<Duration, E>) -> Vec<LagPoint> {
-    let read = |point: Datapoint| Some(LagPoint { at: point.timestamp.0, lag: lag(point.maximum?).ok()? });
-    let mut points: Vec<LagPoint> = found.points.into_iter().filter_map(read).collect();
+fn points<E>(found: &[Datapoint], lag: impl Fn(f64) -> Result<Duration, E>) -> Result<Vec<LagPoint>, ReadError> {
+    let mut points = Vec::new();
+    for point in found {
+        let at = required(point.timestamp().and_then(timestamp), OPERATION, "Timestamp")?;
+        if let Ok(lag) = lag(required(point.maximum(), OPERATION, "Maximum")?) {
+            points.push(LagPoint { at, lag });
+        }
+    }
     points.sort_unstable();
-    points
+    Ok(points)
 }

@@ -19,9 +19,6 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const ELSEWHERE_CONNECT_MAX: Duration = Duration::from_secs(1);
 const ELSEWHERE_CALL_MAX: Duration = Duration::from_secs(3);
 
-/// As long as the AWS command line waits for an answer.
-const COMMAND_MAX: Duration = Duration::from_secs(60);
-
 /// As CloudTrail shows it.
 const SESSION_NAME: &str = "mesh-agent";
 
@@ -43,24 +40,6 @@ pub(crate) async fn load(region: &RegionId, aws: &AwsConfig) -> SdkConfig {
     }
     if let (Some(id), Some(secret)) = (&aws.access_key_id, &aws.secret_access_key) {
         loader = loader.credentials_provider(given_credentials(id, secret));
-    }
-    loader.load().await
-}
-
-/// For the agent's own `aws`: region and credentials are those of its environment.
-pub(crate) async fn for_command(region: String, endpoint: Option<String>) -> SdkConfig {
-    let timeouts = TimeoutConfig::builder()
-        .connect_timeout(CONNECT_MAX)
-        .operation_attempt_timeout(COMMAND_MAX)
-        .operation_timeout(COMMAND_MAX)
-        .build();
-    let mut loader = aws_config::defaults(BehaviorVersion::latest())
-        .region(Region::new(region))
-        .http_client(super::http::client())
-        .retry_config(RetryConfig::disabled())
-        .timeout_config(timeouts);
-    if let Some(endpoint) = endpoint {
-        loader = loader.endpoint_url(endpoint);
     }
     loader.load().await
 }

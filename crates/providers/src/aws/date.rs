@@ -39,7 +39,7 @@ impl Intercept for ResponseDate {
     }
 }
 
-pub(super) fn parse(header: &str) -> Option<Timestamp> {
+fn parse(header: &str) -> Option<Timestamp> {
     DateTime::from_str(header, Format::HttpDate).ok().and_then(|date| timestamp(&date))
 }
 

@@ -1,18 +1,21 @@
 //! EKS of this region: node groups, and how a cluster's own API is reached.
 
 use aws_config::SdkConfig;
+use aws_sdk_eks::Client;
+use aws_sdk_eks::types::{self, NodegroupScalingConfig};
 use mesh_core::execute::CallResult;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use super::error::{Codes, ReadError};
-use super::plain::Plain;
+use super::error::{Codes, ReadError, call_failure};
+use super::reply::{count, required, signed};
 
 /// `ResourceInUseException`: another change of the node group is under way.
 pub(super) const CODES: Codes = Codes { not_now: &["ResourceInUseException"], ..Codes::NONE };
 
+const DESCRIBE_CLUSTER: &str = "eks:DescribeCluster";
+
 #[derive(Clone, Debug)]
-pub(crate) struct Eks(Plain);
+pub(crate) struct Eks(Client);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sizes {
@@ -29,8 +32,7 @@ pub(crate) struct NodeGroup {
     pub issues: Vec<Issue>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Issue {
     pub code: String,
     pub message: String,
@@ -52,119 +54,59 @@ pub(crate) enum Update {
     Failed(String),
 }
 
-/// The answers, as EKS gives them.
-mod answers {
-    use serde::Deserialize;
-
-    #[derive(Deserialize)]
-    pub(super) struct Nodegroup {
-        pub nodegroup: Group,
-    }
-
-    #[derive(Deserialize)]
-    pub(super) struct Group {
-        #[serde(default)]
-        pub status: String,
-        #[serde(rename = "scalingConfig")]
-        pub sizes: Scaling,
-        #[serde(default)]
-        pub health: Health,
-    }
-
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    pub(super) struct Scaling {
-        pub min_size: u32,
-        pub max_size: u32,
-        pub desired_size: u32,
-    }
-
-    #[derive(Default, Deserialize)]
-    pub(super) struct Health {
-        #[serde(default)]
-        pub issues: Vec<super::Issue>,
-    }
-
-    #[derive(Deserialize)]
-    pub(super) struct Updated {
-        pub update: Update,
-    }
-
-    #[derive(Deserialize)]
-    pub(super) struct Update {
-        pub status: Option<String>,
-        #[serde(default)]
-        pub errors: Vec<Error>,
-    }
-
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    pub(super) struct Error {
-        pub error_code: Option<String>,
-        #[serde(default)]
-        pub error_message: String,
-    }
-
-    #[derive(Deserialize)]
-    pub(super) struct Described {
-        pub cluster: Cluster,
-    }
-
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    pub(super) struct Cluster {
-        pub status: Option<String>,
-        pub endpoint: Option<String>,
-        pub certificate_authority: Option<Authority>,
-    }
-
-    #[derive(Deserialize)]
-    pub(super) struct Authority {
-        pub data: Option<String>,
-    }
-}
-
 impl Eks {
     pub(crate) fn new(config: &SdkConfig) -> Self {
-        Self(Plain::new(config, "eks"))
+        Self(Client::new(config))
     }
 
     pub(crate) async fn node_group(&self, cluster: &str, name: &str) -> Result<NodeGroup, ReadError> {
-        let input = json!({ "clusterName": cluster, "nodegroupName": name });
-        let answers::Nodegroup { nodegroup } = self.0.read_as("DescribeNodegroup", input).await?;
-        let answers::Scaling { min_size, max_size, desired_size } = nodegroup.sizes;
+        let operation = "eks:DescribeNodegroup";
+        let sent = self.0.describe_nodegroup().cluster_name(cluster).nodegroup_name(name).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+        let group = required(output.nodegroup(), operation, "nodegroup")?;
+        let sizes = required(group.scaling_config(), operation, "scalingConfig")?;
+        let issue = |issue: &types::Issue| Issue {
+            code: issue.code().map(ToString::to_string).unwrap_or_default(),
+            message: issue.message().unwrap_or_default().to_owned(),
+        };
         Ok(NodeGroup {
-            status: nodegroup.status,
-            sizes: Sizes { min: min_size, max: max_size, desired: desired_size },
-            issues: nodegroup.health.issues,
+            status: required(group.status(), operation, "status")?.to_string(),
+            sizes: Sizes {
+                min: count(sizes.min_size(), operation, "minSize")?,
+                max: count(sizes.max_size(), operation, "maxSize")?,
+                desired: count(sizes.desired_size(), operation, "desiredSize")?,
+            },
+            issues: group.health().into_iter().flat_map(|health| health.issues()).map(issue).collect(),
         })
     }
 
     /// `token` makes the call idempotent: EKS applies the same call with the same token only once.
     pub(crate) async fn scale(&self, cluster: &str, name: &str, sizes: Sizes, token: &str) -> CallResult {
-        let input = json!({
-            "clusterName": cluster,
-            "nodegroupName": name,
-            "scalingConfig": { "minSize": sizes.min, "maxSize": sizes.max, "desiredSize": sizes.desired },
-            "clientRequestToken": token,
-        });
-        match self.0.change("UpdateNodegroupConfig", input).await {
-            Ok(answer) => {
-                let id = answer.body.pointer("/update/id").and_then(|id| id.as_str()).unwrap_or("accepted");
+        let sizes = NodegroupScalingConfig::builder()
+            .min_size(signed(sizes.min))
+            .max_size(signed(sizes.max))
+            .desired_size(signed(sizes.desired))
+            .build();
+        let call = self.0.update_nodegroup_config().cluster_name(cluster).nodegroup_name(name);
+        match call.scaling_config(sizes).client_request_token(token).send().await {
+            Ok(output) => {
+                let id = output.update().and_then(|update| update.id()).unwrap_or("accepted");
                 CallResult::Accepted { reference: id.to_owned() }
             }
-            Err(result) => result,
+            Err(error) => call_failure(&CODES, "eks:UpdateNodegroupConfig", &error),
         }
     }
 
     pub(crate) async fn update(&self, cluster: &str, name: &str, id: &str) -> Result<Update, ReadError> {
-        let input = json!({ "name": cluster, "nodegroupName": name, "updateId": id });
-        let answers::Updated { update } = self.0.read_as("DescribeUpdate", input).await?;
-        let errors = update.errors.into_iter().map(|error| {
-            let code = error.error_code.unwrap_or_else(|| "error".to_owned());
-            format!("{code}: {}", error.error_message)
+        let operation = "eks:DescribeUpdate";
+        let sent = self.0.describe_update().name(cluster).nodegroup_name(name).update_id(id).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+        let update = required(output.update(), operation, "update")?;
+        let errors = update.errors().iter().map(|error| {
+            let code = error.error_code().map_or("error", |code| code.as_str());
+            format!("{code}: {}", error.error_message().unwrap_or_default())
         });
-        Ok(match update.status.as_deref() {
+        Ok(match update.status().map(|status| status.as_str()) {
             Some("Successful") => Update::Successful,
             Some(status @ ("Failed" | "Cancelled")) => {
                 Update::Failed(format!("{status}: {}", errors.collect::<Vec<_>>().join("; ")))
@@ -174,23 +116,22 @@ impl Eks {
         })
     }
 
-    async fn cluster(&self, cluster: &str) -> Result<answers::Cluster, ReadError> {
-        let answer: answers::Described = self.0.read_as("DescribeCluster", json!({ "name": cluster })).await?;
-        Ok(answer.cluster)
+    async fn cluster(&self, cluster: &str) -> Result<types::Cluster, ReadError> {
+        let sent = self.0.describe_cluster().name(cluster).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE_CLUSTER, &error))?;
+        required(output.cluster, DESCRIBE_CLUSTER, "cluster")
     }
 
     pub(crate) async fn cluster_status(&self, cluster: &str) -> Result<String, ReadError> {
-        let status = self.cluster(cluster).await?.status;
-        status.ok_or_else(|| ReadError::Unreadable("eks:DescribeCluster: the answer names no status".to_owned()))
+        Ok(required(self.cluster(cluster).await?.status, DESCRIBE_CLUSTER, "status")?.to_string())
     }
 
     pub(crate) async fn endpoint(&self, cluster: &str) -> Result<Endpoint, ReadError> {
         let found = self.cluster(cluster).await?;
         let authority = found.certificate_authority.and_then(|authority| authority.data);
         found.endpoint.zip(authority).map(|(url, authority)| Endpoint { url, authority }).ok_or_else(|| {
-            let status = found.status.as_deref().unwrap_or("not known");
-            let text = format!("eks:DescribeCluster: {cluster} has no endpoint yet, its status is {status}");
-            ReadError::Unreadable(text)
+            let status = found.status.as_ref().map_or("not known", |status| status.as_str());
+            ReadError::Unreadable(format!("{DESCRIBE_CLUSTER}: {cluster} has no endpoint yet, its status is {status}"))
         })
     }
 }

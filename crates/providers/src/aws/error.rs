@@ -147,15 +147,6 @@ where
     }
 }
 
-/// Could no credentials be loaded to sign the request with? Then it was not sent.
-pub(crate) fn is_without_credentials<E>(error: &SdkError<E, HttpResponse>) -> bool {
-    if let SdkError::DispatchFailure(failure) = error {
-        failure.as_connector_error().is_some_and(|error| has_cause::<CredentialsError>(error))
-    } else {
-        false
-    }
-}
-
 fn has_cause<T: Error + 'static>(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {

@@ -88,6 +88,10 @@ fn operation(request: &HttpRequest) -> String {
     if let Some(target) = request.headers().get("x-amz-target") {
         return target.to_owned();
     }
+    // Smithy RPC v2, which CloudWatch uses.
+    if let Some((_, name)) = host_and_path(request.uri()).1.rsplit_once("/operation/") {
+        return name.to_owned();
+    }
     let body = request.body().bytes().unwrap_or_default();
     let action = body.split(|byte| *byte == b'&').find_map(|pair| pair.strip_prefix(b"Action="));
     let action = action.and_then(|action| std::str::from_utf8(action).ok());
@@ -119,6 +123,8 @@ mod tests {
         let mut json = HttpRequest::new(SdkBody::from("{}"));
         json.headers_mut().insert("x-amz-target", "DynamoDB_20120810.PutItem");
         assert_eq!(operation(&json), "DynamoDB_20120810.PutItem");
+        let cbor = HttpRequest::get("https://host/service/GraniteServiceVersion20100801/operation/ListMetrics");
+        assert_eq!(operation(&cbor.expect("a URI")), "ListMetrics");
         assert_eq!(operation(&HttpRequest::new(SdkBody::empty())), "GET");
     }
 }

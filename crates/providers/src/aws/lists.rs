@@ -7,20 +7,13 @@ pub(crate) mod rds;
 pub(crate) mod sns;
 
 use mesh_core::survey::Finding;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::error::ReadError;
-use super::plain::Plain;
 
 /// Maximum number of pages of one list. More items would not fit into an answer anyway.
 const PAGES_MAX: usize = 16;
 /// Things described at the same time.
 const AT_ONCE: usize = 8;
-
-/// The names that services use for the pagination token, in the answer and in the next call.
-const TOKENS: [(&str, &str); 4] =
-    [("nextToken", "nextToken"), ("NextToken", "NextToken"), ("Marker", "Marker"), ("NextMarker", "Marker")];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listed<T> {
@@ -33,33 +26,26 @@ impl<T> Listed<T> {
         Self { items: Vec::new(), more: false }
     }
 
-    /// Reads all pages of a paginated call whose answer has the items in `member`.
-    pub(crate) async fn read(
-        service: &Plain,
-        operation: &str,
-        mut input: Value,
-        member: &str,
-        max: usize,
-    ) -> Result<Self, ReadError>
+    /// Reads up to `max` items of a paginated call. `page` takes a pagination token, and returns the items and the
+    /// token of the next page.
+    pub(crate) async fn read<F>(max: usize, page: impl Fn(Option<String>) -> F) -> Result<Self, ReadError>
     where
-        T: DeserializeOwned,
+        F: Future<Output = Result<(Option<Vec<T>>, Option<String>), ReadError>>,
     {
-        let mut listed = Self::new();
+        let (mut listed, mut token) = (Self::new(), None);
         for _ in 0..PAGES_MAX {
-            let mut output = service.read(operation, input.clone()).await?;
-            let page = output.get_mut(member).map(Value::take).unwrap_or_else(|| Value::Array(Vec::new()));
-            let page: Vec<T> = serde_json::from_value(page)
-                .map_err(|error| ReadError::Unreadable(format!("{operation}: the answer has {error}")))?;
-            let token = TOKENS.iter().find_map(|(answer, call)| Some((*call, next(output.get(*answer)?.as_str())?)));
-            if listed.take(page, max, token.is_none()) {
+            let (items, next) = page(token).await?;
+            token = next.filter(|token| !token.is_empty());
+            if listed.take(items.unwrap_or_default(), max, token.is_none()) {
                 return Ok(listed);
-            }
-            if let (Some((name, token)), Some(input)) = (token, input.as_object_mut()) {
-                input.insert(name.to_owned(), Value::from(token));
             }
         }
         listed.more = true;
         Ok(listed)
+    }
+
+    pub(crate) fn try_map<U>(self, convert: impl Fn(T) -> Result<U, ReadError>) -> Result<Listed<U>, ReadError> {
+        Ok(Listed { items: self.items.into_iter().map(convert).collect::<Result<_, _>>()?, more: self.more })
     }
 
     /// Adds a page. Returns true when no more pages are needed.
@@ -75,10 +61,6 @@ impl<T> Listed<T> {
 pub(crate) fn cut(subject: &str, shown: usize) -> Finding {
     let text = format!("there are more than the {shown} that were read");
     Finding::warning(subject, text, "write what is missing into the manifest by hand")
-}
-
-fn next(token: Option<&str>) -> Option<String> {
-    token.filter(|token| !token.is_empty()).map(str::to_owned)
 }
 
 #[cfg(test)]

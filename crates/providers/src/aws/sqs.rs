@@ -3,62 +3,65 @@
 use std::time::Duration;
 
 use aws_config::SdkConfig;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use aws_sdk_sqs::{Client, types};
 
 use super::config::patient;
-use super::error::ReadError;
-use super::plain::Plain;
+use super::error::{Codes, ReadError};
+use super::reply::{required, signed};
 
 /// SQS, "ReceiveMessage": at most 10 messages, and 20 s until a first one.
-const MESSAGES_MAX: u32 = 10;
+const MESSAGES_MAX: i32 = 10;
 const WAIT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Sqs {
-    client: Plain,
+    client: Client,
     /// Waits for messages.
-    receiver: Plain,
+    receiver: Client,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug)]
 pub(crate) struct Message {
-    #[serde(rename = "ReceiptHandle")]
     pub receipt: String,
-    #[serde(rename = "Body")]
     pub body: String,
 }
 
 impl Sqs {
     pub(crate) fn new(config: &SdkConfig) -> Self {
-        Self { client: Plain::new(config, "sqs"), receiver: Plain::new(&patient(config, WAIT), "sqs") }
+        Self { client: Client::new(config), receiver: Client::new(&patient(config, WAIT)) }
     }
 
     pub(crate) async fn url(&self, name: &str) -> Result<String, String> {
-        let found = self.client.read("GetQueueUrl", json!({ "QueueName": name })).await.map_err(ReadError::reason)?;
-        let url = found.get("QueueUrl").and_then(Value::as_str);
-        url.map(str::to_owned).ok_or_else(|| format!("sqs:GetQueueUrl names no queue {name}"))
+        let operation = "sqs:GetQueueUrl";
+        let sent = self.client.get_queue_url().queue_name(name).send().await;
+        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error).reason())?;
+        required(output.queue_url, operation, "QueueUrl").map_err(ReadError::reason)
     }
 
     /// Waits for at least one message. A message that is not deleted is delivered again after `hidden`.
     pub(crate) async fn receive(&self, queue: &str, hidden: Duration) -> Result<Vec<Message>, String> {
-        #[derive(Deserialize)]
-        struct Answer {
-            #[serde(rename = "Messages", default)]
-            messages: Vec<Message>,
-        }
-        let input = json!({
-            "QueueUrl": queue,
-            "MaxNumberOfMessages": MESSAGES_MAX,
-            "WaitTimeSeconds": WAIT.as_secs(),
-            "VisibilityTimeout": hidden.as_secs(),
-        });
-        let answer: Answer = self.receiver.read_as("ReceiveMessage", input).await.map_err(ReadError::reason)?;
-        Ok(answer.messages)
+        let operation = "sqs:ReceiveMessage";
+        let sent = self
+            .receiver
+            .receive_message()
+            .queue_url(queue)
+            .max_number_of_messages(MESSAGES_MAX)
+            .wait_time_seconds(signed(WAIT.as_secs()))
+            .visibility_timeout(signed(hidden.as_secs()))
+            .send()
+            .await;
+        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error).reason())?;
+        let message = |found: types::Message| {
+            Ok(Message {
+                receipt: required(found.receipt_handle, operation, "ReceiptHandle")?,
+                body: required(found.body, operation, "Body")?,
+            })
+        };
+        output.messages.into_iter().flatten().map(message).collect::<Result<_, _>>().map_err(ReadError::reason)
     }
 
     pub(crate) async fn delete(&self, queue: &str, receipt: &str) -> Result<(), String> {
-        let input = json!({ "QueueUrl": queue, "ReceiptHandle": receipt });
+        let sent = self.client.delete_message().queue_url(queue).receipt_handle(receipt).send().await;
         // A message that was not deleted is delivered again, so the errors of a read are sufficient here.
-        self.client.read("DeleteMessage", input).await.map(drop).map_err(ReadError::reason)
+        sent.map(drop).map_err(|error| ReadError::of(&Codes::NONE, "sqs:DeleteMessage", &error).reason())
     }
 }

@@ -1,19 +1,18 @@
 //! STS: whose credentials are these?
 
 use aws_config::SdkConfig;
+use aws_sdk_sts::Client;
 use mesh_core::time::Timestamp;
-use serde::Deserialize;
-use serde_json::json;
 
+use super::date::ResponseDate;
 use super::error::{Codes, ReadError};
-use super::plain::{Answer, Plain};
+use super::reply::required;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Sts(Plain);
+pub(crate) struct Sts(Client);
 
 /// The account and the principal that the AWS credentials belong to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     pub account: String,
     pub arn: String,
@@ -21,7 +20,7 @@ pub struct Caller {
 
 impl Sts {
     pub(crate) fn new(config: &SdkConfig) -> Self {
-        Self(Plain::new(config, "sts"))
+        Self(Client::new(config))
     }
 
     pub(crate) async fn caller(&self) -> Result<Caller, ReadError> {
@@ -31,10 +30,10 @@ impl Sts {
     /// The caller's identity, and AWS's current time in whole seconds.
     pub(crate) async fn caller_and_time(&self) -> Result<(Caller, Option<Timestamp>), ReadError> {
         let operation = "sts:GetCallerIdentity";
-        let answer = self.0.send("GetCallerIdentity", &json!({})).await;
-        let Answer { body, date, .. } = answer.map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
-        let caller = serde_json::from_value(body);
-        let caller = caller.map_err(|error| ReadError::Unreadable(format!("{operation}: the answer has {error}")))?;
-        Ok((caller, date))
+        let date = ResponseDate::default();
+        let sent = self.0.get_caller_identity().customize().interceptor(date.clone()).send().await;
+        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
+        let account = required(output.account, operation, "Account")?;
+        Ok((Caller { account, arn: required(output.arn, operation, "Arn")? }, date.taken()))
     }
 }

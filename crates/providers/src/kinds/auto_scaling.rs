@@ -3,98 +3,79 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aws_sdk_autoscaling::{Client, types};
 use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::auto_scaling::{AutoScaling, Does};
 use mesh_core::manifest::keys::Percent;
 use mesh_core::survey::{THINGS_MAX, Thing};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Aws, Provided, blocked, evidence, pending, ready, satisfied};
 use crate::aws::cloudwatch::Series;
 use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
-use crate::aws::plain::Plain;
+use crate::aws::reply::{call_result, count, required, signed};
 use crate::clock::unix_now;
 
 /// `ResourceContention`: "You already have a pending update to an Auto Scaling resource".
 const CODES: Codes = Codes { not_now: &["ScalingActivityInProgress", "ResourceContention"], ..Codes::NONE };
 const BALANCER_CODES: Codes = Codes { not_found: &["TargetGroupNotFound"], ..Codes::NONE };
 
-const DESCRIBE: &str = "DescribeAutoScalingGroups";
-/// The name of the list in the answer.
-const FOUND: &str = "AutoScalingGroups";
+const DESCRIBE: &str = "autoscaling:DescribeAutoScalingGroups";
 /// The highest capacity within this period counts, because load varies over the day.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const HOUR: Duration = Duration::from_secs(3600);
 const IN_SERVICE: &str = "InService";
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug)]
 struct Group {
     auto_scaling_group_name: String,
     max_size: u32,
     desired_capacity: u32,
-    #[serde(default)]
     instances: Vec<Instance>,
-    #[serde(rename = "TargetGroupARNs", default)]
     target_groups: Vec<String>,
-    #[serde(default)]
-    suspended_processes: Vec<Suspended>,
+    suspended_processes: Vec<String>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug)]
 struct Instance {
     instance_id: String,
     lifecycle_state: String,
     health_status: String,
     /// How much of the capacity it is, where instances of several sizes count differently.
-    #[serde(default = "one", deserialize_with = "number")]
     weighted_capacity: u32,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Suspended {
-    process_name: String,
+impl Group {
+    fn read(found: types::AutoScalingGroup) -> Result<Self, ReadError> {
+        // The SDK reads a missing size as 0, which shows only if the sizes are then out of order.
+        let sizes = found.min_size..=found.max_size;
+        let desired = Some(found.desired_capacity).filter(|desired| sizes.contains(desired)).flatten();
+        let suspended = found.suspended_processes.into_iter().flatten();
+        Ok(Self {
+            auto_scaling_group_name: required(found.auto_scaling_group_name, DESCRIBE, "AutoScalingGroupName")?,
+            max_size: count(found.max_size, DESCRIBE, "MaxSize")?,
+            desired_capacity: count(desired, DESCRIBE, "DesiredCapacity between MinSize and MaxSize")?,
+            instances: found.instances.into_iter().flatten().map(Instance::read).collect::<Result<_, _>>()?,
+            target_groups: found.target_group_arns.unwrap_or_default(),
+            suspended_processes: suspended.filter_map(|process| process.process_name).collect(),
+        })
+    }
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Health {
-    target_health_descriptions: Vec<Described>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Described {
-    target: Target,
-    target_health: State,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Target {
-    id: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct State {
-    state: String,
-}
-
-const fn one() -> u32 {
-    1
-}
-
-/// AWS writes it as a text.
-fn number<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
-    let text = Option::<String>::deserialize(from)?;
-    Ok(text.and_then(|text| text.parse().ok()).unwrap_or_else(one))
+impl Instance {
+    fn read(found: types::Instance) -> Result<Self, ReadError> {
+        let weight = found.weighted_capacity().map_or(Some(1), |text| text.parse().ok());
+        Ok(Self {
+            instance_id: required(found.instance_id, DESCRIBE, "InstanceId")?,
+            lifecycle_state: required(found.lifecycle_state, DESCRIBE, "LifecycleState")?.to_string(),
+            health_status: required(found.health_status, DESCRIBE, "HealthStatus")?,
+            weighted_capacity: required(weight, DESCRIBE, "WeightedCapacity")?,
+        })
+    }
 }
 
 /// The group's size, as the check before a run found it or a scaling left it.
@@ -129,7 +110,7 @@ impl Provided for AutoScaling {
         };
         let group = group(aws, &deed.to, name).await?;
         let launches = deed.does != Does::Restore;
-        if launches && group.suspended_processes.iter().any(|process| process.process_name == "Launch") {
+        if launches && group.suspended_processes.iter().any(|process| process == "Launch") {
             return Ok(blocked(format!(
                 "the group launches no instances, since that process is suspended; resume it: aws autoscaling resume-processes \
                  --auto-scaling-group-name {name} --scaling-processes Launch"
@@ -169,21 +150,13 @@ impl Provided for AutoScaling {
         let (Some(name), Ok(to)) = (deed.resource.groups.get(&deed.to), serde_json::from_str::<Size>(before)) else {
             return CallResult::Rejected { reason: "the check left no size for the group".to_owned() };
         };
-        let input = json!({ "AutoScalingGroupName": name, "DesiredCapacity": to.desired, "MaxSize": to.max });
-        match Plain::new(&aws.config(&deed.to), "autoscaling")
-            .with(&CODES)
-            .change("UpdateAutoScalingGroup", input)
-            .await
-        {
-            Ok(answer) => answer.accepted(),
-            Err(result) => result,
-        }
+        let call = Client::new(&aws.config(&deed.to)).update_auto_scaling_group().auto_scaling_group_name(name);
+        let sent = call.desired_capacity(signed(to.desired)).max_size(signed(to.max)).send().await;
+        call_result(&CODES, "autoscaling:UpdateAutoScalingGroup", sent)
     }
 
     async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-        let autoscaling = Plain::new(&aws.config(&aws.region), "autoscaling").with(&CODES);
-        let input = json!({ "IncludeInstances": false });
-        let found: Listed<Group> = Listed::read(&autoscaling, DESCRIBE, input, FOUND, THINGS_MAX).await?;
+        let found = groups(aws, &aws.region, None, THINGS_MAX).await?;
         let thing = |group: Group| {
             let groups = BTreeMap::from([(aws.region.clone(), group.auto_scaling_group_name.clone())]);
             let at_least = group.desired_capacity.max(1);
@@ -196,11 +169,23 @@ impl Provided for AutoScaling {
 }
 
 async fn group(aws: &Aws, region: &RegionId, name: &str) -> Result<Group, ReadError> {
-    let autoscaling = Plain::new(&aws.config(region), "autoscaling").with(&CODES);
-    let found: Listed<Group> =
-        Listed::read(&autoscaling, DESCRIBE, json!({ "AutoScalingGroupNames": [name] }), FOUND, 1).await?;
-    let missing = || ReadError::NotFound(format!("autoscaling:{DESCRIBE}: there is no group {name} in {region}"));
-    found.items.into_iter().next().ok_or_else(missing)
+    let missing = || ReadError::NotFound(format!("{DESCRIBE}: there is no group {name} in {region}"));
+    groups(aws, region, Some(name), 1).await?.items.into_iter().next().ok_or_else(missing)
+}
+
+/// The named group with its instances, or all groups without theirs.
+async fn groups(aws: &Aws, region: &RegionId, name: Option<&str>, max: usize) -> Result<Listed<Group>, ReadError> {
+    let call = Client::new(&aws.config(region)).describe_auto_scaling_groups();
+    let call = &match name {
+        Some(name) => call.auto_scaling_group_names(name),
+        None => call.include_instances(false),
+    };
+    let found = Listed::read(max, |token| async move {
+        let sent = call.clone().set_next_token(token).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE, &error))?;
+        Ok((output.auto_scaling_groups, output.next_token))
+    });
+    found.await?.try_map(Group::read)
 }
 
 /// The highest desired capacity of the old region's group within a day, or its current one if its metrics are not
@@ -240,15 +225,18 @@ fn check(resource: &AutoScaling, group: &Group, had: Option<u32>, from: &RegionI
 
 /// Instances that a load balancer sends nothing to, or not yet.
 async fn unhealthy(aws: &Aws, group: &Group) -> Result<BTreeSet<String>, ReadError> {
-    let balancers = Plain::new(&aws.config(&aws.region), "elbv2").with(&BALANCER_CODES);
+    let operation = "elbv2:DescribeTargetHealth";
+    let balancers = aws_sdk_elasticloadbalancingv2::Client::new(&aws.config);
     let mut unhealthy = BTreeSet::new();
     for arn in &group.target_groups {
-        let health: Health = balancers.read_as("DescribeTargetHealth", json!({ "TargetGroupArn": arn })).await?;
-        let states: BTreeMap<&str, &str> = health
-            .target_health_descriptions
-            .iter()
-            .map(|found| (found.target.id.as_str(), found.target_health.state.as_str()))
-            .collect();
+        let sent = balancers.describe_target_health().target_group_arn(arn).send().await;
+        let output = sent.map_err(|error| ReadError::of(&BALANCER_CODES, operation, &error))?;
+        let mut states = BTreeMap::new();
+        for found in output.target_health_descriptions() {
+            let id = required(found.target().and_then(|target| target.id()), operation, "Target")?;
+            let state = required(found.target_health().and_then(|health| health.state()), operation, "State")?;
+            states.insert(id, state.as_str());
+        }
         // No load balancer uses this target group.
         if !states.is_empty() && states.values().all(|state| *state == "unused") {
             continue;
@@ -351,6 +339,16 @@ mod tests {
         assert_eq!(kind(&serving(&web("Pending"), 4, &BTreeSet::new())), "pending");
         assert_eq!(kind(&serving(&web(IN_SERVICE), 4, &sick)), "pending");
         assert_eq!(kind(&serving(&web(IN_SERVICE), 4, &BTreeSet::new())), "satisfied");
+    }
+
+    #[test]
+    fn a_group_whose_sizes_are_out_of_order_is_unreadable() {
+        let read = |min, desired, max| {
+            let found = types::AutoScalingGroup::builder().auto_scaling_group_name("web");
+            Group::read(found.min_size(min).desired_capacity(desired).max_size(max).build()).is_ok()
+        };
+        assert!(read(0, 0, 0) && read(1, 2, 4));
+        assert!(!read(1, 0, 4) && !read(1, 2, 0));
     }
 
     #[test]

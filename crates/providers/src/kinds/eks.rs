@@ -127,7 +127,7 @@ fn request_token(job: &Job, to: Sizes) -> String {
     if job.retried_by_person {
         hash.update(format!("/{}", job.token).as_bytes());
     }
-    let digits: String = hash.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(hash.finalize());
     let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
     [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
 }

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use aws_sdk_elasticache::Client;
+use aws_sdk_elasticache::types::{GlobalReplicationGroup, GlobalReplicationGroupMember};
 use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::elasticache::{Does, Elasticache};
 use mesh_core::survey::{THINGS_MAX, Thing};
-use serde::Deserialize;
 use serde_json::json;
 
 use super::{Aws, Provided, blocked, pending, ready, satisfied};
 use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
-use crate::aws::plain::Plain;
+use crate::aws::reply::{call_result, required};
 
 const CODES: Codes = Codes {
     not_found: &["GlobalReplicationGroupNotFoundFault"],
@@ -21,30 +22,44 @@ const CODES: Codes = Codes {
     ..Codes::NONE
 };
 
-const DESCRIBE: &str = "DescribeGlobalReplicationGroups";
-/// The name of the list in the answer.
-const FOUND: &str = "GlobalReplicationGroups";
+const DESCRIBE: &str = "elasticache:DescribeGlobalReplicationGroups";
 const AVAILABLE: &str = "available";
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug)]
 struct Datastore {
     global_replication_group_id: String,
     status: String,
-    #[serde(default)]
     members: Vec<Member>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug)]
 struct Member {
     replication_group_id: String,
     replication_group_region: String,
-    #[serde(default)]
     role: String,
 }
 
+impl Datastore {
+    fn read(found: GlobalReplicationGroup) -> Result<Self, ReadError> {
+        let id = required(found.global_replication_group_id, DESCRIBE, "GlobalReplicationGroupId")?;
+        Ok(Self {
+            global_replication_group_id: id,
+            status: required(found.status, DESCRIBE, "Status")?,
+            members: found.members.into_iter().flatten().map(Member::read).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
 impl Member {
+    fn read(found: GlobalReplicationGroupMember) -> Result<Self, ReadError> {
+        Ok(Self {
+            replication_group_id: required(found.replication_group_id, DESCRIBE, "ReplicationGroupId")?,
+            replication_group_region: required(found.replication_group_region, DESCRIBE, "ReplicationGroupRegion")?,
+            // A member without a role is not the primary.
+            role: found.role.unwrap_or_default(),
+        })
+    }
+
     fn is_primary(&self) -> bool {
         self.role.eq_ignore_ascii_case("primary")
     }
@@ -59,11 +74,9 @@ impl Provided for Elasticache {
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let id = &deed.resource.global_datastore;
-        let input = json!({ "GlobalReplicationGroupId": id, "ShowMemberInfo": true });
-        let found: Listed<Datastore> = Listed::read(&elasticache(aws), DESCRIBE, input, FOUND, THINGS_MAX).await?;
+        let found = datastores(aws, Some(id)).await?;
         let found = found.items.into_iter().find(|found| found.global_replication_group_id.eq_ignore_ascii_case(id));
-        let found =
-            found.ok_or_else(|| ReadError::NotFound(format!("elasticache:{DESCRIBE}: there is no datastore {id}")))?;
+        let found = found.ok_or_else(|| ReadError::NotFound(format!("{DESCRIBE}: there is no datastore {id}")))?;
         Ok(seen(deed, &found, accepted))
     }
 
@@ -76,20 +89,16 @@ impl Provided for Elasticache {
         let Some(group) = deed.resource.groups.get(region) else {
             return CallResult::Rejected { reason: format!("the manifest names no replication group in {region}") };
         };
-        let input = json!({
-            "GlobalReplicationGroupId": deed.resource.global_datastore,
-            "PrimaryRegion": region,
-            "PrimaryReplicationGroupId": group,
-        });
-        match elasticache(aws).change("FailoverGlobalReplicationGroup", input).await {
-            Ok(answer) => answer.accepted(),
-            Err(result) => result,
-        }
+        let call = Client::new(&aws.config)
+            .failover_global_replication_group()
+            .global_replication_group_id(&deed.resource.global_datastore)
+            .primary_region(region.as_str())
+            .primary_replication_group_id(group);
+        call_result(&CODES, "elasticache:FailoverGlobalReplicationGroup", call.send().await)
     }
 
     async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-        let input = json!({ "ShowMemberInfo": true });
-        let found: Listed<Datastore> = Listed::read(&elasticache(aws), DESCRIBE, input, FOUND, THINGS_MAX).await?;
+        let found = datastores(aws, None).await?;
         let is_here = |found: &Datastore| {
             found.members.iter().any(|member| member.replication_group_region == aws.region.as_str())
         };
@@ -98,8 +107,16 @@ impl Provided for Elasticache {
     }
 }
 
-fn elasticache(aws: &Aws) -> Plain {
-    Plain::new(&aws.config(&aws.region), "elasticache").with(&CODES)
+/// The datastore with this id, or all.
+async fn datastores(aws: &Aws, id: Option<&String>) -> Result<Listed<Datastore>, ReadError> {
+    let client = &Client::new(&aws.config);
+    let found = Listed::read(THINGS_MAX, |marker| async move {
+        let call = client.describe_global_replication_groups().set_global_replication_group_id(id.cloned());
+        let sent = call.show_member_info(true).set_marker(marker).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE, &error))?;
+        Ok((output.global_replication_groups, output.marker))
+    });
+    found.await?.try_map(Datastore::read)
 }
 
 fn thing(found: Datastore) -> Thing {

@@ -2,30 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_sdk_lambda::Client;
 use futures::future::join_all;
 use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::lambda::{Does, LambdaEventSource};
 use mesh_core::survey::{THINGS_MAX, Thing};
-use serde::Deserialize;
 use serde_json::json;
 
 use super::{Aws, Provided, blocked, pending, ready, satisfied};
 use crate::aws::error::{Codes, ReadError};
 use crate::aws::lists::Listed;
-use crate::aws::plain::{Answer, Plain};
+use crate::aws::reply::{call_result, required};
 
 const CODES: Codes = Codes { not_now: &["ResourceConflictException", "ResourceInUseException"], ..Codes::NONE };
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug)]
 struct Mapping {
-    #[serde(rename = "UUID")]
     uuid: String,
-    #[serde(default)]
     state: String,
-    #[serde(default)]
-    function_arn: String,
 }
 
 impl Provided for LambdaEventSource {
@@ -36,10 +31,9 @@ impl Provided for LambdaEventSource {
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
-        let lambda = lambda(aws);
-        let looks =
-            uuids(aws, deed).map(|uuid| lambda.read_as::<Mapping>("GetEventSourceMapping", json!({ "UUID": uuid })));
-        let found = join_all(looks).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let lambda = Client::new(&aws.config);
+        let reads = uuids(aws, deed).map(|uuid| mapping(&lambda, uuid));
+        let found = join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         Ok(match wanted(deed.does) {
             Some(wanted) => switched(&found, wanted, accepted),
             None => check(&found, deed.from == deed.to),
@@ -51,20 +45,26 @@ impl Provided for LambdaEventSource {
         let Some(wanted) = wanted(deed.does) else {
             return CallResult::Rejected { reason: "a look calls nothing".to_owned() };
         };
-        let lambda = lambda(aws);
-        let input = |uuid: &String| json!({ "UUID": uuid, "Enabled": wanted });
-        let calls = uuids(aws, deed).map(|uuid| lambda.change("UpdateEventSourceMapping", input(uuid)));
+        let lambda = Client::new(&aws.config);
+        let calls = uuids(aws, deed).map(|uuid| lambda.update_event_source_mapping().uuid(uuid).enabled(wanted).send());
         let results = join_all(calls).await.into_iter();
-        together(results.map(|sent| sent.map_or_else(|result| result, Answer::accepted)).collect())
+        together(results.map(|sent| call_result(&CODES, "lambda:UpdateEventSourceMapping", sent)).collect())
     }
 
     /// The mappings of one function are one resource.
     async fn discover(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
-        let found: Listed<Mapping> =
-            Listed::read(&lambda(aws), "ListEventSourceMappings", json!({}), "EventSourceMappings", THINGS_MAX).await?;
+        let operation = "lambda:ListEventSourceMappings";
+        let lambda = &Client::new(&aws.config);
+        let found = Listed::read(THINGS_MAX, |marker| async move {
+            let sent = lambda.list_event_source_mappings().set_marker(marker).send().await;
+            let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+            Ok((output.event_source_mappings, output.next_marker))
+        })
+        .await?;
         let mut functions: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for mapping in found.items {
-            functions.entry(function(&mapping.function_arn).to_owned()).or_default().insert(mapping.uuid);
+            let arn = required(mapping.function_arn, operation, "FunctionArn")?;
+            functions.entry(function(&arn).to_owned()).or_default().insert(required(mapping.uuid, operation, "UUID")?);
         }
         let thing = |(name, uuids)| {
             let mappings = BTreeMap::from([(aws.region.clone(), uuids)]);
@@ -74,8 +74,11 @@ impl Provided for LambdaEventSource {
     }
 }
 
-fn lambda(aws: &Aws) -> Plain {
-    Plain::new(&aws.config(&aws.region), "lambda").with(&CODES)
+async fn mapping(lambda: &Client, uuid: &str) -> Result<Mapping, ReadError> {
+    let operation = "lambda:GetEventSourceMapping";
+    let sent = lambda.get_event_source_mapping().uuid(uuid).send().await;
+    let output = sent.map_err(|error| ReadError::of(&CODES, operation, &error))?;
+    Ok(Mapping { uuid: uuid.to_owned(), state: required(output.state, operation, "State")? })
 }
 
 /// The mappings in the agent's region, which is the step's region.
@@ -160,11 +163,8 @@ mod tests {
     use crate::test_jobs::kind;
 
     fn mappings(states: &[&str]) -> Vec<Mapping> {
-        let mapping = |(nth, state): (usize, &&str)| Mapping {
-            uuid: format!("uuid-{nth}"),
-            state: (*state).to_owned(),
-            function_arn: "arn:aws:lambda:us-east-1:123456789012:function:orders:live".to_owned(),
-        };
+        let mapping =
+            |(nth, state): (usize, &&str)| Mapping { uuid: format!("uuid-{nth}"), state: (*state).to_owned() };
         states.iter().enumerate().map(mapping).collect()
     }
 

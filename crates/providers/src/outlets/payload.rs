@@ -178,7 +178,7 @@ fn fit(key: &str, bytes_max: usize) -> String {
     if key.len() <= bytes_max {
         return key.to_owned();
     }
-    let hash: String = Sha256::digest(key.as_bytes()).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(Sha256::digest(key.as_bytes()).split_at(16).0);
     let kept: String = key.chars().filter(char::is_ascii).take(bytes_max.saturating_sub(hash.len() + 1)).collect();
     format!("{kept}-{hash}")
 }

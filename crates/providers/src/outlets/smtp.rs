@@ -1,31 +1,27 @@
-//! One delivery by SMTP (RFC 5321), as far as a notice needs it: TLS from the start or by STARTTLS, a password, several
-//! receivers. It is written out here because most clients hide how far a delivery got.
+//! One delivery by SMTP. It uses the connection of `lettre` and not its transport, whose errors do not show whether the
+//! text of the mail was sent.
 
 use std::net::SocketAddr;
-use std::pin::Pin;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use url::Url;
+use lettre::transport::smtp::Error;
+use lettre::transport::smtp::authentication::{Credentials, Mechanism};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, CertificateStore, TlsParameters};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::response::{Response, Severity};
+use percent_encoding::percent_decode_str;
 
+use super::target::Target;
 use crate::exchange::{dial, host};
-use crate::probe::{Deadline, Dialer};
+use crate::probe::{Deadline, Dialer, handshake_failure};
+use crate::trouble::cause;
 
-/// RFC 5321, 4.5.3.1.5, allows 512; some servers say more.
-const LINE_MAX: u64 = 4096;
-const LINES_MAX: usize = 100;
-
-trait Stream: AsyncRead + AsyncWrite + Send {}
-impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
+/// The reply to DATA that asks for the text (RFC 5321, 4.2.2).
+const START_MAIL_INPUT: u16 = 354;
 
 pub(super) struct Connection {
     server: SocketAddr,
-    stream: BufReader<Pin<Box<dyn Stream>>>,
-    /// The name under which this side greets the server.
-    name: String,
-    /// The server's reply to EHLO, in upper case.
-    offers: Vec<String>,
+    smtp: AsyncSmtpConnection,
 }
 
 /// Why a command did not succeed.
@@ -36,90 +32,57 @@ pub(super) enum Refusal {
     ForGood(String),
 }
 
-pub(super) struct Reply {
-    code: u16,
-    lines: Vec<String>,
-}
-
-impl Reply {
-    pub(super) fn text(&self) -> String {
-        format!("{} {}", self.code, self.lines.join(" "))
-    }
-}
-
 impl Connection {
-    /// Connects and greets the server as `name`, over TLS unless `plain` is set.
+    /// Connects, greets the server as `name`, and logs in. Only a target without credentials may do without TLS.
     pub(super) async fn open(
         dialer: &Dialer,
-        (url, name): (&Url, &str),
-        (ca_file, plain): (Option<&str>, bool),
+        target: &Target,
+        name: &str,
         deadline: Deadline,
     ) -> Result<Self, Refusal> {
-        let dialed = dial(dialer, url, ca_file, deadline).await.map_err(Refusal::Later)?;
-        let server = dialed.address;
-        let (name, offers) = (name.to_owned(), Vec::new());
-        let mut connection = Self { server, stream: BufReader::new(Box::pin(dialed.stream)), name, offers };
-        connection.read(220).await?;
-        connection.greet().await?;
-        if url.scheme() == "smtp" && !plain {
-            connection = connection.start_tls(dialer, &host(url), ca_file, deadline).await?;
+        let url = &target.url;
+        let dialed = dial(dialer, url, target.ca_file.as_deref(), deadline).await.map_err(Refusal::Later)?;
+        let (server, name) = (dialed.address, ClientId::Domain(name.to_owned()));
+        let greeted = AsyncSmtpConnection::connect_with_transport(Box::new(dialed.stream), &name).await;
+        let mut connection = Self { server, smtp: greeted.map_err(|error| refusal(server, &error))? };
+        if target.is_plain_mail() {
+            return Ok(connection);
+        }
+        if url.scheme() == "smtp" {
+            connection.start_tls(tls_parameters(dialer, target).await.map_err(Refusal::Later)?, &name).await?;
+        }
+        if !url.username().is_empty() {
+            let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+            let credentials = Credentials::new(decode(url.username()), decode(url.password().unwrap_or_default()));
+            let logged_in = connection.smtp.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await;
+            logged_in.map_err(|error| refusal(server, &error))?;
         }
         Ok(connection)
     }
 
-    async fn start_tls(
-        mut self,
-        dialer: &Dialer,
-        host: &str,
-        ca_file: Option<&str>,
-        deadline: Deadline,
-    ) -> Result<Self, Refusal> {
-        if !self.offers.iter().any(|offer| offer == "STARTTLS") {
-            return Err(Refusal::ForGood(format!(
-                "{} offers no STARTTLS, and no mail is sent without TLS",
-                self.server
-            )));
+    async fn start_tls(&mut self, parameters: TlsParameters, name: &ClientId) -> Result<(), Refusal> {
+        let server = self.server;
+        if !self.smtp.can_starttls() {
+            return Err(Refusal::ForGood(format!("{server} offers no STARTTLS, and no mail is sent without TLS")));
         }
-        self.say("STARTTLS", 220).await?;
-        // Data received before the TLS handshake is unprotected, so it must not be used afterwards.
-        if !self.stream.buffer().is_empty() {
-            return Err(Refusal::ForGood(format!("{} sent more than its answer to STARTTLS", self.server)));
-        }
-        let wrapped = dialer.wrap(self.stream.into_inner(), (host, self.server), ca_file, deadline).await;
-        let stream = wrapped.map_err(|trouble| Refusal::Later(trouble.to_string()))?;
-        let mut connection = Self { stream: BufReader::new(Box::pin(stream)), offers: Vec::new(), ..self };
-        connection.greet().await?;
-        Ok(connection)
-    }
-
-    async fn greet(&mut self) -> Result<(), Refusal> {
-        let reply = self.say(&format!("EHLO {}", self.name), 250).await?;
-        self.offers = reply.lines.iter().map(|line| line.to_ascii_uppercase()).collect();
-        Ok(())
-    }
-
-    pub(super) async fn log_in(&mut self, user: &str, password: &str) -> Result<(), Refusal> {
-        let offer = self.offers.iter().find_map(|offer| offer.strip_prefix("AUTH ")).unwrap_or_default().to_owned();
-        let offers = |wanted: &str| offer.split_whitespace().any(|one| one == wanted);
-        if offers("PLAIN") {
-            let secret = STANDARD.encode(format!("\0{user}\0{password}"));
-            return self.say(&format!("AUTH PLAIN {secret}"), 235).await.map(drop);
-        }
-        if offers("LOGIN") {
-            self.say("AUTH LOGIN", 334).await?;
-            self.say(&STANDARD.encode(user), 334).await?;
-            return self.say(&STANDARD.encode(password), 235).await.map(drop);
-        }
-        Err(Refusal::ForGood(format!("{} offers neither AUTH PLAIN nor AUTH LOGIN", self.server)))
+        self.smtp.starttls(parameters, name).await.map_err(|error| match cause::<std::io::Error>(&error) {
+            Some(error) => Refusal::Later(handshake_failure(server, error).to_string()),
+            None => refusal(server, &error),
+        })
     }
 
     /// Sends the sender and the recipients. Returns the refused recipients, or an error if all were refused.
     pub(super) async fn address(&mut self, from: &str, to: &[String]) -> Result<Vec<String>, Refusal> {
-        self.say(&format!("MAIL FROM:<{from}>"), 250).await?;
+        let invalid = |address: &str| Refusal::ForGood(format!("{address} is not a valid address"));
+        self.command(Mail::new(Some(from.parse().map_err(|_| invalid(from))?), Vec::new())).await?;
         let (mut refused, mut last) = (Vec::new(), None);
         for one in to {
+            let accepted = match one.parse() {
+                Ok(address) => self.command(Rcpt::new(address, Vec::new())).await,
+                Err(_) => Err(invalid(one)),
+            };
             // One invalid address must not keep the others from being notified.
-            if let Err(refusal) = self.say(&format!("RCPT TO:<{one}>"), 250).await {
+            if let Err(refusal) = accepted {
                 refused.push(one.clone());
                 last = Some(refusal);
             }
@@ -127,68 +90,51 @@ impl Connection {
         if let Some(refusal) = last.filter(|_| refused.len() == to.len()) {
             return Err(refusal);
         }
-        self.say("DATA", 354).await?;
-        Ok(refused)
+        match self.command(Data).await? {
+            reply if reply.has_code(START_MAIL_INPUT) => Ok(refused),
+            reply => Err(Refusal::Later(format!("{} answered DATA with {}", self.server, text(&reply)))),
+        }
     }
 
-    /// Sends the text; from here on the mail may be delivered. `Err(None)` means that the server did not say whether it
-    /// was.
-    pub(super) async fn send(&mut self, text: &str) -> Result<Reply, Option<Refusal>> {
-        // RFC 5321, 4.5.2: a line that begins with a dot gets another one.
-        let lines =
-            text.lines().map(|line| if line.starts_with('.') { format!(".{line}\r\n") } else { format!("{line}\r\n") });
-        let text: String = lines.chain(std::iter::once(".\r\n".to_owned())).collect();
-        if self.stream.write_all(text.as_bytes()).await.is_err() || self.stream.flush().await.is_err() {
-            return Err(None);
+    /// Sends the text, and returns the server's reply; from here on the mail may be delivered. `Err(None)` means that
+    /// the server did not report whether it was.
+    pub(super) async fn send(&mut self, message: &[u8]) -> Result<String, Option<Refusal>> {
+        match self.smtp.message(message).await {
+            Ok(reply) if reply.code().severity == Severity::PositiveCompletion => Ok(text(&reply)),
+            Err(error) if error.status().is_some() => Err(Some(refusal(self.server, &error))),
+            Ok(_) | Err(_) => Err(None),
         }
-        let Ok(reply) = self.reply().await else { return Err(None) };
-        self.wanted(reply, 250).map_err(Some)
     }
 
     pub(super) async fn quit(&mut self) {
         // The mail is delivered: a server that closes first changes nothing.
-        let _ = self.say("QUIT", 221).await;
+        let _ = self.smtp.quit().await;
     }
 
-    async fn say(&mut self, command: &str, wanted: u16) -> Result<Reply, Refusal> {
-        let line = format!("{command}\r\n");
-        let written = self.stream.write_all(line.as_bytes()).await;
-        let written = match written {
-            Ok(()) => self.stream.flush().await,
-            Err(error) => Err(error),
-        };
-        written.map_err(|error| Refusal::Later(format!("{}: {error}", self.server)))?;
-        self.read(wanted).await
+    async fn command(&mut self, command: impl std::fmt::Display) -> Result<Response, Refusal> {
+        self.smtp.command(command).await.map_err(|error| refusal(self.server, &error))
     }
+}
 
-    async fn read(&mut self, wanted: u16) -> Result<Reply, Refusal> {
-        let reply = self.reply().await.map_err(|why| Refusal::Later(format!("{}: {why}", self.server)))?;
-        self.wanted(reply, wanted)
+/// Trusts the authorities in the target's file, or else those of the system.
+async fn tls_parameters(dialer: &Dialer, target: &Target) -> Result<TlsParameters, String> {
+    let mut parameters = TlsParameters::builder(host(&target.url));
+    if let Some(file) = &target.ca_file {
+        let pem = dialer.trust.files.read(file).await?;
+        let authorities = Certificate::from_pem(&pem).map_err(|error| format!("{file}: {error}"))?;
+        parameters = parameters.certificate_store(CertificateStore::None).add_root_certificate(authorities);
     }
+    // The system's authorities are a few hundred files.
+    let built = tokio::task::spawn_blocking(|| parameters.build_rustls()).await;
+    built.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
 
-    fn wanted(&self, reply: Reply, wanted: u16) -> Result<Reply, Refusal> {
-        let text = || format!("{} answered {}", self.server, reply.text());
-        match reply.code {
-            code if code == wanted || (wanted == 250 && code == 251) => Ok(reply),
-            500..=599 => Err(Refusal::ForGood(text())),
-            _ => Err(Refusal::Later(text())),
-        }
-    }
+fn refusal(server: SocketAddr, error: &Error) -> Refusal {
+    let reason = format!("{server}: {error}");
+    // An error of the client is, for example, a server without a supported authentication mechanism.
+    if error.is_permanent() || error.is_client() { Refusal::ForGood(reason) } else { Refusal::Later(reason) }
+}
 
-    async fn reply(&mut self) -> Result<Reply, String> {
-        let mut lines = Vec::new();
-        loop {
-            let mut line = String::new();
-            let read = (&mut self.stream).take(LINE_MAX).read_line(&mut line).await;
-            read.map_err(|error| error.to_string())?;
-            let code = line.get(..3).and_then(|code| code.parse().ok());
-            let Some(code) = code.filter(|_| line.ends_with('\n') && lines.len() < LINES_MAX) else {
-                return Err("it closed the connection, or does not speak SMTP".to_owned());
-            };
-            lines.push(line.get(4..).unwrap_or_default().trim_end().to_owned());
-            if line.get(3..4) != Some("-") {
-                return Ok(Reply { code, lines });
-            }
-        }
-    }
+fn text(reply: &Response) -> String {
+    format!("{} {}", reply.code(), reply.message().collect::<Vec<_>>().join(" "))
 }

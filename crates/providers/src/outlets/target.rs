@@ -53,6 +53,9 @@ impl Target {
         if is_open && !target.is_here() {
             return Err("it would be sent without TLS, so anybody on the network path could read it".to_owned());
         }
+        if target.is_plain_mail() && !target.url.username().is_empty() {
+            return Err("a password is never sent without TLS: remove either it or `tls=none`".to_owned());
+        }
         Ok(target)
     }
 
@@ -106,6 +109,7 @@ mod tests {
         assert!(read(Payload::Slack, "http://127.0.0.1:9/x").is_ok());
         assert!(mail("smtp://mail.example.com?tls=none").is_err());
         assert!(mail("smtp://127.0.0.1:25?tls=none").is_ok());
+        assert!(mail("smtp://user:pass@127.0.0.1:25?tls=none").is_err());
         assert!(mail("smtp://user:pass@mail.example.com").is_ok_and(|target| port(&target.url) == 587));
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use lettre::transport::smtp::client::AsyncTokioStream;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -119,22 +120,6 @@ impl Dialer {
         Ok(Dialed { address, stream, heard })
     }
 
-    /// Upgrades an already used connection to `host` at `address` to TLS.
-    pub(crate) async fn wrap<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        stream: S,
-        (host, address): (&str, SocketAddr),
-        ca_file: Option<&str>,
-        deadline: Deadline,
-    ) -> Result<TlsStream<S>, Trouble> {
-        let settings = self.trust.settings(ca_file, Alpn::Unnamed);
-        let settings = deadline.of_another("the authorities could not be read", settings).await?;
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| Trouble::Own(format!("{host} is not a valid name for a certificate")))?;
-        let greeted = TlsConnector::from(settings).connect(name, stream).await;
-        greeted.map_err(|error| refused(address, &error))
-    }
-
     /// The first address that accepts.
     pub(crate) async fn connect(
         &self,
@@ -168,10 +153,20 @@ impl Dialer {
     }
 }
 
-fn refused(address: SocketAddr, error: &std::io::Error) -> Trouble {
+/// Classifies a failed TLS handshake.
+pub(crate) fn refused(address: SocketAddr, error: &std::io::Error) -> Trouble {
     match of_tls(error) {
         Some(error) => verdict::classify(address, error),
         None => Trouble::io("TLS handshake", address, error),
+    }
+}
+
+impl AsyncTokioStream for Stream {
+    fn peer_addr(&self) -> std::io::Result<SocketAddr> {
+        match self {
+            Self::Plain(stream) => stream.peer_addr(),
+            Self::Tls(stream, _) => stream.get_ref().0.peer_addr(),
+        }
     }
 }
 

@@ -157,10 +157,7 @@ impl Records {
         // The caller reference is the same for every attempt of this run. It differs between runs, because Route 53
         // refuses the reference of a deleted health check.
         let hash = Sha256::digest(format!("{} {url}", job.key).as_bytes());
-        let mut reference = "mesh-".to_owned();
-        for byte in hash.iter().take(HASH_BYTES) {
-            let _ = write!(reference, "{byte:02x}");
-        }
+        let reference = format!("mesh-{}", hex::encode(hash.split_at(HASH_BYTES).0));
         self.route53().create_health_check(&reference, &asked).await
     }
 }

@@ -3,13 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aws_sdk_cloudwatch::types::{
+    AlarmType, DimensionFilter, Metric, MetricDataQuery, MetricDataResult, MetricStat, RecentlyActive, ScanBy,
+};
 use mesh_core::time::Timestamp;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::{At, CloudWatch, seconds};
-use crate::aws::error::ReadError;
+use super::{CloudWatch, dimension};
+use crate::aws::date::{date_time, timestamp};
+use crate::aws::error::{Codes, ReadError};
+use crate::aws::reply::{required, signed};
 
+const GET_DATA: &str = "cloudwatch:GetMetricData";
 /// Maximum number of pages of one answer. Ten points never fill even one.
 const PAGES_MAX: usize = 4;
 /// Pages of 500 metrics: a load balancer has one for each zone and target group.
@@ -33,72 +37,11 @@ pub(crate) struct Point {
     pub value: f64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AlarmState {
     /// `OK`, `ALARM` or `INSUFFICIENT_DATA`.
-    #[serde(rename = "StateValue")]
     pub state: String,
-    #[serde(rename = "StateReason")]
     pub reason: String,
-}
-
-/// The answers, as CloudWatch gives them.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Data {
-    metric_data_results: Vec<Found>,
-    next_token: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Found {
-    id: String,
-    status_code: String,
-    messages: Vec<Message>,
-    timestamps: Vec<At>,
-    values: Vec<f64>,
-}
-
-#[derive(Deserialize)]
-struct Message {
-    #[serde(rename = "Value")]
-    text: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Metrics {
-    metrics: Vec<Metric>,
-    next_token: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Metric {
-    #[serde(rename = "Dimensions", default)]
-    dimensions: Vec<Dimension>,
-}
-
-#[derive(Deserialize)]
-struct Dimension {
-    #[serde(rename = "Value")]
-    value: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Alarms {
-    metric_alarms: Vec<Alarm>,
-    composite_alarms: Vec<Alarm>,
-}
-
-#[derive(Deserialize)]
-struct Alarm {
-    #[serde(rename = "AlarmName", default)]
-    name: String,
-    #[serde(flatten)]
-    state: AlarmState,
 }
 
 impl CloudWatch {
@@ -109,43 +52,24 @@ impl CloudWatch {
         from: Timestamp,
         until: Timestamp,
     ) -> Result<Vec<Vec<Point>>, ReadError> {
-        let queries: Vec<Value> = series.iter().enumerate().map(|(i, one)| query(i, one)).collect();
-        let mut found: Vec<Vec<Point>> = vec![Vec::new(); series.len()];
-        let mut next = None;
+        let call = self
+            .client
+            .get_metric_data()
+            .set_metric_data_queries(Some(series.iter().enumerate().map(|(place, one)| query(place, one)).collect()))
+            .start_time(date_time(from))
+            .end_time(date_time(until))
+            .scan_by(ScanBy::TimestampDescending);
+        let (mut results, mut next) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
-            let input = json!({
-                "MetricDataQueries": queries,
-                "StartTime": seconds(from),
-                "EndTime": seconds(until),
-                "ScanBy": "TimestampDescending",
-                "NextToken": next,
-            });
-            let output: Data = self.client.read_as("GetMetricData", input).await?;
-            for result in output.metric_data_results {
-                if ["InternalError", "Forbidden"].contains(&result.status_code.as_str()) {
-                    let why = result.messages.into_iter().find_map(|message| message.text);
-                    let why = why.unwrap_or_else(|| "no reason given".to_owned());
-                    return Err(ReadError::Unreadable(format!("cloudwatch:GetMetricData: {why}")));
-                }
-                let place = result.id.strip_prefix('m').and_then(|id| id.parse::<usize>().ok());
-                let Some(points) = place.and_then(|place| found.get_mut(place)) else { continue };
-                let pairs = result.timestamps.into_iter().zip(result.values);
-                points.extend(pairs.map(|(at, value)| Point { at: at.0, value }));
-            }
+            let sent = call.clone().set_next_token(next).send().await;
+            let output = sent.map_err(|error| ReadError::of(&Codes::NONE, GET_DATA, &error))?;
+            results.extend(output.metric_data_results.unwrap_or_default());
             next = output.next_token.filter(|token| !token.is_empty());
             if next.is_none() {
-                break;
+                return (0..series.len()).map(|place| points_of(&query_id(place), &results)).collect();
             }
         }
-        if next.is_some() {
-            return Err(ReadError::Unreadable(format!(
-                "cloudwatch:GetMetricData: more than {PAGES_MAX} pages of points"
-            )));
-        }
-        for points in &mut found {
-            points.sort_by_key(|point| std::cmp::Reverse(point.at));
-        }
-        Ok(found)
+        Err(ReadError::Unreadable(format!("{GET_DATA}: more than {PAGES_MAX} pages of points")))
     }
 
     /// The values that a metric has of this dimension, in series that have no other dimension.
@@ -158,16 +82,19 @@ impl CloudWatch {
         let mut found = BTreeSet::new();
         let mut next = None;
         for _ in 0..LIST_PAGES_MAX {
-            let input = json!({
-                "Namespace": namespace,
-                "MetricName": metric,
-                "Dimensions": [{ "Name": dimension }],
-                "RecentlyActive": "PT3H",
-                "NextToken": next,
-            });
-            let output: Metrics = self.client.read_as("ListMetrics", input).await?;
-            for metric in output.metrics {
-                if let [only] = metric.dimensions.as_slice() {
+            let sent = self
+                .client
+                .list_metrics()
+                .namespace(namespace)
+                .metric_name(metric)
+                .dimensions(DimensionFilter::builder().name(dimension).build())
+                .recently_active(RecentlyActive::Pt3H)
+                .set_next_token(next)
+                .send()
+                .await;
+            let output = sent.map_err(|error| ReadError::of(&Codes::NONE, "cloudwatch:ListMetrics", &error))?;
+            for metric in output.metrics() {
+                if let [only] = metric.dimensions() {
                     found.extend(only.value.clone());
                 }
             }
@@ -181,21 +108,65 @@ impl CloudWatch {
 
     /// A metric alarm or a composite one.
     pub(crate) async fn alarm(&self, name: &str) -> Result<AlarmState, ReadError> {
-        let input = json!({ "AlarmNames": [name], "AlarmTypes": ["MetricAlarm", "CompositeAlarm"] });
-        let output: Alarms = self.client.read_as("DescribeAlarms", input).await?;
-        let mut alarms = output.metric_alarms.into_iter().chain(output.composite_alarms);
-        let found = alarms.find(|alarm| alarm.name == name).map(|alarm| alarm.state);
-        found.ok_or_else(|| ReadError::NotFound(format!("cloudwatch:DescribeAlarms: there is no alarm {name}")))
+        let operation = "cloudwatch:DescribeAlarms";
+        let call = self.client.describe_alarms().alarm_names(name);
+        let sent = call.alarm_types(AlarmType::MetricAlarm).alarm_types(AlarmType::CompositeAlarm).send().await;
+        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
+        let metric = output.metric_alarms().iter().map(|it| (it.alarm_name(), it.state_value(), it.state_reason()));
+        let composite =
+            output.composite_alarms().iter().map(|it| (it.alarm_name(), it.state_value(), it.state_reason()));
+        let Some((_, state, reason)) = metric.chain(composite).find(|(found, ..)| *found == Some(name)) else {
+            return Err(ReadError::NotFound(format!("{operation}: there is no alarm {name}")));
+        };
+        let state = required(state, operation, "StateValue")?.to_string();
+        Ok(AlarmState { state, reason: reason.unwrap_or_default().to_owned() })
     }
 }
 
-fn query(place: usize, series: &Series<'_>) -> Value {
-    let dimension = |(name, value): &(&str, &str)| json!({ "Name": name, "Value": value });
-    let metric = json!({
-        "Namespace": series.namespace,
-        "MetricName": series.metric,
-        "Dimensions": series.dimensions.iter().map(dimension).collect::<Vec<_>>(),
-    });
-    let stat = json!({ "Metric": metric, "Period": series.period.as_secs(), "Stat": series.statistic });
-    json!({ "Id": format!("m{place}"), "MetricStat": stat, "ReturnData": true })
+fn query_id(place: usize) -> String {
+    format!("m{place}")
+}
+
+fn query(place: usize, series: &Series<'_>) -> MetricDataQuery {
+    let metric = Metric::builder()
+        .namespace(series.namespace)
+        .metric_name(series.metric)
+        .set_dimensions(Some(series.dimensions.iter().map(dimension).collect()))
+        .build();
+    let stat = MetricStat::builder().metric(metric).period(signed(series.period.as_secs())).stat(series.statistic);
+    MetricDataQuery::builder().id(query_id(place)).metric_stat(stat.build()).return_data(true).build()
+}
+
+/// The points of one query, newest first. No points can mean "no traffic", so an incomplete reply is an error.
+fn points_of(id: &str, results: &[MetricDataResult]) -> Result<Vec<Point>, ReadError> {
+    let own: Vec<_> = results.iter().filter(|result| result.id() == Some(id)).collect();
+    required(own.first(), GET_DATA, "result for a query")?;
+    let mut points = Vec::new();
+    for result in own {
+        if result.status_code().is_some_and(|code| ["InternalError", "Forbidden"].contains(&code.as_str())) {
+            let why = result.messages().iter().find_map(|message| message.value()).unwrap_or("no reason given");
+            return Err(ReadError::Unreadable(format!("{GET_DATA}: {why}")));
+        }
+        for (nth, at) in result.timestamps().iter().enumerate() {
+            let value = *required(result.values().get(nth), GET_DATA, "value for a timestamp")?;
+            points.push(Point { at: required(timestamp(at), GET_DATA, "timestamp")?, value });
+        }
+    }
+    points.sort_by_key(|point| std::cmp::Reverse(point.at));
+    Ok(points)
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_smithy_types::DateTime;
+
+    use super::*;
+
+    #[test]
+    fn an_incomplete_reply_is_not_a_metric_without_points() {
+        let result = || MetricDataResult::builder().id("m0");
+        assert_eq!(points_of("m0", &[result().build()]), Ok(Vec::new()));
+        assert!(points_of("m1", &[result().build()]).is_err());
+        assert!(points_of("m0", &[result().timestamps(DateTime::from_secs(60)).build()]).is_err());
+    }
 }

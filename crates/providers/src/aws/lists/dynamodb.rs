@@ -3,7 +3,7 @@ use aws_sdk_dynamodb::Client;
 use futures::{StreamExt, TryStreamExt, stream};
 use mesh_core::survey::THINGS_MAX;
 
-use super::{AT_ONCE, Listed, PAGES_MAX, next};
+use super::{AT_ONCE, Listed};
 use crate::aws::dynamodb::{Dynamodb, Table};
 use crate::aws::error::{Codes, ReadError};
 
@@ -22,17 +22,11 @@ pub(crate) async fn tables(config: &SdkConfig) -> Result<Listed<(String, Table)>
 }
 
 async fn names(config: &SdkConfig) -> Result<Listed<String>, ReadError> {
-    let client = Client::new(config);
-    let mut listed = Listed::new();
-    let mut from = None;
-    for _ in 0..PAGES_MAX {
+    let client = &Client::new(config);
+    Listed::read(THINGS_MAX, |from| async move {
         let sent = client.list_tables().set_exclusive_start_table_name(from).send().await;
         let output = sent.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:ListTables", &error))?;
-        from = next(output.last_evaluated_table_name());
-        if listed.take(output.table_names().iter().cloned(), THINGS_MAX, from.is_none()) {
-            return Ok(listed);
-        }
-    }
-    listed.more = true;
-    Ok(listed)
+        Ok((output.table_names, output.last_evaluated_table_name))
+    })
+    .await
 }

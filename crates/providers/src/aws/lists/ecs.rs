@@ -1,28 +1,37 @@
 use aws_config::SdkConfig;
+use aws_sdk_ecs::Client;
+use aws_sdk_ecs::types::Service;
 use mesh_core::kinds::ecs::EcsService;
 use mesh_core::survey::{CLUSTERS_MAX, THINGS_MAX};
-use serde_json::json;
 
 use super::Listed;
-use crate::aws::ecs::{Described, Shown};
+use crate::aws::ecs::{CODES, DESCRIBE};
 use crate::aws::error::ReadError;
-use crate::aws::plain::Plain;
+use crate::aws::reply::{count, required};
 
 /// DescribeServices takes no more at a time.
 const DESCRIBED_AT_ONCE: usize = 10;
 
 /// Each with the number of tasks that it wants now.
 pub(crate) async fn services(config: &SdkConfig) -> Result<Listed<EcsService>, ReadError> {
-    let ecs = Plain::new(config, "ecs");
-    let clusters: Listed<String> = Listed::read(&ecs, "ListClusters", json!({}), "clusterArns", CLUSTERS_MAX).await?;
-    let Listed { items: clusters, mut more } = clusters;
+    let ecs = &Client::new(config);
+    let Listed { items: clusters, mut more } = Listed::read(CLUSTERS_MAX, |token| async move {
+        let sent = ecs.list_clusters().set_next_token(token).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, "ecs:ListClusters", &error))?;
+        Ok((output.cluster_arns, output.next_token))
+    })
+    .await?;
     let mut items = Vec::new();
     for cluster in &clusters {
-        let arns: Listed<String> =
-            Listed::read(&ecs, "ListServices", json!({ "cluster": cluster }), "serviceArns", THINGS_MAX).await?;
+        let arns = Listed::read(THINGS_MAX, |token| async move {
+            let sent = ecs.list_services().cluster(cluster).set_next_token(token).send().await;
+            let output = sent.map_err(|error| ReadError::of(&CODES, "ecs:ListServices", &error))?;
+            Ok((output.service_arns, output.next_token))
+        })
+        .await?;
         more |= arns.more;
         for some in arns.items.chunks(DESCRIBED_AT_ONCE) {
-            items.extend(describe(&ecs, cluster, some).await?);
+            items.extend(describe(ecs, cluster, some).await?);
         }
         if items.len() >= THINGS_MAX {
             items.truncate(THINGS_MAX);
@@ -32,13 +41,16 @@ pub(crate) async fn services(config: &SdkConfig) -> Result<Listed<EcsService>, R
     Ok(Listed { items, more })
 }
 
-async fn describe(ecs: &Plain, cluster: &str, services: &[String]) -> Result<Vec<EcsService>, ReadError> {
-    let found: Described = ecs.read_as("DescribeServices", json!({ "cluster": cluster, "services": services })).await?;
-    let plain = |found: Shown| EcsService {
-        // An ARN ends in `cluster/NAME`.
-        cluster: cluster.rsplit('/').next().unwrap_or(cluster).to_owned(),
-        service: found.service_name,
-        tasks: found.desired_count,
+async fn describe(ecs: &Client, cluster: &str, services: &[String]) -> Result<Vec<EcsService>, ReadError> {
+    let sent = ecs.describe_services().cluster(cluster).set_services(Some(services.to_vec())).send().await;
+    let output = sent.map_err(|error| ReadError::of(&CODES, DESCRIBE, &error))?;
+    let plain = |found: &Service| {
+        Ok(EcsService {
+            // An ARN ends in `cluster/NAME`.
+            cluster: cluster.rsplit('/').next().unwrap_or(cluster).to_owned(),
+            service: required(found.service_name(), DESCRIBE, "serviceName")?.to_owned(),
+            tasks: count(found.desired_count(), DESCRIBE, "desiredCount")?,
+        })
     };
-    Ok(found.services.into_iter().map(plain).collect())
+    output.services().iter().map(plain).collect()
 }

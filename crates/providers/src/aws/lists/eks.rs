@@ -1,28 +1,36 @@
 use aws_config::SdkConfig;
+use aws_sdk_eks::Client;
 use futures::{StreamExt, TryStreamExt, stream};
 use mesh_core::survey::{CLUSTERS_MAX, Cluster, NODE_GROUPS_MAX, NodeGroup, Sight};
-use serde_json::json;
 
 use super::{AT_ONCE, Listed, cut};
-use crate::aws::eks::Eks;
+use crate::aws::eks::{CODES, Eks};
 use crate::aws::error::ReadError;
-use crate::aws::plain::Plain;
 
 /// Lists clusters with their node groups. The EKS API does not report their namespaces.
 pub(crate) async fn clusters(config: &SdkConfig) -> Result<Listed<Cluster>, ReadError> {
-    let client = Plain::new(config, "eks");
+    let client = &Client::new(config);
     let eks = Eks::new(config);
-    let Listed { items: names, more } =
-        Listed::read(&client, "ListClusters", json!({}), "clusters", CLUSTERS_MAX).await?;
-    let described = names.into_iter().map(|name| describe(&client, &eks, name));
+    let Listed { items: names, more } = Listed::read(CLUSTERS_MAX, |token| async move {
+        let sent = client.list_clusters().set_next_token(token).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, "eks:ListClusters", &error))?;
+        Ok((output.clusters, output.next_token))
+    })
+    .await?;
+    let described = names.into_iter().map(|name| describe(client, &eks, name));
     let items = stream::iter(described).buffered(AT_ONCE).try_collect().await?;
     Ok(Listed { items, more })
 }
 
-async fn describe(client: &Plain, eks: &Eks, name: String) -> Result<Cluster, ReadError> {
+async fn describe(client: &Client, eks: &Eks, name: String) -> Result<Cluster, ReadError> {
     let status = eks.cluster_status(&name).await?;
-    let input = json!({ "clusterName": name });
-    let groups: Listed<String> = Listed::read(client, "ListNodegroups", input, "nodegroups", NODE_GROUPS_MAX).await?;
+    let cluster = name.as_str();
+    let groups = Listed::read(NODE_GROUPS_MAX, |token| async move {
+        let sent = client.list_nodegroups().cluster_name(cluster).set_next_token(token).send().await;
+        let output = sent.map_err(|error| ReadError::of(&CODES, "eks:ListNodegroups", &error))?;
+        Ok((output.nodegroups, output.next_token))
+    })
+    .await?;
     let mut node_groups = Vec::new();
     for group in groups.items {
         let found = eks.node_group(&name, &group).await?;

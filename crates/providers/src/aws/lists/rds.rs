@@ -3,24 +3,18 @@ use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbInstance;
 use mesh_core::survey::{DATABASES_MAX, Database, TAGS_MAX};
 
-use super::{Listed, PAGES_MAX, next};
+use super::Listed;
 use crate::aws::error::ReadError;
 use crate::aws::rds::CODES;
 
 pub(crate) async fn databases(config: &SdkConfig) -> Result<Listed<Database>, ReadError> {
-    let client = Client::new(config);
-    let mut listed = Listed::new();
-    let mut marker = None;
-    for _ in 0..PAGES_MAX {
+    let client = &Client::new(config);
+    Listed::read(DATABASES_MAX, |marker| async move {
         let sent = client.describe_db_instances().set_marker(marker).send().await;
         let output = sent.map_err(|error| ReadError::of(&CODES, "rds:DescribeDBInstances", &error))?;
-        marker = next(output.marker());
-        if listed.take(output.db_instances().iter().map(plain), DATABASES_MAX, marker.is_none()) {
-            return Ok(listed);
-        }
-    }
-    listed.more = true;
-    Ok(listed)
+        Ok((Some(output.db_instances().iter().map(plain).collect()), output.marker))
+    })
+    .await
 }
 
 fn plain(found: &DbInstance) -> Database {

@@ -2,26 +2,20 @@ use aws_config::SdkConfig;
 use aws_sdk_sns::Client;
 use mesh_core::survey::TOPICS_MAX;
 
-use super::{Listed, PAGES_MAX, next};
+use super::Listed;
 use crate::aws::error::ReadError;
 use crate::aws::sns::CODES;
 
 /// ARNs.
 pub(crate) async fn topics(config: &SdkConfig) -> Result<Listed<String>, ReadError> {
-    let client = Client::new(config);
-    let mut listed = Listed::new();
-    let mut token = None;
-    for _ in 0..PAGES_MAX {
+    let client = &Client::new(config);
+    Listed::read(TOPICS_MAX, |token| async move {
         let sent = client.list_topics().set_next_token(token).send().await;
         let output = sent.map_err(|error| ReadError::of(&CODES, "sns:ListTopics", &error))?;
-        token = next(output.next_token());
-        let page = output.topics().iter().filter_map(|topic| topic.topic_arn()).map(str::to_owned);
-        if listed.take(page, TOPICS_MAX, token.is_none()) {
-            return Ok(listed);
-        }
-    }
-    listed.more = true;
-    Ok(listed)
+        let arns = output.topics.map(|topics| topics.into_iter().filter_map(|topic| topic.topic_arn).collect());
+        Ok((arns, output.next_token))
+    })
+    .await
 }
 
 /// The number of confirmed subscriptions; `None` if SNS does not report it. Unlike the check before a notice, this

@@ -18,7 +18,6 @@ mod check;
 mod combine;
 mod discover;
 mod failure;
-mod model;
 mod objects;
 mod quota;
 mod restore;

@@ -105,7 +105,11 @@ async fn talk<S: AsyncRead + AsyncWrite + Unpin>(
     while stream.read_line(&mut line).await? > 0 {
         let said = line.trim_end().to_owned();
         heard.lock().expect("no holder panics").push((protected, said.clone()));
+        let is_to = |domain| heard.lock().expect("no holder panics").iter().any(|(_, line)| line.contains(domain));
         let answer = match said.split_once([' ', ':']).map_or(said.as_str(), |(verb, _)| verb) {
+            "." if is_text && is_to("@silent.") => return Ok(None),
+            "." if is_text && is_to("@full.") => "452 no space",
+            "." if is_text && is_to("@filtered.") => "554 spam",
             "." if is_text => "250 taken",
             _ if is_text => "",
             // As Postfix with reject_non_fqdn_helo_hostname.
@@ -155,6 +159,17 @@ async fn a_server_is_greeted_by_the_senders_domain_and_says_whom_it_refuses() {
     let result = rig.providers.call(&mail(&["ann@example.com", "bob@gone.example.com"]), "{}").await;
     let reference = "250 taken; not to bob@gone.example.com".to_owned();
     assert_eq!(result, CallResult::Accepted { reference });
+}
+
+#[tokio::test]
+async fn after_the_text_only_a_reply_of_the_server_shows_that_a_mail_was_not_delivered() {
+    let send = async |to| {
+        let rig = rig(Duration::ZERO).await;
+        rig.providers.call(&mail(&[to]), "{}").await
+    };
+    assert!(matches!(send("ann@silent.example.com").await, CallResult::Unknown { .. }));
+    assert!(matches!(send("ann@full.example.com").await, CallResult::NotApplied { .. }));
+    assert!(matches!(send("ann@filtered.example.com").await, CallResult::Rejected { .. }));
 }
 
 #[tokio::test]

@@ -1,29 +1,25 @@
 //! Requests to the Kubernetes API of EKS clusters.
+//!
+//! `kube` builds and sends them. Its typed `Api` is not used, because that reads replies of any length, and each request
+//! needs a fresh token and a check of the permission to send it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderValue, Request};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http::HeaderValue;
+use http::header::AUTHORIZATION;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Bytes;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_timeout::TimeoutConnector;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kube::api::{ListParams, ObjectList, Patch, PatchParams};
+use kube::config::Kubeconfig;
+use kube::core::Request;
+use kube::{Client, Config, Resource};
 use mesh_core::execute::CallResult;
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
-use serde_json::Value;
-use url::form_urlencoded::Serializer;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::failure::Failure;
-use super::model::{Kind, List};
 use crate::aws::bearer::Bearer;
 use crate::aws::eks::{Eks, Endpoint};
 use crate::aws::error::ReadError;
@@ -34,12 +30,12 @@ const CLUSTERS_MAX: usize = 16;
 /// A cluster's endpoint hardly ever changes; after this long EKS is asked again.
 const ENDPOINT_KEPT: Duration = Duration::from_secs(60);
 const CONNECT_MAX: Duration = Duration::from_secs(2);
-const PAGE: &str = "100";
+const PAGE: u32 = 100;
 const PAGES_MAX: usize = 5;
 /// A page of a hundred objects with managed fields stays well below this.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 
-type Client = hyper_util::client::legacy::Client<TimeoutConnector<HttpsConnector<HttpConnector>>, Full<Bytes>>;
+const FIELD_MANAGER: &str = "failover-mesh";
 
 pub(crate) struct Api {
     eks: Eks,
@@ -60,88 +56,65 @@ impl Api {
         Self { eks, bearer, call_timeout, kept: Mutex::default() }
     }
 
-    /// All objects of a kind in a namespace, from up to [`PAGES_MAX`] pages. `selectors` are parameters of the query.
-    pub(super) async fn list<K: Kind>(
+    /// The selected objects of a kind in a namespace, from up to [`PAGES_MAX`] pages.
+    pub(super) async fn list<K: Resource<DynamicType = ()> + Clone + DeserializeOwned>(
         &self,
         cluster: &str,
         namespace: &str,
-        selectors: &[(&str, &str)],
+        selectors: ListParams,
     ) -> Result<Vec<K>, ReadError> {
-        let what = format!("kubernetes: list {} of {cluster}/{namespace}", K::PLURAL);
-        let (mut found, mut next) = (Vec::new(), String::new());
+        let what = format!("kubernetes: list {} of {cluster}/{namespace}", K::plural(&()));
+        let (mut found, mut params) = (Vec::new(), selectors.limit(PAGE));
         for _ in 0..PAGES_MAX {
-            let query = Serializer::new(String::new())
-                .extend_pairs(selectors)
-                .append_pair("limit", PAGE)
-                .extend_pairs((!next.is_empty()).then_some(("continue", &next)))
-                .finish();
-            let page = self.page(cluster, &format!("{}?{query}", K::path(namespace)), &what).await?;
+            let page = self.page(cluster, Some(namespace), &params, &what).await?;
             found.extend(page.items);
-            next = page.metadata.r#continue;
-            if next.is_empty() {
+            params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+            if params.continue_token.is_none() {
                 return Ok(found);
             }
         }
         Err(ReadError::Unreadable(format!("{what}: more than {}", found.len())))
     }
 
-    /// `what` begins the message of an error.
-    pub(super) async fn page<K: Kind>(&self, cluster: &str, path: &str, what: &str) -> Result<List<K>, ReadError> {
-        let answer = self.get(cluster, path, "application/json", what).await?;
-        serde_json::from_slice(&answer).map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))
-    }
-
-    /// Reads any object or list. `path` may have a query.
-    pub(crate) async fn read(&self, cluster: &str, path: &str, accept: &str) -> Result<Value, ReadError> {
-        let what = format!("{cluster}: get {}", path.split_once('?').map_or(path, |(path, _)| path));
-        let answer = self.get(cluster, path, accept, &what).await?;
-        serde_json::from_slice(&answer).map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))
-    }
-
-    /// Sends one merge patch for the object at `path`, as kubectl would.
-    pub(crate) async fn merge(&self, cluster: &str, path: &str, patch: &Value) -> CallResult {
-        match self.patch(cluster, path, "kubectl", patch, &format!("{cluster}: patch {path}")).await {
-            Ok(()) => CallResult::Accepted { reference: path.to_owned() },
-            Err(result) => result,
-        }
-    }
-
-    /// Sends one merge patch. Kubernetes records `manager` as the owner of the changed fields.
-    pub(super) async fn patch(
+    /// One page, of one namespace or of all. `what` begins the message of an error.
+    pub(super) async fn page<K: Resource<DynamicType = ()> + Clone + DeserializeOwned>(
         &self,
         cluster: &str,
-        path: &str,
-        manager: &str,
+        namespace: Option<&str>,
+        params: &ListParams,
+        what: &str,
+    ) -> Result<ObjectList<K>, ReadError> {
+        let request = Request::new(K::url_path(&(), namespace)).list(params);
+        let request = request.map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))?;
+        let answer = self.send(cluster, request).await?.map_err(|failure| failure.read_error(what))?;
+        serde_json::from_slice(&answer).map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))
+    }
+
+    /// Sends one merge patch.
+    pub(super) async fn patch<K: Resource<DynamicType = ()>>(
+        &self,
+        cluster: &str,
+        namespace: &str,
+        name: &str,
         patch: &Value,
         what: &str,
     ) -> Result<(), CallResult> {
-        let request = Request::patch(format!("{path}?fieldManager={manager}"))
-            .header(CONTENT_TYPE, "application/merge-patch+json")
-            .body(Full::from(patch.to_string()))
-            .map_err(|error| CallResult::Rejected { reason: format!("{what}: {error}") })?;
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let request = Request::new(K::url_path(&(), Some(namespace))).patch(name, &params, &Patch::Merge(patch));
+        let request = request.map_err(|error| CallResult::Rejected { reason: format!("{what}: {error}") })?;
         match self.send(cluster, request).await {
             Ok(answer) => answer.map(drop).map_err(|failure| failure.call_result(what)),
             Err(error) => Err(CallResult::NotApplied { reason: format!("{what}: {}", error.reason()) }),
         }
     }
 
-    async fn get(&self, cluster: &str, path: &str, accept: &str, what: &str) -> Result<Bytes, ReadError> {
-        let request = Request::get(path).header(ACCEPT, accept).body(Full::default());
-        let request = request.map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))?;
-        self.send(cluster, request).await?.map_err(|failure| failure.read_error(what))
-    }
-
     /// The outer error means that the request could not be attempted; the inner error, that the attempt failed.
     async fn send(
         &self,
         cluster: &str,
-        mut request: Request<Full<Bytes>>,
+        mut request: http::Request<Vec<u8>>,
     ) -> Result<Result<Bytes, Failure>, ReadError> {
-        let Kept { client, endpoint, since: _ } = self.client(cluster).await?;
-        match format!("{}{}", endpoint.url.trim_end_matches('/'), request.uri()).parse() {
-            Ok(uri) => *request.uri_mut() = uri,
-            Err(error) => return Ok(Err(Failure::Malformed(format!("{}: {error}", endpoint.url)))),
-        }
+        let client = self.client(cluster).await?;
         let token = self.bearer.token(cluster, SystemTime::now()).await?;
         let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
             .map_err(|error| ReadError::Unreadable(format!("the token for {cluster}: {error}")))?;
@@ -160,45 +133,30 @@ impl Api {
         Ok(answer)
     }
 
-    async fn client(&self, cluster: &str) -> Result<Kept, ReadError> {
+    async fn client(&self, cluster: &str) -> Result<Client, ReadError> {
         let known = self.kept().get(cluster).cloned();
         if let Some(kept) = known.as_ref().filter(|kept| kept.since.elapsed() < ENDPOINT_KEPT) {
-            return Ok(kept.clone());
+            return Ok(kept.client.clone());
         }
         let endpoint = match (self.eks.endpoint(cluster).await, &known) {
             (Ok(endpoint), _) => endpoint,
             // EKS being down does not make its clusters unreachable.
-            (Err(ReadError::Unreadable(_)), Some(kept)) => return Ok(kept.clone()),
+            (Err(ReadError::Unreadable(_)), Some(kept)) => return Ok(kept.client.clone()),
             (Err(error), _) => return Err(error),
         };
         let client = match known.filter(|kept| kept.endpoint == endpoint) {
             Some(kept) => kept.client,
-            None => self.connect(cluster, &endpoint)?,
+            None => {
+                let connected = connect(&endpoint, (self.call_timeout / 2).min(CONNECT_MAX));
+                connected.map_err(|reason| ReadError::Unreadable(format!("kubernetes: {cluster}: {reason}")))?
+            }
         };
         let mut kept = self.kept();
         if kept.len() >= CLUSTERS_MAX && !kept.contains_key(cluster) {
             kept.clear();
         }
-        let fresh = Kept { client, endpoint, since: Instant::now() };
-        kept.insert(cluster.to_owned(), fresh.clone());
-        Ok(fresh)
-    }
-
-    /// The client never repeats a request that it has begun to send. That is the executor's decision, after a check.
-    fn connect(&self, cluster: &str, endpoint: &Endpoint) -> Result<Client, ReadError> {
-        let tls = trusting(&endpoint.authority)
-            .map_err(|error| ReadError::Unreadable(format!("{cluster}: its authority: {}", chain(&error))))?;
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().wrap_connector(tcp);
-        // The limit covers the TLS handshake too, so a server that hangs in it certainly got no request.
-        let mut connector = TimeoutConnector::new(connector);
-        connector.set_connect_timeout(Some((self.call_timeout / 2).min(CONNECT_MAX)));
-        Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .build(connector))
+        kept.insert(cluster.to_owned(), Kept { client: client.clone(), endpoint, since: Instant::now() });
+        Ok(client)
     }
 
     fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Kept>> {
@@ -206,28 +164,34 @@ impl Api {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-enum AuthorityError {
-    #[error("it is not base64")]
-    Base64(#[from] base64::DecodeError),
-    #[error("it is not PEM")]
-    Pem(#[from] rustls::pki_types::pem::Error),
-    #[error("TLS cannot use it")]
-    Tls(#[from] rustls::Error),
-}
-
-/// Trusts only the cluster's own authority. `authority` is PEM in base64, as EKS returns it.
-fn trusting(authority: &str) -> Result<ClientConfig, AuthorityError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&STANDARD.decode(authority)?) {
-        roots.add(certificate?)?;
+/// A client that trusts only the cluster's own authority, and follows `HTTPS_PROXY` and `NO_PROXY`.
+fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, String> {
+    let cluster = json!({ "server": endpoint.url, "certificate-authority-data": endpoint.authority });
+    let kubeconfig = json!({
+        "clusters": [{ "name": "eks", "cluster": cluster }],
+        "contexts": [{ "name": "eks", "context": { "cluster": "eks" } }],
+        "current-context": "eks",
+    });
+    let kubeconfig: Kubeconfig = serde_json::from_value(kubeconfig).map_err(|error| chain(&error))?;
+    let mut config = Config::try_from(kubeconfig).map_err(|error| chain(&error))?;
+    // Otherwise `kube` would send the token without TLS, or trust the system's authorities.
+    if config.cluster_url.scheme_str() != Some("https") || config.root_cert.as_ref().is_none_or(Vec::is_empty) {
+        return Err("EKS reports no HTTPS endpoint with a certificate authority".to_owned());
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
-    Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
+    // The error of `kube` would quote the URL with its password.
+    if config.proxy_url.as_ref().is_some_and(|url| !matches!(url.scheme_str(), Some("http" | "https"))) {
+        return Err("HTTPS_PROXY must begin with http:// or https://".to_owned());
+    }
+    // Only the executor may repeat a request, after an observation.
+    config.default_retry = false;
+    // The limit covers the TLS handshake too, so a server that hangs in it certainly got no request.
+    config.connect_timeout = Some(connect_timeout);
+    Client::try_from(config).map_err(|error| chain(&error))
 }
 
-async fn exchange(client: &Client, request: Request<Full<Bytes>>) -> Result<Bytes, Failure> {
-    let (head, body) = client.request(request).await.map_err(|error| Failure::unanswered(&error))?.into_parts();
+async fn exchange(client: &Client, request: http::Request<Vec<u8>>) -> Result<Bytes, Failure> {
+    let response = client.send(request.map(Into::into)).await.map_err(|error| Failure::unanswered(&error))?;
+    let (head, body) = response.into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map(|body| body.to_bytes());
     if !head.status.is_success() {
         return Err(Failure::answered(head.status.as_u16(), &body.unwrap_or_default()));
@@ -236,4 +200,24 @@ async fn exchange(client: &Client, request: Request<Full<Bytes>>) -> Result<Byte
         true => Failure::Lost(format!("the answer is longer than {ANSWER_BYTES_MAX} bytes")),
         false => Failure::Lost(chain(error.as_ref())),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_token_is_sent_only_over_tls_with_the_authority_of_the_cluster() {
+        let certificate = rcgen::generate_simple_self_signed(["eks".to_owned()]).expect("a certificate");
+        let authority = STANDARD.encode(certificate.cert.pem());
+        let connects = |url: &str, authority: &str| {
+            connect(&Endpoint { url: url.to_owned(), authority: authority.to_owned() }, CONNECT_MAX).is_ok()
+        };
+        assert!(connects("https://eks", &authority));
+        assert!(!connects("http://eks", &authority));
+        assert!(!connects("https://eks", ""));
+    }
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::ResourceExt;
+use kube::api::ListParams;
 use mesh_core::survey::{DEPLOYMENTS_MAX, NAMESPACES_MAX};
 
 use super::api::Api;
-use super::model::{Deployment, Kind, List};
+use super::objects::replicas;
 use crate::aws::error::ReadError;
 
 /// Only one page of this size is read; a cluster with more deployments is drafted by hand.
@@ -18,12 +21,11 @@ impl Api {
         cluster: &str,
     ) -> Result<(BTreeMap<String, BTreeMap<String, u32>>, bool), ReadError> {
         let what = format!("kubernetes: list deployments of {cluster}");
-        let path = format!("{}/{}?limit={LISTED_MAX}", Deployment::API, Deployment::PLURAL);
-        let page: List<Deployment> = self.page(cluster, &path, &what).await?;
-        let mut whole = page.metadata.r#continue.is_empty();
+        let page = self.page::<Deployment>(cluster, None, &ListParams::default().limit(LISTED_MAX), &what).await?;
+        let mut whole = page.metadata.continue_.is_none_or(|token| token.is_empty());
         let mut namespaces: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
         for found in page.items {
-            let (namespace, name) = (found.metadata.namespace, found.metadata.name);
+            let (namespace, name) = (found.namespace().unwrap_or_default(), found.name_any());
             if namespace.starts_with("kube-") {
                 continue;
             }
@@ -33,7 +35,7 @@ impl Api {
             }
             let deployments = namespaces.entry(namespace).or_default();
             if deployments.len() < DEPLOYMENTS_MAX {
-                deployments.insert(name, found.spec.replicas());
+                deployments.insert(name, replicas(&found));
             } else {
                 whole = false;
             }

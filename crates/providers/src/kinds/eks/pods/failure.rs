@@ -1,10 +1,11 @@
 //! How a request to a Kubernetes API failed: may I try again, and did it happen?
 
+use hyper_util::client::legacy;
+use kube::core::Status;
 use mesh_core::execute::CallResult;
-use serde::Deserialize;
 
 use crate::aws::error::ReadError;
-use crate::trouble::chain;
+use crate::trouble::{cause, chain};
 
 /// An answer that is not a `Status`, such as the page of a proxy, is quoted up to this length.
 const QUOTED_CHARS_MAX: usize = 200;
@@ -19,31 +20,22 @@ pub(super) enum Failure {
     NeverSent(String),
     /// It was sent, or may have been, and no answer came.
     Lost(String),
-    /// It cannot be written as a request.
-    Malformed(String),
-}
-
-/// The body of an error of the Kubernetes API.
-#[derive(Deserialize)]
-struct Status {
-    #[serde(default)]
-    reason: String,
-    message: String,
 }
 
 impl Failure {
     pub(super) fn answered(code: u16, body: &[u8]) -> Self {
         let message = match serde_json::from_slice(body) {
-            Ok(Status { reason, message }) if reason.is_empty() => message,
-            Ok(Status { reason, message }) => format!("{reason}: {message}"),
-            Err(_) => String::from_utf8_lossy(body).trim().chars().take(QUOTED_CHARS_MAX).collect(),
+            Ok(Status { reason, message, .. }) if !reason.is_empty() => format!("{reason}: {message}"),
+            Ok(Status { message, .. }) if !message.is_empty() => message,
+            Ok(_) | Err(_) => String::from_utf8_lossy(body).trim().chars().take(QUOTED_CHARS_MAX).collect(),
         };
         Self::Answered { code, message }
     }
 
     /// Only a failure of the name lookup, of TCP or of the TLS handshake proves that nothing was sent.
-    pub(super) fn unanswered(error: &hyper_util::client::legacy::Error) -> Self {
-        if error.is_connect() { Self::NeverSent(chain(error)) } else { Self::Lost(chain(error)) }
+    pub(super) fn unanswered(error: &kube::Error) -> Self {
+        let connecting = cause::<legacy::Error>(error).is_some_and(legacy::Error::is_connect);
+        if connecting { Self::NeverSent(chain(error)) } else { Self::Lost(chain(error)) }
     }
 
     pub(super) fn read_error(self, what: &str) -> ReadError {
@@ -54,9 +46,7 @@ impl Failure {
             Self::Answered { code: 403, message } => ReadError::Denied(format!("{what}: 403 {message}")),
             Self::Answered { code: 404, message } => ReadError::NotFound(format!("{what}: 404 {message}")),
             Self::Answered { code, message } => ReadError::Unreadable(format!("{what}: {code} {message}")),
-            Self::NeverSent(reason) | Self::Lost(reason) | Self::Malformed(reason) => {
-                ReadError::Unreadable(format!("{what}: {reason}"))
-            }
+            Self::NeverSent(reason) | Self::Lost(reason) => ReadError::Unreadable(format!("{what}: {reason}")),
         }
     }
 
@@ -75,7 +65,6 @@ impl Failure {
             }
             Self::NeverSent(reason) => CallResult::NotApplied { reason: format!("{what}: {reason}") },
             Self::Lost(reason) => CallResult::Unknown { reason: format!("{what}: {reason}") },
-            Self::Malformed(reason) => CallResult::Rejected { reason: format!("{what}: {reason}") },
         }
     }
 }
@@ -102,7 +91,6 @@ mod tests {
             (answered(403), "rejected"),
             (answered(404), "rejected"),
             (answered(422), "rejected"),
-            (Failure::Malformed(String::new()), "rejected"),
             (answered(500), "unknown"),
             (answered(504), "unknown"),
             (Failure::Lost(String::new()), "unknown"),

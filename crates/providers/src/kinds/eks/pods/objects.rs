@@ -2,11 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::apps::v1::{self as apps, StatefulSet};
+use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
+use k8s_openapi::api::core::v1::{Pod, PodSpec, ResourceQuota};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
+use kube::ResourceExt;
+use kube::api::ListParams;
 use mesh_core::execute::CallResult;
 use serde_json::json;
 
 use super::api::Api;
-use super::model::{self, HorizontalPodAutoscaler, Kind, ManagedFields, Pod, PodSpec, ResourceQuota, StatefulSet};
 use super::quota::{self, Amounts, Quota};
 use crate::aws::error::ReadError;
 use crate::images;
@@ -20,7 +25,6 @@ pub(super) const TOKEN: &str = "failover-mesh/token";
 pub(super) const RUN: &str = "failover-mesh/run";
 /// The annotation with the number of replicas that the last mutation set.
 pub(super) const REPLICAS: &str = "failover-mesh/replicas";
-const FIELD_MANAGER: &str = "failover-mesh";
 /// Field managers that apply manifests from Git again and again.
 const KEEPERS: [(&str, &str); 6] = [
     ("argocd", "Argo CD"),
@@ -85,34 +89,40 @@ pub(super) struct Wanted<'a> {
 
 impl Api {
     pub(super) async fn deployments(&self, cluster: &str, namespace: &str) -> Result<Vec<Deployment>, ReadError> {
-        Ok(self.list::<model::Deployment>(cluster, namespace, &[]).await?.iter().map(deployment).collect())
+        Ok(self
+            .list::<apps::Deployment>(cluster, namespace, ListParams::default())
+            .await?
+            .iter()
+            .map(deployment)
+            .collect())
     }
 
     pub(super) async fn autoscalers(&self, cluster: &str, namespace: &str) -> Result<Vec<Autoscaler>, ReadError> {
-        let found = self.list::<HorizontalPodAutoscaler>(cluster, namespace, &[]).await?;
+        let found = self.list::<HorizontalPodAutoscaler>(cluster, namespace, ListParams::default()).await?;
         Ok(found.iter().filter_map(autoscaler).collect())
     }
 
     /// Quotas that concern the pods of deployments.
     pub(super) async fn quotas(&self, cluster: &str, namespace: &str) -> Result<Vec<Quota>, ReadError> {
-        let found = self.list::<ResourceQuota>(cluster, namespace, &[]).await?;
+        let found = self.list::<ResourceQuota>(cluster, namespace, ListParams::default()).await?;
         Ok(found.iter().filter_map(Quota::read).collect())
     }
 
     /// Stateful sets that want no pods.
     pub(super) async fn idle_sets(&self, cluster: &str, namespace: &str) -> Result<Vec<String>, ReadError> {
-        let found = self.list::<StatefulSet>(cluster, namespace, &[]).await?;
-        Ok(found.into_iter().filter(|set| set.spec.replicas() == 0).map(|set| set.metadata.name).collect())
+        let found = self.list::<StatefulSet>(cluster, namespace, ListParams::default()).await?;
+        let is_idle = |set: &&StatefulSet| set.spec.as_ref().is_some_and(|spec| spec.replicas == Some(0));
+        Ok(found.iter().filter(is_idle).map(ResourceExt::name_any).collect())
     }
 
     /// Argo Rollouts that have pods. Their pods name them, so this needs no permission for the Rollouts themselves.
     pub(super) async fn rollouts(&self, cluster: &str, namespace: &str) -> Result<BTreeSet<String>, ReadError> {
-        let found = self.list::<Pod>(cluster, namespace, &[("labelSelector", ROLLOUT_HASH)]).await?;
+        let found = self.list::<Pod>(cluster, namespace, ListParams::default().labels(ROLLOUT_HASH)).await?;
         Ok(found.iter().filter_map(rollout).collect())
     }
 
     pub(super) async fn waiting_pods(&self, cluster: &str, namespace: &str) -> Result<Vec<WaitingPod>, ReadError> {
-        let found = self.list::<Pod>(cluster, namespace, &[("fieldSelector", "status.phase=Pending")]).await?;
+        let found = self.list::<Pod>(cluster, namespace, ListParams::default().fields("status.phase=Pending")).await?;
         Ok(found.iter().filter_map(waiting).collect())
     }
 
@@ -125,8 +135,7 @@ impl Api {
             },
             "spec": { "replicas": wanted.replicas },
         });
-        let path = format!("{}/{}", model::Deployment::path(namespace), wanted.deployment);
-        match self.patch(cluster, &path, FIELD_MANAGER, &patch, &what).await {
+        match self.patch::<apps::Deployment>(cluster, namespace, wanted.deployment, &patch, &what).await {
             Ok(()) => CallResult::Accepted { reference: format!("{}={}", wanted.deployment, wanted.replicas) },
             Err(result) => result,
         }
@@ -137,54 +146,69 @@ pub(super) fn rollout(pod: &Pod) -> Option<String> {
     owner(pod, ROLLOUT_HASH)
 }
 
-pub(super) fn deployment(found: &model::Deployment) -> Deployment {
-    let model::Deployment { metadata, spec, status } = found;
-    let annotation = |name: &str| metadata.annotations.get(name).cloned();
-    let failure =
-        status.conditions.iter().find(|condition| condition.r#type == "ReplicaFailure" && condition.status == "True");
+/// The desired number of replicas. Kubernetes defaults to one.
+pub(super) fn replicas(found: &apps::Deployment) -> u32 {
+    count(found.spec.as_ref().and_then(|spec| spec.replicas).or(Some(1)))
+}
+
+/// Kubernetes leaves out a count of zero.
+fn count(number: Option<i32>) -> u32 {
+    number.and_then(|number| u32::try_from(number).ok()).unwrap_or_default()
+}
+
+pub(super) fn deployment(found: &apps::Deployment) -> Deployment {
+    let (spec, status) = (found.spec.as_ref(), found.status.clone().unwrap_or_default());
+    let pod = spec.and_then(|spec| spec.template.spec.clone()).unwrap_or_default();
+    let annotation = |name: &str| found.annotations().get(name).cloned();
+    let mut conditions = status.conditions.iter().flatten();
+    let failure = conditions.find(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
     Deployment {
-        name: metadata.name.clone(),
-        replicas: spec.replicas(),
-        paused: spec.paused,
-        observed: status.observed_generation >= metadata.generation,
-        updated: status.updated_replicas,
-        ready: status.ready_replicas,
-        resource_version: metadata.resource_version.clone(),
+        name: found.name_any(),
+        replicas: replicas(found),
+        paused: spec.is_some_and(|spec| spec.paused == Some(true)),
+        observed: status.observed_generation.unwrap_or_default() >= found.metadata.generation.unwrap_or_default(),
+        updated: count(status.updated_replicas),
+        ready: count(status.ready_replicas),
+        resource_version: found.resource_version().unwrap_or_default(),
         token: annotation(TOKEN),
         run: annotation(RUN),
         set_by_run: annotation(REPLICAS).and_then(|replicas| replicas.parse().ok()),
         replica_failure: failure.and_then(|condition| condition.message.clone()),
-        each_pod: quota::of_pod(&spec.template.spec),
-        kept_by: keeper(&metadata.managed_fields),
-        images_from: images_from(&spec.template.spec),
+        each_pod: quota::of_pod(&pod),
+        kept_by: keeper(found.managed_fields()),
+        images_from: images_from(&pod),
     }
 }
 
 fn images_from(pod: &PodSpec) -> BTreeSet<String> {
-    images::regions(pod.containers.iter().chain(&pod.init_containers).map(|container| container.image.as_str()))
+    let containers = pod.containers.iter().chain(pod.init_containers.iter().flatten());
+    images::regions(containers.filter_map(|container| container.image.as_deref()))
 }
 
 /// The GitOps tool that owns the `replicas` field. Only that owner counts, because manifests without the field leave it
 /// unchanged.
-fn keeper(managed: &[ManagedFields]) -> Option<&'static str> {
-    let mut owners = managed.iter().filter(|entry| entry.fields_v1.pointer("/f:spec/f:replicas").is_some());
-    owners.find_map(|owner| KEEPERS.iter().find(|(name, _)| owner.manager.starts_with(name))).map(|(_, tool)| *tool)
+fn keeper(managed: &[ManagedFieldsEntry]) -> Option<&'static str> {
+    let owns_replicas = |entry: &&ManagedFieldsEntry| {
+        entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer("/f:spec/f:replicas").is_some())
+    };
+    let mut owners = managed.iter().filter(owns_replicas).filter_map(|entry| entry.manager.as_deref());
+    owners.find_map(|owner| KEEPERS.iter().find(|(name, _)| owner.starts_with(name))).map(|(_, tool)| *tool)
 }
 
 fn autoscaler(found: &HorizontalPodAutoscaler) -> Option<Autoscaler> {
-    let spec = &found.spec;
+    let spec = found.spec.as_ref()?;
     (spec.scale_target_ref.kind == "Deployment").then(|| Autoscaler {
-        name: found.metadata.name.clone(),
+        name: found.name_any(),
         deployment: spec.scale_target_ref.name.clone(),
-        min: spec.min_replicas.unwrap_or(1),
-        max: spec.max_replicas,
+        min: count(spec.min_replicas.or(Some(1))),
+        max: count(Some(spec.max_replicas)),
     })
 }
 
 fn waiting(found: &Pod) -> Option<WaitingPod> {
-    let status = &found.status;
-    let unscheduled =
-        status.conditions.iter().find(|condition| condition.r#type == "PodScheduled" && condition.status == "False");
+    let status = found.status.as_ref()?;
+    let mut conditions = status.conditions.iter().flatten();
+    let unscheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
     let text = |reason: Option<&str>, message: Option<&str>| match (reason, message) {
         (Some(reason), Some(message)) => format!("{reason}: {message}"),
         (Some(text), None) | (None, Some(text)) => text.to_owned(),
@@ -194,7 +218,8 @@ fn waiting(found: &Pod) -> Option<WaitingPod> {
         // Use the scheduler's message, which names what is lacking. Its reason is always the same word.
         Some(condition) => text(None, condition.message.as_deref().or(condition.reason.as_deref())),
         None => {
-            let waiting = status.container_statuses.iter().find_map(|container| container.state.waiting.as_ref())?;
+            let mut containers = status.container_statuses.iter().flatten();
+            let waiting = containers.find_map(|container| container.state.as_ref()?.waiting.as_ref())?;
             text(waiting.reason.as_deref(), waiting.message.as_deref())
         }
     };
@@ -203,8 +228,8 @@ fn waiting(found: &Pod) -> Option<WaitingPod> {
 
 /// A replica set is named `<owner>-<hash>`, and its pods carry the hash in the label `hash_label`.
 fn owner(pod: &Pod, hash_label: &str) -> Option<String> {
-    let set = pod.metadata.owner_references.iter().find(|owner| owner.kind == "ReplicaSet")?;
-    let hash = pod.metadata.labels.get(hash_label)?;
+    let set = pod.owner_references().iter().find(|owner| owner.kind == "ReplicaSet")?;
+    let hash = pod.labels().get(hash_label)?;
     Some(set.name.strip_suffix(hash.as_str())?.strip_suffix('-')?.to_owned())
 }
 

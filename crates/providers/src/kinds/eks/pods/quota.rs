@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceQuota};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::ResourceExt;
 use mesh_core::execute::Observation;
-
-use super::model::{Container, PodSpec, Quantities, ResourceQuota};
 
 /// Amounts by their name in a quota: `pods`, `requests.cpu`, `limits.memory`. The unit is billionths, the finest that
 /// Kubernetes uses.
@@ -26,15 +27,20 @@ pub(crate) struct Quota {
 impl Quota {
     /// `None` for one that does not concern all pods of a deployment.
     pub(super) fn read(found: &ResourceQuota) -> Option<Self> {
-        let spec = &found.spec;
-        if spec.scope_selector.is_some() || spec.scopes.iter().any(|scope| OTHER_SCOPES.contains(&scope.as_str())) {
+        let spec = found.spec.clone().unwrap_or_default();
+        let mut scopes = spec.scopes.iter().flatten();
+        if spec.scope_selector.is_some() || scopes.any(|scope| OTHER_SCOPES.contains(&scope.as_str())) {
             return None;
         }
         let status = found.status.as_ref()?;
-        let amounts = |given: &Quantities| -> Amounts {
-            given.iter().filter_map(|(name, quantity)| Some((full_name(name), amount(quantity)?))).collect()
+        let amounts = |given: &Option<BTreeMap<String, Quantity>>| -> Amounts {
+            given
+                .iter()
+                .flatten()
+                .filter_map(|(name, Quantity(quantity))| Some((full_name(name), amount(quantity)?)))
+                .collect()
         };
-        Some(Self { name: found.metadata.name.clone(), hard: amounts(&status.hard), used: amounts(&status.used) })
+        Some(Self { name: found.name_any(), hard: amounts(&status.hard), used: amounts(&status.used) })
     }
 
     /// `more`: what the failover adds to the namespace.
@@ -59,8 +65,11 @@ impl Quota {
 /// The quota that one pod uses. A container without a request may get one from a LimitRange, which is not known here.
 pub(super) fn of_pod(spec: &PodSpec) -> Amounts {
     let mut all = Amounts::from([("pods".to_owned(), ONE)]);
-    let (beside, before): (Vec<&Container>, Vec<&Container>) =
-        spec.init_containers.iter().partition(|container| container.restart_policy == "Always");
+    let (beside, before): (Vec<&Container>, Vec<&Container>) = spec
+        .init_containers
+        .iter()
+        .flatten()
+        .partition(|container| container.restart_policy.as_deref() == Some("Always"));
     for container in spec.containers.iter().chain(beside) {
         for (name, amount) in of_container(container) {
             *all.entry(name).or_default() += amount;
@@ -71,23 +80,23 @@ pub(super) fn of_pod(spec: &PodSpec) -> Amounts {
         let sum = all.entry(name).or_default();
         *sum = (*sum).max(amount);
     }
-    for (name, quantity) in &spec.overhead {
+    for (name, Quantity(quantity)) in spec.overhead.iter().flatten() {
         *all.entry(format!("requests.{name}")).or_default() += amount(quantity).unwrap_or_default();
     }
     all
 }
 
 fn of_container(container: &Container) -> Amounts {
-    let resources = &container.resources;
+    let Some(resources) = &container.resources else { return Amounts::new() };
     let mut all = Amounts::new();
-    for (name, quantity) in &resources.limits {
+    for (name, Quantity(quantity)) in resources.limits.iter().flatten() {
         if let Some(amount) = amount(quantity) {
             // Without a request of its own a container requests its limit.
             all.insert(format!("requests.{name}"), amount);
             all.insert(format!("limits.{name}"), amount);
         }
     }
-    for (name, quantity) in &resources.requests {
+    for (name, Quantity(quantity)) in resources.requests.iter().flatten() {
         all.extend(amount(quantity).map(|amount| (format!("requests.{name}"), amount)));
     }
     all

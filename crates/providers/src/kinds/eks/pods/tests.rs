@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::apps::v1 as apps;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use mesh_core::execute::{Job, Observation};
 use mesh_core::ids::RegionId;
 use mesh_core::kinds::eks::Does;
@@ -20,7 +22,7 @@ fn deployment(name: &str, replicas: u32) -> Deployment {
         updated: replicas,
         ready: replicas,
         resource_version: "17".to_owned(),
-        each_pod: quota::of_pod(&super::model::PodSpec::default()),
+        each_pod: quota::of_pod(&PodSpec::default()),
         ..Deployment::default()
     }
 }
@@ -135,7 +137,7 @@ fn an_argo_rollout_is_named_as_not_scaled() {
 
 #[test]
 fn a_standby_whose_images_are_in_the_region_that_may_be_lost_is_named() {
-    let found: super::model::Deployment = serde_json::from_value(serde_json::json!({
+    let found: apps::Deployment = serde_json::from_value(serde_json::json!({
         "metadata": { "name": "api" },
         "spec": { "selector": {}, "template": { "spec": {
             "containers": [{ "name": "api", "image": "123456789012.dkr.ecr.us-east-1.amazonaws.com/api:1" }],
@@ -163,7 +165,7 @@ fn a_region_in_which_nothing_is_ready_takes_no_clients_though_it_was_so_before()
 #[test]
 fn a_controller_that_puts_replicas_back_to_what_git_says_is_named() {
     let of = |manager: &str, field: &str| {
-        let found: super::model::Deployment = serde_json::from_value(serde_json::json!({
+        let found: apps::Deployment = serde_json::from_value(serde_json::json!({
             "metadata": { "name": "api", "managedFields": [
                 { "manager": "kube-controller-manager", "fieldsV1": { "f:status": {} } },
                 { "manager": manager, "operation": "Update", "fieldsV1": { "f:spec": { field: {} } } },
@@ -349,4 +351,11 @@ fn two_services_do_not_fence_each_other_by_numbers_that_cannot_be_compared() {
     let Some(Observation::Blocked { reason }) = blocked else { panic!("another's deployment: {blocked:?}") };
     assert!(reason.contains("billing") && reason.contains("api"), "{reason}");
     assert_eq!(super::moved_by_another(&found, &service, |name| name != "api"), None, "it is not meant");
+}
+
+#[test]
+fn only_a_reply_with_items_is_a_list() {
+    let read = |reply| serde_json::from_value::<kube::api::ObjectList<Pod>>(reply).map(|page| page.items.len()).ok();
+    assert_eq!(read(serde_json::json!({ "items": null })), Some(0));
+    assert_eq!(read(serde_json::json!({ "kind": "Status", "metadata": {}, "status": "Failure" })), None);
 }
