@@ -4,7 +4,7 @@
 #   meshctl iam examples/checkpoints.yaml
 #   meshctl run new-region is-ready
 #
-# The agents need [programs.aws].
+# The agents need version 2 of the AWS command line and [programs.aws]. `meshctl doctor new-region` prints the patterns for `allow`.
 apiVersion: mesh/v1
 service: new-region
 description: Keys, caches, streams, functions and the web firewall of a new region

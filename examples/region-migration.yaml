@@ -6,8 +6,7 @@
 #   meshctl migrate start serverless-app
 #   meshctl migrate status serverless-app
 #
-# The agents need [hooks.stop-writers], [programs.aws], [programs.curl], and [programs.meshctl] with
-# allow = ["check *", "copy *", "terraform *"].
+# The agents need [hooks.stop-writers], and the programs of region-migration.toml.
 apiVersion: mesh/v1
 service: serverless-app
 description: An API with functions, a table, a bucket and secrets

@@ -4,8 +4,8 @@
 #   meshctl check examples/s3-dynamodb-deployment.yaml -e dev
 #   meshctl run site-data deploy-prod
 #
-# The agents need [programs.aws], and [programs.meshctl] with allow = ["check *", "terraform *"]. Their role may assume the roles that
-# Terraform's provider takes in the other accounts.
+# The agents need [programs.aws] and [programs.meshctl]; `meshctl doctor site-data` prints the patterns for `allow`. Their role may assume
+# the roles that Terraform's provider takes in the other accounts.
 apiVersion: mesh/v1
 service: site-data
 description: Buckets and tables of the site generator

@@ -29,9 +29,13 @@ build_programs() {
 }
 
 # The Python benches use the venv of `make test`.
-python_with_boto3() {
+install_venv() {
   [ -x "$target/venv/bin/python" ] || python3 -m venv "$target/venv"
   "$target/venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/moto/requirements.txt
+}
+
+python_with_boto3() {
+  install_venv
   MESH_BINARIES="$built" MESH_DOUBLE="$built/mesh-double" timeout 3600 "$target/venv/bin/python" "$@"
 }
 
@@ -87,8 +91,9 @@ copy() {
 # A whole migration of ITEMS items and a tenth as many objects, under an application that writes: one line for each of RUNS.
 cutover_pause() {
   build_programs
+  install_venv
   for _ in $(seq 1 "${RUNS:-3}"); do
-    MESH_BINARIES=$built MIGRATION_KILLS=0 COPY_ITEMS=${ITEMS:-100000} \
+    MESH_VENV=$(realpath "$target/venv") MESH_BINARIES=$built MIGRATION_KILLS=0 COPY_ITEMS=${ITEMS:-100000} \
       timeout 3600 cargo test --locked -p mesh-suite --test all -- --nocapture migrations::no_acknowledged_write | grep '^{.*"cutover_pause"'
   done
 }

@@ -21,10 +21,11 @@ need() {
 install() { RUNLEVEL=1 apt-get install --yes --quiet --no-install-recommends "$@" >/dev/null; }
 
 if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+  need /usr/bin/curl curl "the steps that run it"
   need ip iproute2 "the tests of regions far apart"
   need haproxy haproxy "the test of the proxy that asks for the lease"
   need promtool prometheus "promtool's checks of the metrics and the alert rules"
-  need '/usr/lib/postgresql/*/bin/initdb' postgresql "the tests with real servers (it creates no cluster)"
+  need '/usr/lib/postgresql/*/bin/initdb' postgresql "the tests with real servers (it creates no cluster), and the steps that run psql"
   need named bind9 "the tests with real name servers"
   need knotd knot "the tests with real name servers"
   need pdns_server "pdns-server pdns-backend-sqlite3" "the tests with real name servers"

@@ -43,6 +43,8 @@ compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
   skip "the tests with real PostgreSQL servers need it (Debian: postgresql); without root it is not installed"
 [ -x /usr/sbin/named ] && [ -x /usr/sbin/knotd ] && [ -x /usr/sbin/pdns_server ] && [ -x /usr/bin/sqlite3 ] ||
   skip "the tests with real name servers need them (Debian: bind9, knot, pdns-server, pdns-backend-sqlite3, sqlite3)"
+[ -x /usr/bin/curl ] || skip "the steps that run curl need it (Debian: curl)"
+[ -x "$venv/bin/aws" ] || skip "the migrations and the fixes of meshctl check need the AWS command line in $venv"
 why=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1) ||
   skip "tests of regions far apart need root, network namespaces and TUN devices: $why"
 

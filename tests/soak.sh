@@ -36,7 +36,7 @@ echo "soak: the alert rules in promtool, and the web page in Chromium"
 target=$(realpath "${CARGO_TARGET_DIR:-target}")
 venv=${MESH_VENV:-$target/venv}
 [ -x "$venv/bin/python" ] || python3 -m venv "$venv"
-"$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/deploy/requirements.txt
+"$venv/bin/python" -m pip install --quiet --disable-pip-version-check -r tests/deploy/requirements.txt -r tests/moto/requirements.txt
 MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -rs -p no:cacheprovider tests/deploy/test_{monitoring,page}.py
 
 echo "soak: deploy/ in checkov, and the units under a real systemd"

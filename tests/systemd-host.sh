@@ -63,6 +63,7 @@ authorities = "/etc/mesh/ca.pem"
 listen = "127.0.0.1:9180"
 [programs.cp]
 path = "/usr/bin/cp"
+allow_any_arguments = true
 END
 cat >.config/mesh/profile.toml <<'END'
 mesh = "prod"

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use mesh_providers::probe::Asks;
-use mesh_providers::{AwsInbox, Inbox, Provider, Providers, ProvidersConfig, Surveyor, Surveys, mesh_dns};
+use mesh_providers::{AwsInbox, Inbox, Provider, Providers, ProvidersConfig, Supervisor, Surveyor, Surveys, mesh_dns};
 use mesh_runtime::backoff::os_seed;
 use mesh_runtime::client::MeshClient;
 use mesh_runtime::grpc::Listener;
@@ -54,6 +54,8 @@ pub struct Outside {
 impl Outside {
     /// `supervisor` is the path of this executable. It starts other programs so that they end with the agent.
     pub async fn new(config: &AgentConfig, supervisor: Option<PathBuf>) -> anyhow::Result<Self> {
+        let working_directory = config.data_dir.join("empty");
+        let supervisor = supervisor.map(|executable| Supervisor { executable, working_directory });
         let providers = Providers::new(ProvidersConfig { supervisor, ..config.providers() })
             .await
             .context("setting up the providers")?;

@@ -5,16 +5,16 @@ import json
 
 import pytest
 
-from doubled import Doubled, double, new_region
-from stand import NEW, OLD, wait_for
-from test_steps import RUNS_WITHIN, adopt, ends, held_at, run_of
+from doubled import Doubled, new_region
+from stand import NEW, wait_for
+from test_steps import AWS, RUNS_WITHIN, adopt, checkpoints, ends, held_at, program, run_of
 
 EXECUTION_MS = 700
 
 
 @pytest.fixture
 def stand(tmp_path):
-    running = Doubled(tmp_path, agents="[programs.aws]\n")
+    running = Doubled(tmp_path, agents=program("aws", AWS))
     yield running
     running.stop()
 
@@ -23,7 +23,7 @@ def test_the_checkpoints_wait_for_results_and_repeat_no_call_whose_reply_is_lost
     aws = stand.double
     # With another access key than the agents, which get only what `meshctl iam` prints.
     client = functools.cache(lambda service: aws.inside(service, NEW))
-    adopt(stand, (double.ROOT / "examples/checkpoints.yaml").read_text().replace("us-west-1", OLD))
+    adopt(stand, checkpoints())
     policy = stand.ctl("iam", stand.dir / "new-region.yaml", "--region", NEW, "--account", "123456789012", json_output=True)
     aws.control("POST", "policies/test", policy)
     aws.settings(creation_ms=2000, execution_ms=EXECUTION_MS, failing=[new_region.FUNCTION])

@@ -17,6 +17,7 @@ from test_shipped_programs import PROGRAMS, registered, target_group
 # One AWS command line takes seconds on a busy machine, and a procedure has a dozen.
 RUNS_WITHIN = 400
 RUNBOOKS = pathlib.Path(__file__).parent
+AWS = pathlib.Path(sys.executable).parent / "aws"
 
 TERRAFORM = """#!/bin/sh
 case "$*" in
@@ -54,19 +55,30 @@ def script(path, text, **values):
     return path
 
 
+def program(name, path):
+    return f'[programs.{name}]\npath = "{path}"\nallow_any_arguments = true\n'
+
+
+def checkpoints():
+    """The tests have version 1 of the AWS command line, which takes a payload as it is and lacks the option for that."""
+    text = (RUNBOOKS.parent.parent / "examples/checkpoints.yaml").read_text()
+    return text.replace("us-west-1", OLD).replace("--cli-binary-format raw-in-base64-out ", "")
+
+
 @pytest.fixture(scope="module")
 def stand(tmp_path_factory):
     dir = tmp_path_factory.mktemp("steps")
     paths = {
-        "aws": pathlib.Path(sys.executable).parent / "aws",
+        "aws": AWS,
         "curl": shutil.which("curl"),
         "terraform": script(dir / "terraform", TERRAFORM, dir=dir),
         "copy-table": script(dir / "copy-table", COPY_TABLE, python=sys.executable),
         "slow": script(dir / "slow.sh", SLOW, dir=dir),
         "cat": "/bin/cat",
+        "helm": dir / "helm",
         "drain-targets": script(dir / "drain-targets", DRAIN, python=sys.executable, program=PROGRAMS / "drain-targets", dir=dir),
     }
-    running = Stand(dir, "".join(f'[programs.{name}]\npath = "{path}"\n' for name, path in paths.items()))
+    running = Stand(dir, "".join(program(name, path) for name, path in paths.items()))
     key = dir / "ada.key"
     running.ctl("keys", "generate", "--name", "ada-1", "--owner", "ada", "-o", key)
     running.ctl("keys", "enroll", f"{key}.pub", "--yes")
@@ -289,17 +301,19 @@ def test_a_repeatable_program_ends_with_its_agent_and_another_agent_runs_it_once
     again()
 
 
-def test_what_an_agent_does_not_allow_is_named_before_it_is_needed(stand):
+def test_what_an_agent_does_not_allow_or_has_not_installed_is_named_before_it_is_needed(stand):
     text = manifest("pods", "multi", "", "") + """procedures:
   scale:
     steps:
       - { name: scale, run: "kubectl scale deployment/api --replicas=3" }
+      - { name: release, run: "helm rollback api" }
 """
     adopt(stand, text)
     rehearsed = stand.ctl("run", "pods", "scale", "--dry-run", code=3)
-    assert "[programs.kubectl]" in rehearsed, rehearsed
+    assert "[programs.kubectl]" in rehearsed and "helm is not installed" in " ".join(rehearsed.split()), rehearsed
     looked = stand.ctl("doctor", "pods", code=1)
     assert "step scale" in looked and "[programs.kubectl]" in looked, looked
+    assert "helm is not installed" in " ".join(looked.split()), looked
     held = stand.ctl("run", "pods", "scale", "--yes", code=6)
     assert "[programs.kubectl]" in held, held
 
@@ -312,7 +326,7 @@ def test_the_checkpoints_of_a_new_region_wait_for_what_is_missing_and_change_thi
     urllib.request.urlopen(config, timeout=60)
     key, machine = new_region.create(lambda service: stand.client(service, NEW))
     stand.client("ssm", NEW).put_parameter(**new_region.SEEDED)
-    adopt(stand, (RUNBOOKS.parent.parent / "examples/checkpoints.yaml").read_text().replace("us-west-1", OLD))
+    adopt(stand, checkpoints())
     stand.ctl("run", "new-region", "is-ready", "--yes", "--no-wait")
     run = run_of(stand, "new-region")["run"]
 

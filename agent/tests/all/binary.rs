@@ -61,6 +61,9 @@ fn a_bad_configuration_is_refused_with_its_place() {
     let (code, said) = check(&write_config(&mesh, "colour = \"blue\""));
     assert_eq!(code, Some(78), "{said}");
     assert!(said.contains("agent.toml:6:1") && said.contains("colour"), "{said}");
+    let (code, said) = check(&write_config(&mesh, "[programs.aws]\nallow = [\"lambda *\"]"));
+    assert_eq!(code, Some(78), "{said}");
+    assert!(said.contains("agent.toml:7:") && said.contains("could match a subcommand"), "{said}");
     assert!(!mesh.path().join("data").exists(), "nothing was started");
 }
 
@@ -75,6 +78,24 @@ fn sigterm_drains_and_ends_well() {
     let pid = rustix::process::Pid::from_child(&process.0);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
     assert_eq!(process.0.wait().expect("it ends").code(), Some(0));
+}
+
+#[test]
+fn an_agent_names_missing_ca_certificates_only_when_a_call_needs_them() {
+    for (scheme, is_named) in [("https", true), ("http", false)] {
+        let mesh = Mesh::new();
+        let config = write_config(&mesh, "[aws_events]\nqueue = \"events\"");
+        let text = std::fs::read_to_string(&config).expect("readable");
+        std::fs::write(&config, text.replace("http://", &format!("{scheme}://"))).expect("writable");
+        let nothing = tempfile::tempdir().expect("a directory");
+        let mut command = mesh_agent(&config);
+        command.env_clear().env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", nothing.path());
+        let mut process = Process(command.spawn().expect("it starts"));
+        let mut lines =
+            BufReader::new(process.0.stderr.take().expect("piped")).lines().take(LINES_MAX).map_while(Result::ok);
+        let line = lines.find(|line| line.contains("AWS Health events cannot be read")).expect("the call fails");
+        assert_eq!(line.contains("this host has no CA certificates: install ca-certificates"), is_named, "{line}");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod binary;
 mod guard;
+mod programs;
 mod promises;
 mod reached;
 mod session;

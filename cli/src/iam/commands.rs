@@ -41,17 +41,8 @@ pub fn needs(manifest: &Manifest, holder: &Holder<'_>) -> Needs {
         let known = match words.as_slice() {
             [] => Some(()),
             ["aws", rest @ ..] => needs.aws(rest, holder),
-            // They call no AWS API. Kubernetes has permissions of its own, but its address comes from EKS.
-            ["curl" | "psql", ..] => Some(()),
-            ["kubectl", ..] => {
-                let cluster = option(&words, "--context").filter(|name| !name.contains(':')).unwrap_or(ANY);
-                needs.allow(
-                    "eks",
-                    &["DescribeCluster"],
-                    [holder.arn_in("eks", holder.region.as_str(), &format!("cluster/{cluster}"))],
-                );
-                Some(())
-            }
+            // They call no AWS API: the token for an EKS cluster is signed locally.
+            ["curl" | "kubectl" | "psql", ..] => Some(()),
             ["meshctl", ..] => needs.meshctl(&words, manifest, holder),
             [..] => None,
         };
@@ -325,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copied_object_is_read_in_its_source_and_kubectl_may_find_its_cluster() {
+    fn a_copied_object_is_read_in_its_source_and_kubectl_needs_no_permission() {
         let steps = "procedures:\n  own:\n    steps:\n      \
             - { name: a, run: aws s3api copy-object --copy-source old/k --bucket new --key k, repeatable: true }\n      \
             - { name: b, check: kubectl --context shop get nodes }\n      \
@@ -334,7 +325,7 @@ mod tests {
         let needs = needed(&format!("{head}\n{steps}"), "us-west-1");
         assert_eq!(allowed_on(&needs, "s3:GetObject"), ["arn:aws:s3:::old", "arn:aws:s3:::old/*"]);
         assert_eq!(allowed_on(&needs, "s3:PutObject"), ["arn:aws:s3:::new", "arn:aws:s3:::new/*"]);
-        assert_eq!(allowed_on(&needs, "eks:DescribeCluster"), ["arn:aws:eks:us-west-1:123456789012:cluster/shop"]);
+        assert_eq!(allowed_on(&needs, "eks:DescribeCluster"), [""; 0]);
         assert_eq!(needs.unknown, BTreeSet::new());
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use mesh_core::ids::RegionId;
 use serde::Deserialize;
 
+use crate::allow::Pattern;
 use crate::hook::HookConfig;
 use crate::postgres::PostgresConfig;
 
@@ -50,10 +51,18 @@ pub struct ProvidersConfig {
     /// By name.
     #[serde(default)]
     pub programs: BTreeMap<String, ProgramConfig>,
-    /// Starts a program so that it ends with this process: `FILE run-program PROGRAM ARGUMENTS`. With `None` a program
-    /// may outlive this process.
+    /// With `None` a program may outlive this process, and runs in the root directory.
     #[serde(skip)]
-    pub supervisor: Option<PathBuf>,
+    pub supervisor: Option<Supervisor>,
+}
+
+/// How an agent starts the programs of steps.
+#[derive(Clone, Debug)]
+pub struct Supervisor {
+    /// Starts a program so that it ends with this process: `FILE run-program PROGRAM ARGUMENTS`.
+    pub executable: PathBuf,
+    /// Is created empty and read-only, so that a name which an `allow` pattern leaves open is never that of a file.
+    pub working_directory: PathBuf,
 }
 
 /// The server of a zone with `steer: rfc2136`: `[dns.zones."ZONE"]` of the agent's configuration.
@@ -139,10 +148,12 @@ pub struct ProgramConfig {
     /// The executable. Without it, the name is looked up in the standard directories.
     #[serde(default)]
     pub path: Option<PathBuf>,
-    /// The arguments that it may get, word by word: `*` stands for any text in a word, and as the last word for all that
-    /// follow. Empty: any.
+    /// The command lines that it may get.
     #[serde(default)]
-    pub allow: Vec<String>,
+    pub allow: Vec<Pattern>,
+    /// In place of `allow`: a manifest may give it any arguments.
+    #[serde(default)]
+    pub allow_any_arguments: bool,
     /// Further variables of its environment.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,

@@ -8,6 +8,7 @@
 use async_trait::async_trait;
 use mesh_core::execute::{CallResult, Job, Observation};
 
+mod allow;
 mod aws;
 pub mod aws_events;
 mod clients;
@@ -45,7 +46,7 @@ mod zone;
 
 pub use aws::sts::Caller;
 pub use aws_events::{AwsEventsConfig, AwsInbox, Inbox};
-pub use config::{AwsConfig, ProvidersConfig, SetupError};
+pub use config::{AwsConfig, ProvidersConfig, SetupError, Supervisor};
 pub use count::Count;
 pub use dns::Resolver;
 pub use postgres::PostgresConfig;

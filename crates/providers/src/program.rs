@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::fmt;
+use std::fs::DirBuilder;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -17,8 +20,9 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
+use crate::allow;
 pub use crate::config::ProgramConfig;
-use crate::config::{AwsConfig, ProvidersConfig};
+use crate::config::{AwsConfig, ProvidersConfig, Supervisor};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
 /// Programs of one agent, patterns of one program, and its variables.
@@ -33,27 +37,12 @@ const CHECKS_AT_ONCE: usize = 2;
 const EVIDENCE_MAX: usize = 4 * 1024;
 /// Maximum size of the output that a later step can use.
 const SAVED_MAX: usize = 1024;
-/// The standard AWS variables from which the agent gets credentials if its configuration sets no keys.
-const CREDENTIALS: &[&str] = &[
-    "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "AWS_PROFILE",
-    "AWS_CONFIG_FILE",
-    "AWS_SHARED_CREDENTIALS_FILE",
-    "AWS_ROLE_ARN",
-    "AWS_ROLE_SESSION_NAME",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_CONTAINER_AUTHORIZATION_TOKEN",
-    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-    "AWS_EC2_METADATA_SERVICE_ENDPOINT",
-    "AWS_CA_BUNDLE",
-    "HOME",
-];
-/// The variables that name the host's CA certificates.
-const AUTHORITIES: &[&str] = &["SSL_CERT_FILE", "SSL_CERT_DIR"];
+/// The variables that a program inherits from the agent, besides `AWS_…` and [`PROXIES`].
+const INHERITED: [&str; 3] = ["HOME", "SSL_CERT_FILE", "SSL_CERT_DIR"];
+/// A program gets each in upper and in lower case: curl, for one, ignores `HTTP_PROXY`.
+const PROXIES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"];
+
+type Environment = BTreeMap<String, OsString>;
 
 /// Validates the programs' configuration, and returns the first problem.
 pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
@@ -67,8 +56,8 @@ pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
         if program.allow.len() > PATTERNS_MAX || program.environment.len() > PATTERNS_MAX {
             return Some(format!("{name}: at most {PATTERNS_MAX} patterns and variables"));
         }
-        if program.allow.iter().any(|pattern| pattern.trim().is_empty()) {
-            return Some(format!("{name}: an empty pattern allows nothing: leave it out"));
+        if program.allow.is_empty() != program.allow_any_arguments {
+            return Some(format!("{name}: set either `allow` or `allow_any_arguments = true` (docs/steps.md)"));
         }
         let own = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));
         own.map(|variable| format!("{name}: {variable} cannot be set here"))
@@ -77,11 +66,22 @@ pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
 
 pub(crate) struct Programs {
     programs: BTreeMap<String, ProgramConfig>,
-    region: RegionId,
-    aws: AwsConfig,
-    supervisor: Option<PathBuf>,
+    environment: Environment,
+    supervisor: Option<Supervisor>,
     /// Limits the checks that no run waits for. Their jobs are recognized by having no mesh time.
     turns: Semaphore,
+}
+
+/// Why this agent does not run a command.
+pub(crate) struct Refusal {
+    pub problem: String,
+    pub hint: String,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.problem, self.hint)
+    }
 }
 
 /// The result of a check command.
@@ -93,12 +93,18 @@ enum Answer {
     Failed(String),
 }
 
+/// Whether AWS's tools may send a request again, as they do after a timeout.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retries {
+    Allowed,
+    Off,
+}
+
 impl Programs {
     pub(crate) fn new(config: &ProvidersConfig) -> Self {
         Self {
             programs: config.programs.clone(),
-            region: config.region.clone(),
-            aws: config.aws.clone(),
+            environment: environment(std::env::vars_os(), &config.region, &config.aws),
             supervisor: config.supervisor.clone(),
             turns: Semaphore::new(CHECKS_AT_ONCE),
         }
@@ -117,9 +123,12 @@ impl Programs {
         if check.is_empty() {
             return self.without_check(job, program, accepted);
         }
+        if let Some(reason) = self.refusal_of_filled(&check) {
+            return Observation::Blocked { reason };
+        }
         // The checks of a run are not limited.
         let _turn = if job.mesh_time.is_none() { self.turns.acquire().await.ok() } else { None };
-        let answer = match self.run(&check, job, CHECK_MAX, EVIDENCE_MAX).await {
+        let answer = match self.run(&check, job, Retries::Allowed, CHECK_MAX, EVIDENCE_MAX).await {
             Ok(ended) => answer(program, &ended),
             Err(failed) => Answer::Failed(format!("the check {failed}")),
         };
@@ -140,17 +149,18 @@ impl Programs {
             Ok(words) => words,
             Err(reason) => return CallResult::Rejected { reason: format!("needs {reason}") },
         };
-        if let Some(reason) = self.refusal(&program.run) {
+        if let Some(reason) = self.refusal_of_filled(&words) {
             return CallResult::Rejected { reason };
         }
         let keep = if program.saves { SAVED_MAX + 1 } else { 0 };
         // A failed command may have done part of its work. Only a repeatable command is retried without a person.
         let failed = |reason: String| match program.repeatable {
             true => CallResult::NotApplied { reason },
-            false => CallResult::Rejected { reason },
+            false => CallResult::Rejected { reason: format!("{reason} (it may have been carried out)") },
         };
+        let retries = if program.repeatable { Retries::Allowed } else { Retries::Off };
         let name = words.first().cloned().unwrap_or_default();
-        match self.run(&words, job, job.time_left, keep).await {
+        match self.run(&words, job, retries, job.time_left, keep).await {
             Ok(ended) if ended.code() != Some(0) => failed(format!("{name} {}{}", exit(ended.code()), ended.said)),
             Ok(ended) if program.saves && ended.printed.text().len() > SAVED_MAX => {
                 let printed = ended.printed.bytes;
@@ -167,98 +177,123 @@ impl Programs {
         }
     }
 
-    fn refusal(&self, words: &[String]) -> Option<String> {
-        refusal(&self.programs, words)
+    fn refusal(&self, templates: &[String]) -> Option<String> {
+        refusal(&self.programs, templates).map(|refusal| refusal.to_string())
     }
 
-    async fn run(&self, words: &[String], job: &Job, within: Duration, keep: usize) -> Result<Ended, Failed> {
+    /// A saved output is input from outside, so the command is checked again as the program will get it.
+    fn refusal_of_filled(&self, words: &[String]) -> Option<String> {
+        self.refusal(&words.iter().map(|word| allow::literal(word)).collect::<Vec<_>>())
+    }
+
+    async fn run(
+        &self,
+        words: &[String],
+        job: &Job,
+        retries: Retries,
+        within: Duration,
+        keep: usize,
+    ) -> Result<Ended, Failed> {
         let Some((name, arguments)) = words.split_first() else {
             return Err(Failed::NotStarted("there is no command".to_owned()));
         };
         let program =
             self.programs.get(name).ok_or_else(|| Failed::NotStarted(format!("this agent does not allow {name}")))?;
-        let path = executable(name, program).ok_or_else(|| Failed::NotStarted(format!("{name} is not installed")))?;
-        let mut command = match &self.supervisor {
-            Some(supervisor) => {
-                let mut command = Command::new(supervisor);
-                command.arg("run-program").arg("--").arg(path).stdin(Stdio::piped());
-                command
-            }
-            None => {
-                let mut command = Command::new(path);
-                command.stdin(Stdio::null());
-                command
-            }
-        };
-        command.env_clear().envs(self.environment()).current_dir("/");
-        command.args(arguments);
+        let path = executable(name, program).map_err(|refusal| Failed::NotStarted(refusal.to_string()))?;
+        let mut command = self.command(&path)?;
+        command.args(arguments).env_clear().envs(&self.environment).envs(&program.environment);
+        if retries == Retries::Off {
+            command.env("AWS_MAX_ATTEMPTS", "1");
+        }
         process::describe(&mut command, job);
-        command.envs(&program.environment);
         process::run(command, within, keep).await
     }
 
-    /// The environment that makes AWS tools use this agent's credentials and never prompt.
-    fn environment(&self) -> Vec<(&'static str, OsString)> {
-        let region = OsString::from(self.region.as_str());
-        let mut variables: Vec<(&str, OsString)> = vec![
-            ("PATH", PATH.into()),
-            ("LANG", "C.UTF-8".into()),
-            ("AWS_REGION", region.clone()),
-            ("AWS_DEFAULT_REGION", region),
-            ("AWS_PAGER", OsString::new()),
-            ("AWS_CLI_AUTO_PROMPT", "off".into()),
-            ("TF_IN_AUTOMATION", "1".into()),
-            ("TF_INPUT", "0".into()),
-        ];
-        variables
-            .extend(CREDENTIALS.iter().chain(AUTHORITIES).filter_map(|name| Some((*name, std::env::var_os(name)?))));
-        if let (Some(id), Some(secret)) = (&self.aws.access_key_id, &self.aws.secret_access_key) {
-            // Remove variables of another identity, which would override these credentials.
-            variables.retain(|(name, _)| !name.starts_with("AWS_SESSION") && *name != "AWS_PROFILE");
-            variables.extend([("AWS_ACCESS_KEY_ID", id.into()), ("AWS_SECRET_ACCESS_KEY", secret.into())]);
+    fn command(&self, path: &Path) -> Result<Command, Failed> {
+        let Some(Supervisor { executable, working_directory }) = &self.supervisor else {
+            let mut command = Command::new(path);
+            command.stdin(Stdio::null()).current_dir("/");
+            return Ok(command);
+        };
+        let created = DirBuilder::new().recursive(true).mode(0o500).create(working_directory);
+        created.map_err(|error| Failed::NotStarted(format!("{}: {error}", working_directory.display())))?;
+        let mut command = Command::new(executable);
+        command.arg("run-program").arg("--").arg(path).stdin(Stdio::piped()).current_dir(working_directory);
+        Ok(command)
+    }
+}
+
+/// The environment that makes a program reach AWS as the agent does, and never prompt. `own` is that of the agent.
+fn environment(own: impl Iterator<Item = (OsString, OsString)>, region: &RegionId, aws: &AwsConfig) -> Environment {
+    let mut variables: Environment = own.filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
+    variables.retain(|name, _| {
+        let is_proxy = PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(name));
+        is_proxy || name.starts_with("AWS_") || INHERITED.contains(&name.as_str())
+    });
+    for upper in PROXIES {
+        let names = [upper.to_owned(), upper.to_ascii_lowercase()];
+        let Some(value) = names.iter().find_map(|name| variables.get(name)).cloned() else { continue };
+        variables.extend(names.map(|name| (name, value.clone())));
+    }
+    let mut fixed = vec![
+        ("PATH", PATH),
+        ("LANG", "C.UTF-8"),
+        ("AWS_REGION", region.as_str()),
+        ("AWS_DEFAULT_REGION", region.as_str()),
+        ("AWS_PAGER", ""),
+        ("AWS_CLI_AUTO_PROMPT", "off"),
+        ("TF_IN_AUTOMATION", "1"),
+        ("TF_INPUT", "0"),
+    ];
+    // The agent's `[aws]` table wins over its environment, so the variables that would override it are removed.
+    if let (Some(id), Some(secret)) = (&aws.access_key_id, &aws.secret_access_key) {
+        for name in ["AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "AWS_PROFILE", "AWS_DEFAULT_PROFILE"] {
+            variables.remove(name);
         }
-        variables.extend(self.aws.endpoint_url.as_ref().map(|url| ("AWS_ENDPOINT_URL", url.into())));
-        variables
+        fixed.extend([("AWS_ACCESS_KEY_ID", id.as_str()), ("AWS_SECRET_ACCESS_KEY", secret.as_str())]);
     }
+    if let Some(url) = &aws.endpoint_url {
+        variables.retain(|name, _| !name.contains("ENDPOINT_URL"));
+        fixed.push(("AWS_ENDPOINT_URL", url));
+    }
+    variables.extend(fixed.into_iter().map(|(name, value)| (name.to_owned(), value.into())));
+    variables
 }
 
-fn executable(name: &str, program: &ProgramConfig) -> Option<PathBuf> {
-    match &program.path {
-        Some(path) => path.is_file().then(|| path.clone()),
-        None => std::env::split_paths(PATH).map(|directory| directory.join(name)).find(|path| path.is_file()),
-    }
-}
-
-/// Why this agent does not run the command, with what would allow it.
-pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, words: &[String]) -> Option<String> {
-    let (name, arguments) = words.split_first()?;
-    let shown = words::join(words);
+/// Why this agent does not run the command, whose words are templates of [`words`].
+pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[String]) -> Option<Refusal> {
+    let (name, arguments) = templates.split_first()?;
     let Some(program) = programs.get(name) else {
-        return Some(format!(
-            "this agent does not allow {name}; to allow it, add `[programs.{name}]` to its configuration and restart it \
-             (the step runs `{shown}`)"
-        ));
+        let pattern = allow::suggest(arguments);
+        return Some(Refusal {
+            problem: format!("this agent does not allow {name}"),
+            hint: format!("add `[programs.{name}]` with `allow = [{pattern:?}]` to its configuration and restart it"),
+        });
     };
-    let allowed = program.allow.is_empty() || program.allow.iter().any(|pattern| allows(pattern, arguments));
-    (!allowed).then(|| {
-        let known = program.allow.iter().map(|pattern| format!("{pattern:?}")).collect::<Vec<_>>().join(", ");
-        let pattern = suggested(name, arguments);
-        format!(
-            "this agent does not allow `{shown}`; to allow it, add {pattern:?} to `allow` in `[programs.{name}]` of its \
-             configuration and restart it (allowed now: {known})"
-        )
-    })
+    if !program.allow_any_arguments && !program.allow.iter().any(|pattern| pattern.allows(arguments)) {
+        let pattern = allow::suggest(arguments);
+        return Some(Refusal {
+            problem: format!("this agent does not allow `{}`", words::join(templates)),
+            hint: format!("add {pattern:?} to `allow` in `[programs.{name}]` of its configuration and restart it"),
+        });
+    }
+    executable(name, program).err()
 }
 
-/// A pattern that allows these arguments. For some programs it must not end in `*`: a further argument could name
-/// another server, and send credentials there.
-fn suggested(name: &str, arguments: &[String]) -> String {
-    if !matches!(name, "curl" | "kubectl" | "psql") {
-        return arguments.iter().take(2).map(String::as_str).chain(["*"]).collect::<Vec<_>>().join(" ");
-    }
-    // A pattern has no quotes, so `*` takes the place of spaces within a word.
-    let each = arguments.iter().map(|word| word.replace(char::is_whitespace, "*"));
-    each.collect::<Vec<_>>().join(" ")
+fn executable(name: &str, program: &ProgramConfig) -> Result<PathBuf, Refusal> {
+    let is_executable =
+        |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+    let found = match &program.path {
+        Some(path) => Some(path.clone()).filter(is_executable),
+        None => std::env::split_paths(PATH).map(|directory| directory.join(name)).find(is_executable),
+    };
+    found.ok_or_else(|| {
+        let place = program.path.as_ref().map_or_else(|| format!("in {PATH}"), |path| format!("at {}", path.display()));
+        Refusal {
+            problem: format!("{name} is not installed on this agent's host: there is no executable {place}"),
+            hint: format!("install it (docs/steps.md#install-the-programs), or set `path` in `[programs.{name}]`"),
+        }
+    })
 }
 
 /// Substitutes the saved outputs of earlier steps. The error names the output that is missing.
@@ -275,25 +310,6 @@ fn filled(given: &[String], job: &Job, program: &Program) -> Result<Vec<String>,
         })
     });
     each.collect()
-}
-
-/// Word by word, so that no argument can pass for two.
-fn allows(pattern: &str, arguments: &[String]) -> bool {
-    let patterns: Vec<&str> = pattern.split_whitespace().collect();
-    let (patterns, open) = match patterns.split_last() {
-        Some((&"*", before)) => (before, true),
-        _ => (patterns.as_slice(), false),
-    };
-    let fits = arguments.len() == patterns.len() || (open && arguments.len() > patterns.len());
-    fits && patterns.iter().zip(arguments).all(|(pattern, argument)| matches(pattern, argument))
-}
-
-/// `*` stands for any text. Takes linear time: the earliest match of each literal part leaves the most for the others.
-fn matches(pattern: &str, text: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
-    between.and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))).is_some()
 }
 
 fn answer(program: &Program, ended: &Ended) -> Answer {

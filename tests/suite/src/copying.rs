@@ -1,7 +1,7 @@
 //! An AWS double in this process, and the real `meshctl copy` and `meshctl check` against it. No mesh is needed.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,15 +58,15 @@ impl Site {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        self.program("meshctl", args)
+        self.program(&crate::binaries().join("meshctl"), args)
     }
 
-    fn program(&self, name: &str, args: &[&str]) -> Command {
-        let program: PathBuf = crate::binaries().join(name);
+    fn program(&self, program: &Path, args: &[&str]) -> Command {
         let mut command = Command::new(program);
         command.args(args).env("AWS_ENDPOINT_URL", &self.running.addresses.aws).env("AWS_REGION", EAST);
         command.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", "test").env_remove("AWS_SESSION_TOKEN");
         command.env_remove("AWS_PROFILE").env_remove("XDG_STATE_HOME").env("HOME", self.home.path());
+        command.env("AWS_DEFAULT_REGION", EAST);
         command.env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
         command
     }
@@ -80,8 +80,8 @@ impl Site {
         let words = mesh_core::words::split(line).unwrap_or_else(|why| panic!("{line}: {why}"));
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let mut command = match words.as_slice() {
-            ["meshctl", args @ ..] => self.program("meshctl", args),
-            ["aws", ..] => self.program("mesh-agent", &words),
+            ["meshctl", args @ ..] => self.command(args),
+            ["aws", args @ ..] => self.program(&crate::aws_command().expect("it is installed"), args),
             _ => panic!("no command of ours: {line}"),
         };
         command.current_dir(self.home());

@@ -51,3 +51,13 @@ pub fn binaries() -> PathBuf {
     let profile = own.parent().and_then(|deps| deps.parent()).expect("a test lies in target/<profile>/deps");
     profile.to_owned()
 }
+
+/// The AWS command line that `tests/install.sh` has installed. A test that needs it is skipped without it.
+pub fn aws_command() -> Option<PathBuf> {
+    let venv = std::env::var_os("MESH_VENV").map_or_else(|| binaries().with_file_name("venv"), PathBuf::from);
+    let found = std::path::absolute(venv.join("bin/aws")).ok().filter(|path| path.is_file());
+    if found.is_none() {
+        eprintln!("SKIPPED: the AWS command line is missing: run `tests/install.sh {}`", venv.display());
+    }
+    found
+}

@@ -1,5 +1,3 @@
-use std::path::Path;
-
 use mesh_core::ids::StepId;
 use mesh_core::manifest::steps::OnFailure;
 use mesh_core::plan::Action;
@@ -18,18 +16,13 @@ impl Host {
     fn new(allow: &[&str]) -> Self {
         let shell = ProgramConfig {
             path: Some(PathBuf::from("/bin/sh")),
-            allow: allow.iter().map(|pattern| (*pattern).to_owned()).collect(),
+            allow: allow.iter().map(|pattern| (*pattern).to_owned().try_into().expect("a pattern")).collect(),
+            allow_any_arguments: allow.is_empty(),
             environment: BTreeMap::from([("KUBECONFIG".to_owned(), "/etc/mesh/kubeconfig".to_owned())]),
         };
         let programs = Programs {
             programs: BTreeMap::from([("sh".to_owned(), shell)]),
-            region: RegionId::new("us-east-1").expect("a region"),
-            aws: AwsConfig {
-                endpoint_url: Some("http://127.0.0.1:4566".to_owned()),
-                access_key_id: Some("id".to_owned()),
-                secret_access_key: Some("hidden".to_owned()),
-                ..AwsConfig::default()
-            },
+            environment: environment(std::env::vars_os(), &region(), &configured()),
             supervisor: None,
             turns: Semaphore::new(CHECKS_AT_ONCE),
         };
@@ -80,12 +73,21 @@ impl Host {
     }
 }
 
-fn wanted(program: &Program) -> Job {
-    Job { time_left: Duration::from_secs(30), ..job("own", Action::RunProgram { program: program.clone() }) }
+fn region() -> RegionId {
+    RegionId::new("us-east-1").expect("a region")
 }
 
-fn lines(path: &Path) -> usize {
-    std::fs::read_to_string(path).unwrap_or_default().lines().count()
+fn configured() -> AwsConfig {
+    AwsConfig {
+        endpoint_url: Some("http://127.0.0.1:4566".to_owned()),
+        access_key_id: Some("id".to_owned()),
+        secret_access_key: Some("hidden".to_owned()),
+        ..AwsConfig::default()
+    }
+}
+
+fn wanted(program: &Program) -> Job {
+    Job { time_left: Duration::from_secs(30), ..job("own", Action::RunProgram { program: program.clone() }) }
 }
 
 const STATE: &str = "cat DIR/state 2>/dev/null || echo Enabled";
@@ -126,7 +128,7 @@ async fn a_command_that_failed_is_not_repeated_without_a_person_unless_it_may_be
     let host = Host::new(&[]);
     let program = host.program("echo no such mapping >&2; exit 254", "", None);
     let CallResult::Rejected { reason } = host.call(&program).await else { panic!("a person looks") };
-    assert_eq!(reason, "sh ended with exit code 254: no such mapping");
+    assert_eq!(reason, "sh ended with exit code 254: no such mapping (it may have been carried out)");
     let again = Program { repeatable: true, ..program };
     assert!(matches!(host.call(&again).await, CallResult::NotApplied { .. }));
 }
@@ -188,6 +190,46 @@ async fn a_program_gets_what_aws_needs_and_nothing_else_of_the_agent() {
     assert!(!seen.contains("CARGO"), "{seen}");
 }
 
+#[test]
+fn a_program_inherits_proxies_and_aws_settings_unless_the_configuration_replaces_them() {
+    let own = [
+        ("HTTP_PROXY", "http://proxy:3128"),
+        ("no_proxy", "169.254.170.2"),
+        ("AWS_ENDPOINT_URL_DYNAMODB", "http://tables"),
+        ("AWS_USE_FIPS_ENDPOINT", "true"),
+        ("AWS_SESSION_TOKEN", "token"),
+        ("AWS_REGION", "eu-west-1"),
+        ("NOTIFY_SOCKET", "/run/notify"),
+    ];
+    let of = |aws| environment(own.iter().map(|(name, value)| (name.into(), value.into())), &region(), &aws);
+    let (standard, replaced) = (of(AwsConfig::default()), of(configured()));
+    for (name, in_standard, in_replaced) in [
+        ("HTTP_PROXY", Some("http://proxy:3128"), Some("http://proxy:3128")),
+        ("http_proxy", Some("http://proxy:3128"), Some("http://proxy:3128")),
+        ("NO_PROXY", Some("169.254.170.2"), Some("169.254.170.2")),
+        ("AWS_USE_FIPS_ENDPOINT", Some("true"), Some("true")),
+        ("AWS_ENDPOINT_URL_DYNAMODB", Some("http://tables"), None),
+        ("AWS_SESSION_TOKEN", Some("token"), None),
+        ("AWS_REGION", Some("us-east-1"), Some("us-east-1")),
+        ("NOTIFY_SOCKET", None, None),
+    ] {
+        let values = [&standard, &replaced].map(|variables| variables.get(name).and_then(|value| value.to_str()));
+        assert_eq!(values, [in_standard, in_replaced], "{name}");
+    }
+}
+
+#[tokio::test]
+async fn aws_tools_retry_only_in_checks_and_repeatable_commands() {
+    let mut host = Host::new(&[]);
+    host.programs.environment.insert("AWS_MAX_ATTEMPTS".to_owned(), "5".into());
+    let attempts = |count: u32| format!("test $AWS_MAX_ATTEMPTS = {count}");
+    let once = host.program(&attempts(1), &attempts(5), None);
+    assert!(matches!(host.call(&once).await, CallResult::Accepted { .. }));
+    assert!(matches!(host.observe(&once, None).await, Observation::Satisfied { .. }));
+    let repeatable = Program { repeatable: true, ..host.program(&attempts(5), "", None) };
+    assert!(matches!(host.call(&repeatable).await, CallResult::Accepted { .. }));
+}
+
 #[tokio::test]
 async fn a_saved_output_reaches_a_later_command_as_one_word() {
     let host = Host::new(&[]);
@@ -223,69 +265,61 @@ async fn a_command_whose_check_lacks_an_output_does_not_run() {
 
 #[tokio::test]
 async fn nothing_runs_that_the_configuration_does_not_allow_and_the_refusal_says_what_to_add() {
-    let host = Host::new(&["-c echo*", "version"]);
+    let host = Host::new(&["-c 'echo *'", "version"]);
     let refused = host.program("touch DIR/made", "", None);
     let Observation::Blocked { reason } = host.observe(&refused, None).await else { panic!("refused") };
     assert!(reason.contains("[programs.sh]") && reason.contains("`allow`"), "{reason}");
     assert!(matches!(host.call(&refused).await, CallResult::Rejected { .. }));
     assert!(!host.file("made").exists());
-    assert!(matches!(host.call(&host.program("echo x > DIR/made", "", None)).await, CallResult::Accepted { .. }));
-    assert_eq!(lines(&host.file("made")), 1);
+    assert!(matches!(host.call(&host.program("echo x", "", None)).await, CallResult::Accepted { .. }));
     let unknown = Program { run: vec!["aws".to_owned(), "s3".to_owned()], ..refused };
     let Observation::Blocked { reason } = host.observe(&unknown, None).await else { panic!("refused") };
     assert!(reason.contains("add `[programs.aws]`"), "{reason}");
 }
 
-#[test]
-fn a_pattern_allows_word_by_word() {
-    let allowed = |pattern: &str, line: &str| allows(pattern, &words::split(line).expect("words"));
-    assert!(allowed("lambda *", "lambda update-event-source-mapping --uuid 1"));
-    assert!(allowed("lambda *", "lambda") && !allowed("lambda *", "'lambda x' y"));
-    assert!(allowed("s3 sync s3://prod-* s3://backup-*", "s3 sync s3://prod-a s3://backup-b"));
-    assert!(!allowed("s3 sync s3://prod-* s3://backup-*", "s3 sync s3://prod-a s3://backup-b --delete"));
-    assert!(!allowed("s3 sync *", "s3 rm s3://prod") && !allowed("s3 ls", "s3 ls s3://a"));
-    assert!(allowed("* describe-*", "rds describe-db-instances") && !allowed("* describe-*", "rds delete-db-instance"));
+#[tokio::test]
+async fn a_saved_output_must_match_the_pattern_too() {
+    let host = Host::new(&["-c true --id *"]);
+    let (step, mut program) = (StepId::new("zone").expect("a name"), host.program("true", "", None));
+    program.run.extend(["--id".to_owned(), "${ZONE}".to_owned()]);
+    program.check = program.run.clone();
+    program.inputs = BTreeMap::from([("ZONE".to_owned(), step.clone())]);
+    for (output, is_allowed) in [("Z1", true), ("file://zone", false), ("--debug", false), ("${ZONE}", false)] {
+        let evidence = BTreeMap::from([(step.clone(), json!({ "output": output }).to_string())]);
+        let job = Job { evidence, ..wanted(&program) };
+        let (seen, called) =
+            (host.programs.observe(&job, &program, None).await, host.programs.call(&job, &program).await);
+        assert_eq!(matches!(seen, Observation::Blocked { .. }), !is_allowed, "{output}: {seen:?}");
+        assert_eq!(matches!(called, CallResult::Accepted { .. }), is_allowed, "{output}: {called:?}");
+    }
 }
 
-#[test]
-fn stars_match_any_text_without_backtracking() {
-    for (pattern, text, wanted) in [
-        ("*", "", true),
-        ("a*a", "a", false),
-        ("a*a", "aa", true),
-        ("a**b*c", "abc", true),
-        ("*ab*ab", "ab", false),
-        ("*aab*c", "aaabxc", true),
-        ("a*b*c", "acb", false),
-        ("a?c", "abc", false),
-        ("ü*ö*", "üxöx", true),
-    ] {
-        assert_eq!(matches(pattern, text), wanted, "{pattern} {text}");
+#[tokio::test]
+async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step() {
+    let mut host = Host::new(&[]);
+    std::fs::write(host.file("text"), "").expect("writable");
+    let any = |path: Option<PathBuf>| json!({ "path": path, "allow_any_arguments": true });
+    let programs = json!({ "sh": any(None), "not-a-program": any(None), "text": any(Some(host.file("text"))) });
+    host.programs.programs = serde_json::from_value(programs).expect("tables");
+    assert!(matches!(host.call(&host.program("true", "", None)).await, CallResult::Accepted { .. }));
+    for name in ["not-a-program", "text"] {
+        let program = Program { run: vec![name.to_owned()], ..host.program("", "", None) };
+        let Observation::Blocked { reason } = host.observe(&program, None).await else { panic!("{name} is missing") };
+        assert!(reason.contains(&format!("{name} is not installed")) && reason.contains("`path`"), "{reason}");
     }
-    let (pattern, text) = ("a*".repeat(64), "a".repeat(2_000));
-    assert!(matches(&pattern, &text) && !matches(&format!("{pattern}b"), &text));
 }
 
 #[test]
 fn a_table_that_could_not_be_used_is_refused() {
-    let table = |path: &str, allow: &str, variable: &str| {
-        let config = ProgramConfig {
-            path: Some(PathBuf::from(path)),
-            allow: vec![allow.to_owned()],
-            environment: BTreeMap::from([(variable.to_owned(), String::new())]),
-        };
-        fault(&BTreeMap::from([("aws".to_owned(), config)]))
-    };
-    assert_eq!(table("/usr/bin/aws", "s3 *", "HOME"), None);
-    assert!(table("aws", "s3 *", "HOME").is_some_and(|why| why.contains("absolute path")));
-    assert!(table("/usr/bin/aws", " ", "HOME").is_some_and(|why| why.contains("pattern")));
-    assert!(table("/usr/bin/aws", "s3 *", "MESH_KEY").is_some_and(|why| why.contains("MESH_KEY")));
-}
-
-#[test]
-fn the_suggested_pattern_allows_the_step_and_no_second_address() {
-    let step = ["-fsS", "-X", "POST", "-H", "Accept: text/plain", "https://cdn.example.com/purge"].map(str::to_owned);
-    let pattern = suggested("curl", &step);
-    assert!(allows(&pattern, &step), "{pattern}");
-    assert!(!allows(&pattern, &[&step[..], &["https://elsewhere.example".to_owned()]].concat()), "{pattern}");
+    assert_eq!(fault(&serde_json::from_value(json!({ "aws": { "allow": ["s3 ls"] } })).expect("a table")), None);
+    for (table, says) in [
+        (json!({ "allow": ["s3 ls"], "path": "aws" }), "absolute path"),
+        (json!({ "allow": ["s3 ls"], "environment": { "MESH_KEY": "" } }), "MESH_KEY"),
+        (json!({}), "set either"),
+        (json!({ "allow": [] }), "set either"),
+        (json!({ "allow": ["s3 ls"], "allow_any_arguments": true }), "set either"),
+    ] {
+        let found = fault(&serde_json::from_value(json!({ "aws": table })).expect("a table"));
+        assert!(found.is_some_and(|why| why.contains(says)), "{table}");
+    }
 }

@@ -1,5 +1,5 @@
-//! Checks that this agent allows the team's own commands, and runs their checks. The commands of a draft are neither
-//! matched nor parsed unless the caller may apply it.
+//! Checks that this agent allows the team's own commands and has their programs, and runs their checks. The
+//! commands of a draft are neither matched nor parsed unless the caller may apply it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
     findings
 }
 
-/// The steps that this agent does not allow; nothing is run. Any agent of a region may be given them.
+/// The steps that this agent does not allow or has no program for; nothing is run. Any agent of a region may be given them.
 pub(super) fn refused(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
     if !examination.probe {
         return Vec::new();
@@ -54,9 +54,8 @@ fn subject_of(agent: &str, step: &Step) -> String {
 }
 
 fn missing(subject: String, programs: &BTreeMap<String, ProgramConfig>, step: &Step) -> Option<Finding> {
-    let reason = commands(step).into_iter().find_map(|words| refusal(programs, words))?;
-    let (text, remedy) = reason.split_once("; ").unwrap_or((reason.as_str(), "allow it in the agent's configuration"));
-    Some(Finding::problem(subject, text, remedy))
+    let refusal = commands(step).into_iter().find_map(|words| refusal(programs, words))?;
+    Some(Finding::problem(subject, refusal.problem, refusal.hint))
 }
 
 async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step: Step, asks: bool) -> Finding {
@@ -89,7 +88,7 @@ mod tests {
     use crate::test_jobs::job;
 
     #[test]
-    fn an_agent_that_does_not_allow_a_command_is_named() {
+    fn an_agent_that_does_not_allow_a_command_or_lacks_its_program_is_named() {
         let program = Program {
             name: "scale".to_owned(),
             run: vec!["kubectl".to_owned(), "scale".to_owned()],
@@ -115,8 +114,12 @@ mod tests {
             undo: None,
         };
         let subject = subject_of("us-east-1 agent use1-b", &step);
-        let found = missing(subject, &BTreeMap::new(), &step).expect("it is not there");
+        let found = missing(subject.clone(), &BTreeMap::new(), &step).expect("it is not there");
         assert_eq!(found.subject, "us-east-1 agent use1-b step scale");
         assert!(found.level.stands_in_the_way() && found.mend.contains("[programs.kubectl]"), "{found:?}");
+
+        let config = serde_json::json!({ "kubectl": { "path": "/nonexistent/kubectl", "allow": ["scale"] } });
+        let found = missing(subject, &serde_json::from_value(config).expect("a table"), &step).expect("no program");
+        assert!(found.level.stands_in_the_way() && found.text.contains("kubectl is not installed"), "{found:?}");
     }
 }

@@ -37,6 +37,7 @@ fn findings(report: &Value, level: &str) -> Vec<(String, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_wrong_is_mended_by_the_command_beside_it_and_what_is_denied_is_unknown() {
+    let Some(_) = mesh_suite::aws_command() else { return };
     let settings = json!({ "s3_replication_ms": 300, "dynamodb_table_ms": 100, "mfa": { ROLE: "123456" } });
     let site = Site::raise(Some((5, 5)), &settings).await;
     site.fill(0, 12);

@@ -30,6 +30,7 @@ const STORE: &str = "store-app";
 const AGENTS: [&str; 6] = ["use1-a", "use1-b", "usw2-a", "usw2-b", "euc1-a", "euc1-b"];
 const APPROVERS: [&str; 2] = ["ann", "bob"];
 const EXAMPLE: &str = include_str!("../../../../examples/region-migration.yaml");
+const PROGRAMS: &str = include_str!("../../../../examples/region-migration.toml");
 /// And a tenth as many objects. `tests/soak.sh` has a million.
 const ITEMS: usize = 2_000;
 /// More than a copy can use.
@@ -76,7 +77,7 @@ fn terraform() -> PathBuf {
 
 /// What an operator adds to an agent's configuration: the gate of each service is a file for each region, there while it is closed.
 /// A region counts as closed only when no write is in progress.
-fn configuration(rig: &Rig) -> String {
+fn configuration(rig: &Rig, aws: &Path) -> String {
     let gate = format!("{}/closed-$MESH_SERVICE-$MESH_REGION", rig.path("gates").display());
     let drain = format!("flock {}/writing true", rig.path("gates").display());
     let command = |script: String| json!(["/bin/sh", "-c", script]);
@@ -88,11 +89,19 @@ fn configuration(rig: &Rig) -> String {
     let hook: String = hook.iter().map(|(key, words)| format!("{key} = {words}\n")).collect();
     let program = json!(mesh_suite::binaries().join("meshctl"));
     let (state, terraform) = (json!(rig.path("state")), json!(terraform()));
-    format!(
-        "\n[hooks.stop-writers]\n{hook}\n[programs.aws]\n[programs.meshctl]\npath = {program}\n\
-         allow = [\"check *\", \"copy *\", \"terraform *\"]\n\
-         environment = {{ XDG_STATE_HOME = {state}, TERRAFORM_PROGRAM = {terraform} }}\n"
-    )
+    // `s*` stands for both services.
+    let replaced = [
+        ("[programs.aws]", format!("[programs.aws]\npath = {}", json!(aws))),
+        ("[programs.meshctl]", format!("[programs.meshctl]\npath = {program}")),
+        ("\"/var/lib/mesh/agent/programs\"", format!("{state}, TERRAFORM_PROGRAM = {terraform}")),
+        ("/srv/serverless-app", rig.path("infra-s*").display().to_string()),
+        ("/etc/mesh/serverless-app.yaml", rig.path("s*.yaml").display().to_string()),
+        ("serverless-app", "s*".to_owned()),
+        ("serverless_app", "s*".to_owned()),
+        ("us-west-1", EAST.to_owned()),
+    ];
+    let programs = replaced.iter().fold(PROGRAMS.to_owned(), |text, (old, new)| text.replace(old, new));
+    format!("\n[hooks.stop-writers]\n{hook}\n{programs}")
 }
 
 /// The example with this world's names, and with seconds for its days. It lacks the steps that ask for keys, security groups and the
@@ -124,10 +133,11 @@ fn manifest(rig: &Rig, service: &str, watch: &str) -> String {
     })
 }
 
-async fn raise(services: &[&str], watch: &str) -> Rig {
+async fn raise(services: &[&str], watch: &str) -> Option<Rig> {
+    let aws = mesh_suite::aws_command()?;
     let mut rig = Rig::raise_empty_in(&world()).await;
     std::fs::create_dir_all(rig.path("gates")).expect("a directory");
-    let more = configuration(&rig);
+    let more = configuration(&rig, &aws);
     for agent in AGENTS {
         let path = rig.path(&format!("agent-{agent}")).join("agent.toml");
         let text = std::fs::read_to_string(&path).expect("its configuration");
@@ -167,7 +177,7 @@ async fn raise(services: &[&str], watch: &str) -> Rig {
     let path = |service: &&str| rig.path(&format!("{service}.yaml")).display().to_string();
     let manifests: Vec<String> = services.iter().map(path).collect();
     limit_to_manifests(&rig, &manifests).await;
-    rig
+    Some(rig)
 }
 
 async fn status(rig: &Rig, service: &str) -> Value {
@@ -273,7 +283,7 @@ async fn no_acknowledged_write_is_lost_in_a_cutover_and_its_rollback_whichever_p
     let (items, seed) = (items(), number("MESH_SOAK_SEED", 1));
     eprintln!("MESH_SOAK_SEED={seed} COPY_ITEMS={items}");
     let mut killer = Killer { is_armed: number("MIGRATION_KILLS", 1) != 0, fired: Vec::new() };
-    let mut rig = raise(&[SHOP], "1h").await;
+    let Some(mut rig) = raise(&[SHOP], "1h").await else { return };
     let data = Data {
         endpoint: rig.stand.ready.aws.trim_end_matches('/').to_owned(),
         service: SHOP.to_owned(),
@@ -351,7 +361,7 @@ async fn no_acknowledged_write_is_lost_in_a_cutover_and_its_rollback_whichever_p
 
 #[tokio::test]
 async fn a_migration_goes_on_through_kills_and_can_be_taken_back_until_two_people_end_it() {
-    let mut rig = raise(&[SHOP, STORE], "2s").await;
+    let Some(mut rig) = raise(&[SHOP, STORE], "2s").await else { return };
     let slow = rig.path(&format!("infra-{SHOP}")).join("slow");
     std::fs::write(&slow, "").expect("it can be written");
     for service in [SHOP, STORE] {

@@ -14,6 +14,8 @@ use mesh_core::signal::{FenceState, NameDrift};
 use mesh_core::survey;
 use mesh_core::time::Timestamp;
 
+#[path = "../../../../crates/providers/src/allow.rs"]
+mod allow;
 pub mod aws_events;
 #[path = "../../../../crates/providers/src/config.rs"]
 mod config;
@@ -34,7 +36,7 @@ pub mod program;
 pub mod rfc2136;
 
 pub use aws_events::{AwsEventsConfig, AwsInbox, Inbox};
-pub use config::{AwsConfig, ProvidersConfig, SetupError};
+pub use config::{AwsConfig, ProvidersConfig, SetupError, Supervisor};
 pub use postgres::PostgresConfig;
 
 use probe::{Answer, Asks, Question};
