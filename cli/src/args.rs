@@ -64,7 +64,6 @@ pub enum Command {
     Doctor(first_hour::Doctor),
     /// Draft a manifest from what exists: databases, tables, clusters, topics and records of two regions.
     ///
-    /// Or from a runbook, with `--runbook FILE.md`: its regions, resources and records, and its other commands as steps.
     /// What cannot be known is left as a marked blank, which `meshctl validate` reports.
     Import(first_hour::Import),
     /// Check a manifest file without a mesh; lists every error with line, column and a hint.

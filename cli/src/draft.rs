@@ -10,7 +10,6 @@ mod databases;
 mod declared;
 mod place;
 mod resources;
-pub mod runbook;
 mod text;
 mod traffic;
 

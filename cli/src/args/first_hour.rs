@@ -19,13 +19,9 @@ pub struct Doctor {
 
 #[derive(Debug, Args)]
 pub struct Import {
-    /// Draft from the commands of this runbook (Markdown) instead: needs no mesh and contacts nothing. `-` reads standard
-    /// input.
-    #[arg(long, value_name = "FILE.md", conflicts_with = "resource")]
-    pub runbook: Option<PathBuf>,
     /// Name of the service. The draft has all resources with this name or tag, and lists the others in comments.
-    #[arg(long, required_unless_present = "runbook")]
-    pub service: Option<ServiceId>,
+    #[arg(long)]
+    pub service: ServiceId,
     /// The region that serves now.
     #[arg(long, value_name = "REGION", requires = "standby")]
     pub primary: Option<RegionId>,

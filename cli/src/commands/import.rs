@@ -1,5 +1,4 @@
-//! `import`: drafts a manifest from what the agents find, or from a runbook. It does not prompt, and sends only the
-//! survey request.
+//! `import`: drafts a manifest from what the agents find. It does not prompt, and sends only the survey request.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -17,10 +16,7 @@ use crate::failure::{Failure, Outcome};
 use crate::mesh::Surveyed;
 
 pub async fn import(context: &Context, args: &Import) -> Outcome {
-    if let Some(file) = &args.runbook {
-        return super::runbook::import(context, args, file);
-    }
-    let service = args.service.as_ref().ok_or_else(|| Failure::usage("--service or --runbook is needed"))?;
+    let service = &args.service;
     let mesh = context.mesh()?;
     if mesh.find_service(service).await?.is_some() {
         context.output.note(&format!(

@@ -1,4 +1,4 @@
-//! `lint-runbook`, and `import --runbook`.
+//! `lint-runbook`.
 
 use std::fs::File;
 use std::io::Read;
@@ -7,11 +7,8 @@ use std::path::Path;
 use mesh_runbook::{Report, sarif};
 use serde_json::json;
 
-use super::{Context, import};
-use crate::args::first_hour::Import;
+use super::Context;
 use crate::args::runbook::{Format, LintRunbook};
-use crate::draft::Draft;
-use crate::draft::runbook::{Given, draft};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::render::runbook;
@@ -31,40 +28,6 @@ pub fn lint(context: &Context, args: &LintRunbook) -> Outcome {
         }
     }
     Ok(if report.errors() == 0 { Exit::Ok } else { Exit::Failed })
-}
-
-/// Drafts a manifest from a runbook. Contacts nothing.
-pub fn import(context: &Context, args: &Import, file: &Path) -> Outcome {
-    let text = read(file)?;
-    let name = file
-        .file_name()
-        .filter(|_| file != Path::new("-"))
-        .map_or("the document".into(), |name| name.to_string_lossy());
-    let import = mesh_runbook::import::import(&text);
-    let given = Given {
-        file: &name,
-        import: &import,
-        service: args.service.as_ref(),
-        primary: args.primary.as_ref(),
-        standby: args.standby.as_ref(),
-    };
-    let Draft { yaml, blanks } = draft(&given);
-    if let Some(path) = &args.output {
-        import::save(path, &yaml)?;
-    }
-    let left: Vec<_> = import.left.iter().map(|said| json!({ "line": said.line, "reason": said.text })).collect();
-    let value = json!({ "blanks": blanks, "file": args.output, "manifest": yaml, "not_converted": left });
-    context.output.either(&value, || match &args.output {
-        None => yaml.clone(),
-        Some(path) => {
-            let path = path.display();
-            format!(
-                "{path}: {blanks} blanks to fill, {} remarks at its end\nnext: meshctl validate -f {path}",
-                left.len()
-            )
-        }
-    })?;
-    Ok(Exit::Ok)
 }
 
 fn value(report: &Report, file: &str) -> serde_json::Value {

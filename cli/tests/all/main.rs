@@ -7,6 +7,5 @@ mod exit_codes;
 mod rendering;
 mod replay;
 mod runbook;
-mod runbook_import;
 mod simulate;
 mod terraform;

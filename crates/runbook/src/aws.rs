@@ -103,32 +103,6 @@ impl Aws {
         self.service == service && self.command == command
     }
 
-    /// The command that shows what this one makes: `describe-db-instances` of `create-db-instance`, with the same names.
-    pub fn counterpart(&self) -> Option<Vec<Value>> {
-        let thing = self.command.strip_prefix("create-").or(self.command.strip_prefix("restore-"))?;
-        let names = ["describe-", "get-", "head-"]
-            .into_iter()
-            .flat_map(|verb| [format!("{verb}{thing}s"), format!("{verb}{thing}")]);
-        let (command, named) = names.into_iter().find_map(|name| match table::find(&self.service, &name) {
-            Known::Options(named) => Some((name, named)),
-            Known::NameOnly | Known::Nothing { .. } | Known::NoService => None,
-        })?;
-        let mut words: Vec<Value> = ["aws", &self.service, &command].map(Value::of_text).into();
-        let before = words.len();
-        for named in named.iter().filter(|named| !named.is_place && named.kind != Kind::Switch) {
-            // A list asks for the same name in the plural.
-            let singular = named.name.strip_suffix('s').unwrap_or(named.name);
-            if let Some(value) = self.option(named.name).or(self.option(singular)).filter(|_| named.name != "region") {
-                words.extend([Value::of_text(&format!("--{}", named.name)), value.clone()]);
-            }
-        }
-        let is_whole = named
-            .iter()
-            .filter(|named| named.is_required)
-            .all(|named| words.iter().any(|word| word.raw().strip_prefix("--") == Some(named.name)));
-        (words.len() > before && is_whole).then_some(words)
-    }
-
     /// Is this the name of a value that is known by its place?
     pub fn is_place(&self, name: &str) -> bool {
         match table::find(&self.service, &self.command) {

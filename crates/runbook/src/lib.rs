@@ -3,7 +3,6 @@
 mod aws;
 mod document;
 mod finding;
-pub mod import;
 mod records;
 mod rules;
 mod runbook;

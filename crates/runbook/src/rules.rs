@@ -11,8 +11,6 @@ mod terraform;
 mod traffic;
 mod web;
 
-pub use tables::reads_secret;
-
 use crate::finding::Finding;
 use crate::runbook::Runbook;
 

@@ -50,13 +50,6 @@ impl Step {
         }
     }
 
-    /// The profile that says which AWS account the command changes. `None`: the document gives none, or the program needs none.
-    pub fn profile(&self) -> Option<&Value> {
-        let takes_one = matches!(self.program(), "aws" | "kubectl" | "terraform" | "tofu");
-        let option = self.aws.as_ref().and_then(|aws| aws.option("profile"));
-        option.or(self.call.profile.as_ref()).filter(|_| takes_one)
-    }
-
     /// The value of `--name value` or `--name=value` of another program than `aws`.
     pub fn flag(&self, names: &[&str]) -> Option<&str> {
         let words = &self.call.words;
@@ -111,18 +104,8 @@ impl Step {
 
 impl<'a> Runbook<'a> {
     pub fn read(text: &'a str) -> Self {
-        Self::follow(text, None)
-    }
-
-    /// The same, with simple loops gone through once for each of their values. Where the number of a line's part changes,
-    /// another shell begins.
-    pub fn read_in_parts(text: &'a str, part: &dyn Fn(usize) -> usize) -> Self {
-        Self::follow(text, Some(part))
-    }
-
-    fn follow(text: &'a str, parts: Option<&dyn Fn(usize) -> usize>) -> Self {
         let document = document::read(text);
-        let mut session = session::follow(&document, parts);
+        let mut session = session::follow(&document);
         let calls = std::mem::take(&mut session.calls).into_iter().enumerate();
         let steps = calls.map(|(number, call)| {
             let aws = Aws::read(&call.words);

@@ -5,9 +5,7 @@
 mod value;
 mod walk;
 
-pub use value::{Gap, Piece, Value, is_known};
-
-use std::collections::BTreeMap;
+pub use value::{Value, is_known};
 
 use crate::document::Document;
 use crate::shell::{self, Unread};
@@ -24,15 +22,11 @@ pub struct Call {
     pub writes: Vec<Value>,
     /// `AWS_REGION`, or `AWS_DEFAULT_REGION`, as this command sees it.
     pub region: Option<Setting>,
-    /// `AWS_PROFILE`, as this command sees it.
-    pub profile: Option<Value>,
     /// The call whose output it reads.
     pub reads_from: Option<usize>,
     pub place: Place,
     /// The line of a backslash with a space after it.
     pub broken_line: Option<usize>,
-    /// Of Terraform: the variables that it takes from `TF_VAR_…`.
-    pub inputs: Vec<(String, Value)>,
 }
 
 /// A variable, and since when it has its value.
@@ -57,12 +51,6 @@ pub struct Place {
     pub is_captured: bool,
     /// Its output goes to another command.
     pub is_piped: bool,
-    /// In a branch of `if` or `case`.
-    pub is_conditional: bool,
-    /// In the branch for when the condition does not hold.
-    pub is_otherwise: bool,
-    /// The number of the `if` or `case` whose branch it is in.
-    pub choice: usize,
     /// In a function that the document never calls: nobody knows when it runs.
     pub is_detached: bool,
 }
@@ -70,23 +58,13 @@ pub struct Place {
 #[derive(Debug, Default)]
 pub struct Session {
     pub calls: Vec<Call>,
-    /// The variables that hold what a call prints.
-    pub saves: BTreeMap<usize, String>,
     /// Lines of what was not understood, with the reason.
     pub unread: Vec<(usize, &'static str)>,
 }
 
-/// With `parts`, a loop over a few values that the document names is gone through once for each, and variables end where the
-/// number of a line's part changes.
-pub fn follow(document: &Document<'_>, parts: Option<&dyn Fn(usize) -> usize>) -> Session {
-    let mut walk = walk::Walk::new(parts.is_some());
-    let mut part = None;
+pub fn follow(document: &Document<'_>) -> Session {
+    let mut walk = walk::Walk::default();
     for block in &document.blocks {
-        let next = parts.zip(block.lines.first()).map(|(part, line)| part(*line));
-        if next != part && part.is_some() {
-            walk.forget();
-        }
-        part = next;
         if let Some(at) = block.text.find(" ^\n") {
             walk.session.unread.push((block.line(at), "these lines are written for the command prompt of Windows"));
             continue;

@@ -111,9 +111,7 @@ pub enum Part {
     Output { script: Script, is_quoted: bool },
     /// What stands in `$((…))`.
     Sum(String),
-    /// `<what a person fills in>`.
-    Blank(String),
-    /// Something that only the shell can work out.
+    /// `<what a person fills in>`, or something that only the shell can work out.
     Unknown,
 }
 

@@ -61,7 +61,7 @@ pub fn legacy_global_tables(runbook: &Runbook<'_>) -> Vec<Finding> {
 }
 
 /// Does it print a secret?
-pub fn reads_secret(step: &Step) -> bool {
+fn reads_secret(step: &Step) -> bool {
     let decrypts = |step: &Step| {
         step.aws.as_ref().is_some_and(|aws| aws.service == "ssm" && aws.options.contains_key("with-decryption"))
     };

@@ -23,76 +23,29 @@ pub struct Value {
     pub is_pattern: bool,
     /// What stands in the file that `file://` names, if the document writes it.
     pub file: Option<Box<Value>>,
-    /// What each part that is not known stands for, in their order.
-    gaps: Vec<Vec<Gap>>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Gap {
-    /// `<what a person fills in>`, or the name of a variable that the document does not set.
-    Blank(String),
-    /// What this call prints: the last one of `$(…)`.
-    Output(usize),
-    /// Something that only the shell can work out.
-    Shell,
-}
-
-/// A part of a text, in the form needed to rewrite it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Piece<'a> {
-    Text(&'a str),
-    Gap(&'a Gap),
 }
 
 impl Value {
     pub fn unknown(from: BTreeSet<usize>) -> Self {
-        Self { text: HOLE.to_string(), from, gaps: vec![vec![Gap::Shell]], ..Self::default() }
-    }
-
-    pub fn of_text(text: &str) -> Self {
-        Self { text: text.to_owned(), ..Self::default() }
+        Self { text: HOLE.to_string(), from, ..Self::default() }
     }
 
     pub fn push(&mut self, text: &str) {
         if self.text.len() + text.len() > LENGTH_MAX {
-            return self.push_unknown(Gap::Shell);
+            return self.push_unknown();
         }
         self.text.push_str(text);
     }
 
-    pub fn push_unknown(&mut self, gap: Gap) {
-        match self.gaps.last_mut().filter(|_| self.text.ends_with(HOLE)) {
-            Some(last) => last.push(gap),
-            None => {
-                self.text.push(HOLE);
-                self.gaps.push(vec![gap]);
-            }
+    pub fn push_unknown(&mut self) {
+        if !self.text.ends_with(HOLE) {
+            self.text.push(HOLE);
         }
     }
 
     pub fn push_value(&mut self, other: &Self) {
-        let before = self.text.len();
         self.push(&other.text);
-        if self.text.len() == before + other.text.len() {
-            self.gaps.extend(other.gaps.iter().cloned());
-        }
         self.from.extend(other.from.iter().copied());
-    }
-
-    /// The text in parts: what is known, and what the others stand for.
-    pub fn pieces(&self) -> Vec<Piece<'_>> {
-        let mut pieces = Vec::new();
-        let mut gaps = self.gaps.iter();
-        for (number, text) in self.text.split(HOLE).enumerate() {
-            if number > 0 {
-                let gap = gaps.next().map_or(&[Gap::Shell] as &[Gap], Vec::as_slice);
-                pieces.extend(gap.iter().map(Piece::Gap));
-            }
-            if !text.is_empty() {
-                pieces.push(Piece::Text(text));
-            }
-        }
-        pieces
     }
 
     /// The text, if nothing of it is for the shell, AWS or the reader to fill in.
@@ -125,16 +78,9 @@ impl Value {
         self.file.as_deref().map(Self::raw).or((!names_file).then_some(&self.text))
     }
 
-    /// The same with another text in place of a known one.
-    pub fn replaced(&self, from: &str, to: &str) -> Self {
-        Self { text: self.text.replace(from, to), ..self.clone() }
-    }
-
-    /// The same with only this part of the text, which is its end.
+    /// The same with only this part of the text.
     pub fn cut(&self, part: &str) -> Self {
-        let before = self.gaps.len().saturating_sub(part.matches(HOLE).count());
-        let gaps = self.gaps.get(before..).unwrap_or_default().to_vec();
-        Self { text: part.to_owned(), gaps, ..self.clone() }
+        Self { text: part.to_owned(), ..self.clone() }
     }
 
     /// The beginning of its first line, to be recognized by.
@@ -152,12 +98,7 @@ impl Value {
         if !self.text.contains(char::is_whitespace) {
             return vec![self];
         }
-        let mut gaps = self.gaps.iter();
-        let part = |text: &str| {
-            let gaps = gaps.by_ref().take(text.matches(HOLE).count()).cloned().collect();
-            Self { text: text.to_owned(), gaps, ..self.clone() }
-        };
-        self.text.split_whitespace().map(part).collect()
+        self.text.split_whitespace().map(|part| self.cut(part)).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Gap, Piece, Place, Session, Setting, Value};
+use super::{Call, Place, Session, Setting, Value};
 use crate::document::Block;
 use crate::shell::{self, Command, Compound, Node, Part, Redirect, RedirectKind, Role, Script, Unread, Word};
 
@@ -13,24 +13,16 @@ const DEPTH_MAX: usize = 8;
 const BEFORE: [&str; 6] = ["builtin", "command", "exec", "nohup", "sudo", "time"];
 /// They set variables.
 const DECLARING: [&str; 5] = ["declare", "export", "local", "readonly", "typeset"];
-/// A loop over more values is not gone through for each.
-const ROUNDS_MAX: usize = 16;
-/// Terraform takes variables with this beginning for its own.
-const TERRAFORM: &str = "TF_VAR_";
 
 #[derive(Default)]
 pub(super) struct Walk {
     pub session: Session,
-    /// Is a loop over values that the document names gone through once for each of them?
-    unrolls: bool,
     variables: BTreeMap<String, Setting>,
     functions: BTreeMap<String, Function>,
     /// What the document writes into files, by their names.
     files: BTreeMap<String, Value>,
     stops_at_errors: bool,
     steps: usize,
-    /// How many `if` and `case` there have been. Loops and groups are counted, too.
-    choices: usize,
     depth: usize,
 }
 
@@ -70,15 +62,6 @@ fn line_starts(text: &str) -> Vec<usize> {
 }
 
 impl Walk {
-    pub fn new(unrolls: bool) -> Self {
-        Self { unrolls, ..Self::default() }
-    }
-
-    /// Another shell begins.
-    pub fn forget(&mut self) {
-        self.variables.clear();
-    }
-
     pub fn block(&mut self, block: &Block, script: &Script) {
         let spot = Spot { lines: block.lines.clone(), starts: line_starts(&block.text), section: block.section };
         self.script(script, &spot, Place::default());
@@ -133,29 +116,17 @@ impl Walk {
         if let Some((name, words)) = &compound.each {
             let line = spot.line(words.first().map_or(0, |word| word.start));
             let mut values: Vec<Value> = words.iter().flat_map(|word| self.words(word, spot)).collect();
-            let is_plain = values.iter().all(|value| value.known().is_some());
-            if self.unrolls && is_plain && (2..=ROUNDS_MAX).contains(&values.len()) {
-                for value in values {
-                    self.set(name, value, line, false);
-                    compound.parts.iter().for_each(|(_, script)| self.script(script, spot, place));
-                }
-                return;
-            }
             let value = if values.len() == 1 { values.pop() } else { None };
             let from = || values.iter().flat_map(|value| value.from.iter().copied()).collect();
             self.set(name, value.unwrap_or_else(|| Value::unknown(from())), line, false);
         }
-        self.choices += 1;
-        let choice = self.choices;
-        let mut is_otherwise = false;
         for (role, script) in &compound.parts {
             let place = match role {
                 Role::Condition => Place { decides: true, ..place },
                 Role::Loop => Place { is_in_loop: true, decides: false, ..place },
-                Role::Branch => Place { decides: false, is_conditional: true, is_otherwise, choice, ..place },
+                Role::Branch => Place { decides: false, ..place },
                 Role::Group | Role::Subshell => place,
             };
-            is_otherwise = *role == Role::Branch;
             let before = (*role == Role::Subshell).then(|| self.variables.clone());
             self.script(script, spot, place);
             if let Some(before) = before {
@@ -206,23 +177,13 @@ impl Walk {
             _ => {}
         }
         let region = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| self.variables.get(*name)).cloned();
-        let profile = ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].iter().find_map(|name| self.variables.get(*name));
-        let profile = profile.map(|setting| setting.value.clone());
-        let is_terraform = matches!(name.as_str(), "terraform" | "tofu");
-        let inputs = self.variables.iter().filter(|(_, setting)| is_terraform && setting.is_exported);
-        let inputs = inputs.filter_map(|(name, setting)| {
-            name.strip_prefix(TERRAFORM).map(|name| (name.to_owned(), setting.value.clone()))
-        });
-        let inputs = inputs.collect();
         self.session.calls.push(Call {
-            inputs,
             line: spot.line(command.start),
             last_line: spot.line(command.end.saturating_sub(1)),
             section: spot.section,
             words,
             writes,
             region,
-            profile,
             reads_from: None,
             place: Place { stops: self.stops_at_errors, ..place },
             broken_line: command.broken_at.map(|at| spot.line(at)),
@@ -232,11 +193,6 @@ impl Walk {
     fn set(&mut self, name: &str, value: Value, line: usize, is_exported: bool) {
         let is_exported = is_exported || self.variables.get(name).is_some_and(|setting| setting.is_exported);
         let since = self.session.calls.len();
-        if let [Piece::Gap(Gap::Output(call))] = value.pieces().as_slice()
-            && !name.starts_with(|letter: char| letter.is_ascii_digit())
-        {
-            self.session.saves.entry(*call).or_insert_with(|| name.to_owned());
-        }
         self.variables.insert(name.to_owned(), Setting { value, line, since, is_exported });
     }
 
@@ -368,7 +324,7 @@ impl Walk {
                 }
                 (None, Some(default)) => value.push(default),
                 (None, None) => {
-                    value.push_unknown(Gap::Blank(name.clone()));
+                    value.push_unknown();
                     value.is_open |= !is_quoted || name == "@";
                 }
             },
@@ -377,16 +333,14 @@ impl Walk {
                 self.script(script, spot, Place { is_captured: true, ..Place::default() });
                 self.variables = before;
                 value.from.extend(first..self.session.calls.len());
-                let last = self.session.calls.len().checked_sub(1).filter(|last| *last >= first);
-                value.push_unknown(last.map_or(Gap::Shell, Gap::Output));
+                value.push_unknown();
                 value.is_open |= !is_quoted;
             }
             Part::Sum(text) => match self.sum(text) {
                 Some(number) => value.push(&number.to_string()),
-                None => value.push_unknown(Gap::Shell),
+                None => value.push_unknown(),
             },
-            Part::Blank(text) => value.push_unknown(Gap::Blank(text.clone())),
-            Part::Unknown => value.push_unknown(Gap::Shell),
+            Part::Unknown => value.push_unknown(),
         }
     }
 }

@@ -103,9 +103,8 @@ impl Reader<'_> {
             return self.parenthesized(false).map(Some);
         }
         let Some(length) = placeholder(self.rest()) else { return Ok(None) };
-        let inner = self.rest().get(1..length.saturating_sub(1)).unwrap_or_default().to_owned();
         self.at += length;
-        Ok(Some(Part::Blank(inner)))
+        Ok(Some(Part::Unknown))
     }
 
     /// At `$` or a backquote.

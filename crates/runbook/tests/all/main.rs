@@ -1,6 +1,5 @@
-//! Tests of the runbook linter and importer. They are one program, because each further one is linked separately.
+//! Tests of the runbook linter. They are one program, because each further one is linked separately.
 
-mod import;
 mod mistakes;
 mod runbooks;
 mod sarif;

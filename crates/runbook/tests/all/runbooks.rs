@@ -5,7 +5,6 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use mesh_runbook::import::import;
 use mesh_runbook::{Report, Rule, lint};
 
 fn runbooks() -> Vec<PathBuf> {
@@ -82,8 +81,6 @@ fn no_input_ends_the_process_or_takes_long() {
         let lines = text.lines().count() + 1;
         let report = lint(&text);
         assert!(report.findings.iter().all(|finding| (1..=lines).contains(&finding.line)), "{text}");
-        let steps = import(&text).procedures.into_iter().flat_map(|procedure| procedure.steps);
-        assert!(steps.into_iter().all(|step| (1..=lines).contains(&step.lines.0)), "{text}");
     }
 }
 

@@ -51,6 +51,7 @@ const SPECIAL: &[(&str, How)] = &[
     ("meshctl drill maip --rehearse", How::OrEnds(&[], "it changes nothing")),
     ("meshctl drill maip", How::Parsed("drills.rs moves a service out and home")),
     ("meshctl validate", How::OrEnds(&[1], "a draft has blanks that only a person can fill")),
+    ("meshctl lint-runbook", How::OrEnds(&[1], "the example has mistakes")),
     ("meshctl record", How::UntilInterrupted),
     ("meshctl simulate -f examples/postgres.yaml --list", How::OrEnds(&[], "it plays nothing")),
     ("meshctl simulate", How::With("--runs 50", "ten thousand runs take minutes in a build for tests")),
