@@ -68,9 +68,10 @@ pub enum Command {
     Import(first_hour::Import),
     /// Check a manifest file without a mesh; lists every error with line, column and a hint.
     Validate(ManifestFile),
-    /// Find mistakes in the `aws`, `kubectl`, `terraform` and `curl` commands of a runbook, without a mesh.
+    /// Find mistakes in the `aws`, `kubectl`, `terraform`, `curl` and `psql` commands of a runbook or a script, without a mesh.
     ///
-    /// Contacts nothing. Exit code 1 if a command would fail or not do what is intended; 0 if there are only warnings.
+    /// Contacts nothing. Exit code 1 if a command would fail or not do what is intended, or if no command could be read;
+    /// 0 if there are only warnings.
     LintRunbook(runbook::LintRunbook),
     /// Print the JSON Schema of manifests, for editors.
     Schema,

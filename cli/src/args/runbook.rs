@@ -6,8 +6,8 @@ use clap::{Args, ValueEnum};
 
 #[derive(Debug, Args)]
 pub struct LintRunbook {
-    /// The runbook (Markdown). `-` reads standard input.
-    #[arg(value_name = "FILE.md")]
+    /// The runbook: Markdown or a shell script. `-` reads standard input.
+    #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Format of the findings. `--json` is the same as `--format json`.
     // The name `format` belongs to `-o json`.

@@ -15,11 +15,18 @@ use crate::render::runbook;
 
 /// No document that a person reads is longer.
 const BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// Endings of file names.
+const SCRIPTS: [&str; 4] = ["bash", "ksh", "sh", "zsh"];
+const DOCUMENTS: [&str; 3] = ["markdown", "md", "mdx"];
 
 pub fn lint(context: &Context, args: &LintRunbook) -> Outcome {
     let text = read(&args.file)?;
     let file = if args.file == Path::new("-") { "stdin".to_owned() } else { args.file.display().to_string() };
-    let report = mesh_runbook::lint(&text);
+    let ending = args.file.extension().and_then(|ending| ending.to_str()).unwrap_or_default();
+    let report = if SCRIPTS.contains(&ending) { mesh_runbook::lint_script(&text) } else { mesh_runbook::lint(&text) };
+    // The comments of a program in another language look like the headings of a checklist.
+    let is_unknown = report.commands == 0 && report.findings.is_empty() && !DOCUMENTS.contains(&ending);
+    let report = Report { nothing_checked: report.nothing_checked || is_unknown, ..report };
     match args.format {
         Format::Sarif => context.output.value(&sarif::log(&report, &file, env!("CARGO_PKG_VERSION")))?,
         Format::Json => context.output.value(&value(&report, &file))?,
@@ -27,13 +34,13 @@ pub fn lint(context: &Context, args: &LintRunbook) -> Outcome {
             context.output.either(&value(&report, &file), || runbook::report(context.output.paint, &report, &file))?;
         }
     }
-    Ok(if report.errors() == 0 { Exit::Ok } else { Exit::Failed })
+    Ok(if report.passes() { Exit::Ok } else { Exit::Failed })
 }
 
 fn value(report: &Report, file: &str) -> serde_json::Value {
-    let Report { findings, unread, unchecked, commands } = report;
+    let Report { findings, unread, unchecked, commands, nothing_checked } = report;
     json!({
-        "file": file, "ok": report.errors() == 0, "commands": commands,
+        "file": file, "ok": report.passes(), "commands": commands, "nothing_checked": nothing_checked,
         "findings": findings, "unread": unread, "unchecked": unchecked,
     })
 }

@@ -23,6 +23,13 @@ pub fn report(paint: Paint, report: &Report, file: &str) -> String {
     };
     remarks("not read", &report.unread);
     remarks("not checked", &report.unchecked);
+    if report.commands == 0 && report.findings.is_empty() {
+        let level = if report.nothing_checked { paint.red("error") } else { paint.dim("note") };
+        let expected =
+            "no command of aws, kubectl, terraform, curl or psql was read from a shell script or a Markdown code block";
+        let _ = writeln!(out, "{file}: {level}: nothing was checked: {expected}");
+        return out;
+    }
     let (errors, all) = (report.errors(), report.findings.len());
     let found = format!("{}, {}", count(errors, "error"), count(all - errors, "warning"));
     let _ = writeln!(out, "{file}: {}: {found}", count(report.commands, "command"));

@@ -32,12 +32,26 @@ fn errors_end_with_1_warnings_alone_with_0_and_a_wrong_call_with_2() {
         (EXAMPLE, &["-"] as &[&str], 1),
         (SOUND, &["-"], 0),
         (warned, &["-"], 0),
+        ("#!/bin/sh\naws s3 ls\n", &["-"], 0),
+        ("#!/bin/sh\naws s3 ls --oops\n", &["-"], 1),
         ("", &[], 2),
         ("", &["none.md"], 2),
         ("", &["-", "--format", "xml"], 2),
     ] {
         let output = lint(input, args);
         assert_eq!(output.status.code(), Some(code), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+#[test]
+fn a_file_without_commands_passes_only_as_markdown() {
+    let directory = tempfile::tempdir().expect("a directory");
+    for (name, code) in [("move.md", 0), ("move.sh", 1), ("move.py", 1)] {
+        let path = directory.path().join(name);
+        std::fs::write(&path, "# Move the service\n").expect("written");
+        let output = lint("", &[path.to_str().expect("a path")]);
+        assert_eq!(output.status.code(), Some(code), "{name}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("nothing was checked"), "{name}");
     }
 }
 

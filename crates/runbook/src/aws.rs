@@ -1,10 +1,12 @@
 //! What the AWS command line makes of the words of a command.
 
+mod similar;
 mod table;
 
 use std::collections::BTreeMap;
 
 use crate::session::Value;
+pub use similar::Meant;
 use table::{Kind, Known, Named};
 
 /// Options of the command line itself that take a value. It takes them out of the words before it looks at the others.
@@ -50,23 +52,31 @@ pub struct Aws {
     pub mistakes: Vec<Mistake>,
     /// The service is not in the table: nothing is said of its commands.
     pub is_unchecked: bool,
+    /// Some word may stand for several, options among them.
+    is_open: bool,
 }
 
 /// What the command line refuses before it asks AWS.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Mistake {
     NoCommand {
-        near: Option<&'static str>,
+        meant: Meant,
     },
     NoOption {
         name: String,
-        near: Option<&'static str>,
+        meant: Meant,
     },
     Missing {
         names: Vec<&'static str>,
     },
     NoValue {
         name: String,
+    },
+    SwitchValue {
+        name: String,
+        value: String,
+        /// The switch that means the opposite.
+        opposite: Option<String>,
     },
     Stray {
         word: String,
@@ -87,7 +97,7 @@ impl Aws {
             "xargs" => (words.get(words.iter().position(|word| word.is("aws"))?..)?, true),
             _ => return None,
         };
-        let mut reading = Reading { is_open: is_partial, ..Reading::default() };
+        let mut reading = Reading { aws: Self { is_open: is_partial, ..Self::default() }, places: Vec::new() };
         let words = reading.without_globals(words.get(1..)?);
         let (service, rest) = words.split_first()?;
         reading.aws.service = service.known()?.to_owned();
@@ -120,16 +130,26 @@ impl Aws {
         self.option(name)?.known()
     }
 
+    /// Is the switch on, as an option or in `--cli-input-json`? `None`: the document does not show it.
+    pub fn switch(&self, name: &str) -> Option<bool> {
+        if self.options.contains_key(name) || self.options.contains_key(&format!("no-{name}")) {
+            return Some(self.options.contains_key(name));
+        }
+        let Some(input) = self.option("cli-input-json") else {
+            return (!self.is_open && !self.options.contains_key("cli-input-yaml")).then_some(false);
+        };
+        let input: serde_json::Map<_, _> = serde_json::from_str(input.content()?).ok()?;
+        let member = input.iter().find(|(key, _)| key.eq_ignore_ascii_case(&name.replace('-', "")));
+        member.map_or(Some(false), |(_, value)| value.as_bool())
+    }
+
     pub fn number(&self, name: &str) -> Option<i64> {
         self.text(name)?.parse().ok()
     }
 }
 
-#[derive(Default)]
 struct Reading {
     aws: Aws,
-    /// Some word may stand for several, options among them.
-    is_open: bool,
     places: Vec<Value>,
 }
 
@@ -143,6 +163,8 @@ impl Reading {
             let (name, value) = option.split_once('=').map_or((option, None), |(name, value)| (name, Some(value)));
             if SWITCHES.contains(&name) {
                 self.aws.options.insert(name.to_owned(), Vec::new());
+                let mistake = |value| Mistake::SwitchValue { name: name.to_owned(), value, opposite: None };
+                self.aws.mistakes.extend(value.map(|value| mistake(word.cut(value).clipped())));
             } else if !GLOBAL.contains(&name) {
                 others.push(word.clone());
             } else if let Some(value) = value {
@@ -173,7 +195,7 @@ impl Reading {
             return self.aws.is_unchecked = true;
         }
         // A synopsis, such as `--engine-family { MYSQL | POSTGRESQL }`.
-        self.is_open |= rest.iter().any(|word| word.is("{") || word.is("["));
+        self.aws.is_open |= rest.iter().any(|word| word.is("{") || word.is("["));
         match table::find(&self.aws.service, &self.aws.command) {
             Known::Options(named) => {
                 self.options(&named, rest);
@@ -184,7 +206,7 @@ impl Reading {
                 self.options(&[], rest);
                 self.aws.mistakes.clear();
             }
-            Known::Nothing { near } => self.aws.mistakes.push(Mistake::NoCommand { near }),
+            Known::Nothing { meant } => self.aws.mistakes.push(Mistake::NoCommand { meant }),
         }
     }
 
@@ -192,15 +214,16 @@ impl Reading {
         while let [word, others @ ..] = rest {
             rest = others;
             let Some(option) = word.raw().strip_prefix("--").filter(|option| !option.is_empty()) else {
-                self.is_open |= word.is_open || word.is("...") || word.is("…");
+                self.aws.is_open |= word.is_open || word.is("...") || word.is("…");
                 self.places.push(word.clone());
                 continue;
             };
             let (given, value) = option.split_once('=').map_or((option, None), |(name, value)| (name, Some(value)));
             let Some((name, kind)) = full_name(given, named) else {
                 if !option.contains('\u{fffc}') {
-                    let near = near(given, named.iter().filter(|named| !named.is_place).map(|named| named.name));
-                    self.aws.mistakes.push(Mistake::NoOption { name: given.to_owned(), near });
+                    let names = named.iter().filter(|named| !named.is_place).map(|named| named.name);
+                    let meant = Meant::of(given, &names.chain(["profile", "region"]).collect::<Vec<_>>());
+                    self.aws.mistakes.push(Mistake::NoOption { name: given.to_owned(), meant });
                 }
                 // Its value, if it has one, is not a mistake of its own.
                 let count = others.iter().take_while(|word| !is_option(word)).count();
@@ -209,15 +232,17 @@ impl Reading {
                 rest = others.get(count..).unwrap_or_default();
                 continue;
             };
+            if kind == Kind::Switch {
+                let next = others.first().filter(|next| value.is_none() && truth(next.raw()).is_some());
+                rest = others.get(usize::from(next.is_some())..).unwrap_or_default();
+                self.switch(name, value.map(|value| word.cut(value)).or(next.cloned()), named);
+                continue;
+            }
             let mut values = Vec::new();
             if let Some(value) = value {
                 values.push(word.cut(value));
             } else {
-                let most = match kind {
-                    Kind::Switch => 0,
-                    Kind::One | Kind::Binary | Kind::Optional => 1,
-                    Kind::Many => usize::MAX,
-                };
+                let most = if kind == Kind::Many { usize::MAX } else { 1 };
                 values.extend(others.iter().take(most).take_while(|word| !is_option(word)).cloned());
                 rest = others.get(values.len()..).unwrap_or_default();
                 if values.is_empty() && matches!(kind, Kind::One | Kind::Binary | Kind::Many) {
@@ -228,17 +253,30 @@ impl Reading {
         }
     }
 
+    /// With a value it is refused, and counts as what the value means, so that one mistake is one finding.
+    fn switch(&mut self, name: String, value: Option<Value>, named: &[Named]) {
+        let opposite = name.strip_prefix("no-").map_or_else(|| format!("no-{name}"), str::to_owned);
+        let is_off = value.as_ref().is_some_and(|value| truth(value.raw()) == Some(false));
+        self.aws.options.insert(if is_off { opposite.clone() } else { name.clone() }, Vec::new());
+        if let Some(value) = value {
+            let exists = named.iter().any(|named| named.is_negatable && [&*name, &*opposite].contains(&named.name));
+            let opposite = exists.then_some(opposite);
+            self.aws.mistakes.push(Mistake::SwitchValue { name, value: value.clipped(), opposite });
+        }
+    }
+
     /// What is missing, and what is too much.
     fn judge(&mut self, named: &[Named]) {
         let places: Vec<&Named> = named.iter().filter(|named| named.is_place).collect();
         let takes_any = places.iter().any(|place| place.kind == Kind::Many);
-        if !takes_any && !self.is_open {
+        if !takes_any && !self.aws.is_open {
             let stray = self.places.get(places.len()..).unwrap_or_default();
             self.aws.mistakes.extend(stray.iter().map(|word| Mistake::Stray { word: word.clipped() }));
         }
         let is_elsewhere = ELSEWHERE.iter().any(|name| self.aws.options.contains_key(*name));
-        if !self.is_open && !is_elsewhere {
-            let given = |named: &&Named| self.aws.options.contains_key(named.name);
+        if !self.aws.is_open && !is_elsewhere {
+            let has = |name: &str| self.aws.options.contains_key(name);
+            let given = |named: &&Named| has(named.name) || (named.is_negatable && has(&format!("no-{}", named.name)));
             let mut missing: Vec<&'static str> =
                 named.iter().filter(|named| named.is_required && !given(named)).map(|named| named.name).collect();
             let needed = places.iter().filter(|place| place.kind != Kind::Optional).skip(self.places.len());
@@ -264,7 +302,7 @@ fn full_name(given: &str, named: &[Named]) -> Option<(String, Kind)> {
         return Some((exact.name.to_owned(), exact.kind));
     }
     if let Some(positive) = given.strip_prefix("no-")
-        && named.iter().any(|named| named.name == positive && named.kind == Kind::Switch)
+        && named.iter().any(|named| named.name == positive && named.is_negatable)
     {
         return Some((given.to_owned(), Kind::Switch));
     }
@@ -276,38 +314,18 @@ fn full_name(given: &str, named: &[Named]) -> Option<(String, Kind)> {
     begun.next().is_none().then(|| (first.name.to_owned(), first.kind))
 }
 
+/// What a person means by a value for a switch.
+pub fn truth(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" => Some(true),
+        "false" | "no" | "off" => Some(false),
+        _ => None,
+    }
+}
+
 /// Does the command line take this word for an option, not for a value?
 fn is_option(word: &Value) -> bool {
     let text = word.raw();
     let after = text.strip_prefix('-').unwrap_or_default();
     !after.is_empty() && after.parse::<f64>().is_err() && !text.contains(' ')
-}
-
-/// The name that was probably meant: at most two letters are wrong.
-fn near(given: &str, names: impl Iterator<Item = &'static str>) -> Option<&'static str> {
-    let bare = given.replace('-', "");
-    let distances = names.map(|name| (distance(&bare, &name.replace('-', "")), name));
-    distances.filter(|(distance, _)| *distance <= 2).min().map(|(_, name)| name)
-}
-
-/// How many letters must be changed, added or removed.
-fn distance(one: &str, other: &str) -> usize {
-    if one.len().abs_diff(other.len()) > 2 {
-        return usize::MAX;
-    }
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (line, letter) in one.bytes().enumerate() {
-        let mut before = line;
-        let mut last = line + 1;
-        for (cell, against) in row.iter_mut().skip(1).zip(other.bytes()) {
-            let new = (before + usize::from(letter != against)).min(last + 1).min(*cell + 1);
-            before = *cell;
-            *cell = new;
-            last = new;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = line + 1;
-        }
-    }
-    row.last().copied().unwrap_or_default()
 }

@@ -1,50 +1,48 @@
-//! The sections of a Markdown document, and the shell scripts in its code blocks.
+//! A Markdown document or a shell script: its outline, its prose, and its blocks of commands.
+
+mod outline;
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
 use crate::shell;
+use crate::words::{Phrases, is_one_of};
+use outline::{COMMENT_LEVEL, LABEL_LEVEL, Outline};
+pub use outline::{Kind, RETURNS};
 
+/// The programs whose commands are checked.
+pub const PROGRAMS: Phrases = "aws|curl|kubectl|psql|terraform";
+const INTERPRETERS: Phrases = "ash|bash|dash|ksh|sh|zsh";
 /// Code blocks with these languages hold commands.
 const SHELLS: [&str; 9] = ["bash", "console", "ksh", "sh", "shell", "shell-session", "shellsession", "terminal", "zsh"];
-/// A block without a language is assumed to hold commands if a line begins with one of these.
-const PROGRAMS: [&str; 4] = ["aws ", "curl ", "kubectl ", "terraform "];
 /// What a transcript puts before a command.
 const PROMPTS: [&str; 2] = ["$ ", "% "];
 /// Anything longer is not a command: output was mistaken for its continuation.
 const COMMAND_BYTES_MAX: usize = 10_000;
-/// A heading with one of these words begins another procedure: nobody carries it out after the one before it.
-const ASIDE: [&str; 14] = [
-    "alternative",
-    "appendix",
-    "common error",
-    "common issue",
-    "example",
-    "fail back",
-    "failback",
-    "faq",
-    "known issue",
-    "option ",
-    "revert",
-    "roll back",
-    "rollback",
-    "troubleshoot",
-];
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Document<'a> {
     pub lines: Vec<&'a str>,
-    /// The first is what stands before any heading.
-    pub sections: Vec<Section>,
+    pub outline: Outline,
+    /// Headings, text and comments, in their order.
+    pub prose: Vec<Paragraph>,
     pub blocks: Vec<Block>,
+    is_script: bool,
 }
 
-#[derive(Debug, Default)]
-pub struct Section {
-    pub title: String,
-    /// From 1; 0 is what stands before any heading.
-    pub level: usize,
-    /// Which sections are carried out in one go: the numbers of the procedures around this one, outermost first.
-    pub procedure: Vec<usize>,
+#[derive(Debug)]
+pub struct Paragraph {
+    /// From 1.
+    pub line: usize,
+    pub text: String,
+}
+
+/// What a line of the document is.
+#[derive(Clone)]
+enum Line {
+    Text,
+    Heading { level: usize, title: String },
+    Shell,
+    OtherCode,
 }
 
 /// A script, and where it stands.
@@ -53,7 +51,6 @@ pub struct Block {
     pub text: String,
     /// The document's line of each line of the text, from 1.
     pub lines: Vec<usize>,
-    pub section: usize,
 }
 
 impl Block {
@@ -65,49 +62,145 @@ impl Block {
 
     /// Does it name a program whose commands are checked?
     pub fn is_of_interest(&self) -> bool {
-        PROGRAMS.iter().any(|program| self.text.contains(program))
+        self.text.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| is_one_of(word, PROGRAMS))
     }
 }
 
-impl Section {
-    /// Is one of them carried out within the other's procedure?
-    pub fn belongs_with(&self, other: &Self) -> bool {
-        self.procedure.starts_with(&other.procedure) || other.procedure.starts_with(&self.procedure)
+impl<'a> Document<'a> {
+    /// Is it Markdown in which nothing looks like a command, such as a checklist?
+    pub fn is_only_prose(&self) -> bool {
+        let has_heading = self.outline.get(1).is_some();
+        !self.is_script && has_heading && !self.lines.iter().any(|line| is_command(line) && line.contains(" -"))
+    }
+
+    /// `kinds` has an entry for each line.
+    fn new(text: &'a str, kinds: &[Line], blocks: Vec<Block>, is_script: bool) -> Self {
+        let lines: Vec<&str> = text.lines().collect();
+        let (mut outline, mut prose) = (Outline::new(), Vec::<Paragraph>::new());
+        let (mut was_prose, mut was_shell) = (false, false);
+        for (line, (raw, kind)) in (1..).zip(lines.iter().zip(kinds)) {
+            if std::mem::replace(&mut was_shell, matches!(kind, Line::Shell)) && !was_shell {
+                outline.close(line, COMMENT_LEVEL);
+            }
+            let text = match kind {
+                Line::Heading { level, title } => {
+                    outline.record_heading(line, *level, title);
+                    was_prose = false;
+                    title
+                }
+                Line::Text => {
+                    outline.record_text(line, LABEL_LEVEL, raw.trim());
+                    raw.trim()
+                }
+                Line::Shell => {
+                    // An indented comment is within a function or a branch, and ends with it.
+                    if raw.starts_with('#') {
+                        outline.record_text(line, COMMENT_LEVEL, raw);
+                    }
+                    raw.trim().strip_prefix('#').filter(|text| !text.starts_with('!')).unwrap_or_default().trim()
+                }
+                Line::OtherCode => "",
+            };
+            match prose.last_mut().filter(|_| was_prose && text.starts_with(char::is_alphabetic)) {
+                Some(paragraph) => {
+                    paragraph.text.push_str(if text.starts_with(char::is_lowercase) { " " } else { ". " });
+                    paragraph.text.push_str(text);
+                }
+                None if text.is_empty() => {}
+                None => prose.push(Paragraph { line, text: text.to_owned() }),
+            }
+            was_prose = !text.is_empty() && !matches!(kind, Line::Heading { .. });
+        }
+        Self { lines, outline, prose, blocks, is_script }
     }
 }
 
 pub fn read(text: &str) -> Document<'_> {
-    let mut document =
-        Document { lines: text.lines().collect(), sections: vec![Section::default()], blocks: Vec::new() };
+    let text = text.trim_start_matches('\u{feff}');
+    if is_script(text) { read_script(text) } else { read_markdown(text) }
+}
+
+/// A script for another interpreter than a shell has no blocks.
+pub fn read_script(text: &str) -> Document<'_> {
+    let text = text.trim_start_matches('\u{feff}');
+    let count = text.lines().count();
+    let is_shell =
+        interpreter(text).is_none_or(|line| line.split([' ', '/']).any(|word| is_one_of(word, INTERPRETERS)));
+    let block = is_shell.then(|| Block { text: text.replace('\r', ""), lines: (1..=count).collect() });
+    Document::new(text, &vec![Line::Shell; count], block.into_iter().collect(), true)
+}
+
+/// The rest of the `#!` line.
+fn interpreter(text: &str) -> Option<&str> {
+    text.trim_start().strip_prefix("#!")?.lines().next()
+}
+
+/// Without `#!`, a script has no fenced code, and has shell code where Markdown would have text.
+fn is_script(text: &str) -> bool {
+    let is_fence = |line: &str| ["```", "~~~"].iter().any(|fence| line.trim_start().starts_with(fence));
+    let is_code = |line: &str| {
+        let first = line.split(' ').next().unwrap_or_default();
+        let is_assignment = first.split_once('=').is_some_and(|(name, _)| shell::is_name(name));
+        is_assignment
+            || first.ends_with("()")
+            || is_one_of(first, PROGRAMS)
+            || is_one_of(first, "done|esac|export|fi|set|}")
+    };
+    // Prose rarely parses as a script, and neither does a script with a syntax error.
+    let is_certain = |line: &str| is_one_of(line.trim_end(), "esac|fi") || line.starts_with("set -");
+    let is_shell = || text.lines().any(is_certain) || (text.lines().any(is_code) && shell::read(text).is_ok());
+    interpreter(text).is_some() || (!text.lines().any(is_fence) && is_shell())
+}
+
+fn read_markdown(text: &str) -> Document<'_> {
     let starts: Vec<usize> = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
     let line_of = |at: usize| starts.partition_point(|start| *start <= at);
-    let mut title: Option<Section> = None;
+    let mut kinds = vec![Line::Text; starts.len()];
+    let mut mark = |line: usize, kind: Line| {
+        if let Some(slot) = kinds.get_mut(line.saturating_sub(1)) {
+            *slot = kind;
+        }
+    };
+    let mut blocks = Vec::new();
+    let mut title: Option<String> = None;
     let mut code: Option<(bool, Block)> = None;
     for (event, range) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
         #[expect(clippy::wildcard_enum_match_arm, reason = "other Markdown is ignored")]
         match event {
-            Event::Start(Tag::Heading { level, .. }) => {
-                title = Some(Section { level: level as usize, ..Section::default() });
+            Event::Start(Tag::Heading { .. }) => title = Some(String::new()),
+            Event::End(TagEnd::Heading(level)) => {
+                let title = title.take().unwrap_or_default();
+                mark(line_of(range.start), Line::Heading { level: level as usize, title });
             }
-            Event::End(TagEnd::Heading(_)) => document.sections.extend(title.take()),
             Event::Start(Tag::CodeBlock(kind)) => {
-                code = is_shell(&kind)
-                    .map(|sure| (sure, Block { section: document.sections.len() - 1, ..Block::default() }));
+                (line_of(range.start)..=line_of(range.end.saturating_sub(1)))
+                    .for_each(|line| mark(line, Line::OtherCode));
+                code = is_shell(&kind).map(|sure| (sure, Block::default()));
             }
-            Event::End(TagEnd::CodeBlock) => document.blocks.extend(code.take().and_then(finish)),
+            Event::End(TagEnd::CodeBlock) => {
+                if let Some(block) = code.take().and_then(finish) {
+                    block.lines.iter().for_each(|line| mark(*line, Line::Shell));
+                    blocks.push(block);
+                }
+            }
             Event::Text(piece) | Event::Code(piece) => {
                 if let Some((_, block)) = &mut code {
                     block.lines.extend((line_of(range.start)..).take(piece.matches('\n').count()));
                     block.text.push_str(&piece.replace('\r', ""));
-                } else if let Some(section) = &mut title {
-                    section.title.push_str(&piece);
+                } else if let Some(title) = &mut title {
+                    title.push_str(&piece);
                 }
             }
             _ => {}
         }
     }
-    number(&mut document.sections);
-    document
+    Document::new(text, &kinds, blocks, false)
+}
+
+/// Does the line begin with a checked program, after any prompt and assignments?
+fn is_command(line: &str) -> bool {
+    let mut words = prompted(line).unwrap_or(line).split_whitespace().skip_while(|word| word.contains('='));
+    words.next().is_some_and(|program| is_one_of(program, PROGRAMS)) && words.next().is_some()
 }
 
 /// `None`: it holds something else. `false`: it may hold commands.
@@ -119,9 +212,7 @@ fn is_shell(kind: &CodeBlockKind<'_>) -> Option<bool> {
 }
 
 fn finish((is_sure, mut block): (bool, Block)) -> Option<Block> {
-    let begins =
-        |line: &str| PROGRAMS.iter().any(|program| prompted(line).unwrap_or(line).trim_start().starts_with(program));
-    if !is_sure && !block.text.lines().any(begins) {
+    if !is_sure && !block.text.lines().any(is_command) {
         return None;
     }
     if block.text.lines().any(|line| prompted(line).is_some()) {
@@ -163,18 +254,4 @@ fn without_output(text: &str) -> String {
 fn goes_on(command: &str) -> bool {
     let is_begun = !command.trim().is_empty() && command.len() <= COMMAND_BYTES_MAX;
     is_begun && (command.trim_end().ends_with('\\') || shell::read(command).is_err())
-}
-
-/// Assigns each section to its procedure.
-fn number(sections: &mut [Section]) {
-    let mut open: Vec<(usize, usize)> = Vec::new();
-    for (number, section) in sections.iter_mut().enumerate() {
-        let title = section.title.to_lowercase();
-        open.retain(|(level, _)| *level < section.level);
-        // A second document in the same file, or a part that is read when something went wrong.
-        if section.level == 1 || ASIDE.iter().any(|word| title.contains(word)) {
-            open.push((section.level, number));
-        }
-        section.procedure = open.iter().map(|(_, number)| *number).collect();
-    }
 }

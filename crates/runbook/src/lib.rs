@@ -3,15 +3,19 @@
 mod aws;
 mod document;
 mod finding;
+mod kubectl;
 mod records;
 mod rules;
 mod runbook;
 pub mod sarif;
 mod session;
 mod shell;
+mod situation;
+mod words;
 
 use serde::Serialize;
 
+use document::Document;
 pub use finding::{Finding, Level, Rule};
 use runbook::Runbook;
 
@@ -23,8 +27,10 @@ pub struct Report {
     pub unread: Vec<Remark>,
     /// Commands of AWS services whose options are not known here.
     pub unchecked: Vec<Remark>,
-    /// How many commands of `aws`, `kubectl`, `terraform` and `curl` were read.
+    /// How many commands of `aws`, `kubectl`, `terraform`, `curl` and `psql` were read.
     pub commands: usize,
+    /// No command was read, although the file is a script or seems to contain commands.
+    pub nothing_checked: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -38,14 +44,30 @@ impl Report {
     pub fn errors(&self) -> usize {
         self.findings.iter().filter(|finding| finding.level == Level::Error).count()
     }
+
+    pub fn passes(&self) -> bool {
+        self.errors() == 0 && !self.nothing_checked
+    }
 }
 
-/// Checks a Markdown document.
+/// Checks a Markdown document or a shell script. The content decides which it is.
 pub fn lint(text: &str) -> Report {
-    let runbook = Runbook::read(text);
+    check(document::read(text))
+}
+
+/// Checks a text that is known to be a script.
+pub fn lint_script(text: &str) -> Report {
+    check(document::read_script(text))
+}
+
+fn check(document: Document<'_>) -> Report {
+    let runbook = Runbook::read(document);
     let mut findings = rules::all(&runbook);
     findings.sort_by(|one, other| (one.line, one.rule, &one.problem).cmp(&(other.line, other.rule, &other.problem)));
     // A function that is called twice is checked twice.
     findings.dedup();
-    Report { findings, unread: runbook.unread(), unchecked: runbook.unchecked(), commands: runbook.commands() }
+    let (commands, unread) = (runbook.commands(), runbook.unread());
+    let nothing_checked =
+        commands == 0 && findings.is_empty() && (!unread.is_empty() || !runbook.document.is_only_prose());
+    Report { findings, unread, unchecked: runbook.unchecked(), commands, nothing_checked }
 }

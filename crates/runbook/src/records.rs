@@ -17,7 +17,10 @@ pub struct Change {
     pub values: Vec<String>,
     pub has_values: bool,
     pub alias: Option<Alias>,
-    pub has_identifier: bool,
+    pub identifier: Option<String>,
+    /// `PRIMARY` or `SECONDARY`.
+    pub failover: String,
+    pub weight: Option<i64>,
     /// `Weight`, `Failover` and the like.
     pub policy: Option<&'static str>,
 }
@@ -99,7 +102,9 @@ fn change(json: &Json) -> Change {
         alias: set
             .get("AliasTarget")
             .map(|alias| Alias { zone: text(alias, "HostedZoneId"), name: text(alias, "DNSName") }),
-        has_identifier: set.get("SetIdentifier").is_some(),
+        identifier: set.get("SetIdentifier").map(|_| text(set, "SetIdentifier")),
+        failover: text(set, "Failover"),
+        weight: set.get("Weight").and_then(Json::as_i64),
         policy: POLICIES.into_iter().find(|name| set.get(*name).is_some()),
     }
 }

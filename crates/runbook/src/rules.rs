@@ -4,8 +4,11 @@ mod clusters;
 mod commands;
 mod databases;
 mod gateway;
+mod inputs;
 mod metrics;
 mod order;
+mod outage;
+mod psql;
 mod tables;
 mod terraform;
 mod traffic;
@@ -16,7 +19,7 @@ use crate::runbook::Runbook;
 
 type Check = fn(&Runbook<'_>) -> Vec<Finding>;
 
-const CHECKS: [Check; 29] = [
+const CHECKS: [Check; 36] = [
     commands::refused,
     commands::broken_lines,
     commands::typographic_marks,
@@ -24,6 +27,12 @@ const CHECKS: [Check; 29] = [
     commands::region_not_exported,
     traffic::alias_zones,
     traffic::record_sets,
+    traffic::second_failover_records,
+    inputs::outputs_as_inputs,
+    outage::disabled_health_checks,
+    outage::switchovers,
+    outage::lost_regions,
+    psql::options,
     traffic::changes_not_awaited,
     traffic::late_ttls,
     order::promotions_without_fence,
@@ -32,6 +41,7 @@ const CHECKS: [Check; 29] = [
     databases::waits_too_early,
     databases::replica_sources,
     clusters::kubectl_regions,
+    clusters::names_and_selectors,
     clusters::scale_all,
     clusters::pods_before_nodes,
     gateway::http_apis,

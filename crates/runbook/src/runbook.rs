@@ -3,12 +3,18 @@
 use std::collections::BTreeSet;
 
 use crate::aws::Aws;
-use crate::document::{self, Document};
+use crate::document::{Document, PROGRAMS};
 use crate::finding::{Finding, Rule};
+use crate::kubectl::Kubectl;
 use crate::session::{self, Call, Session, Value};
+use crate::situation::{Situation, Situations};
+use crate::words::{Phrases, Words, is_one_of, region_within};
 use crate::{Remark, records};
 
-const PROGRAMS: [&str; 4] = ["aws", "curl", "kubectl", "terraform"];
+/// They run a command that is given in their arguments.
+const REMOTE_SHELLS: Phrases = "docker|kubectl|podman|runuser|ssh|su";
+/// They choose the cluster for the commands after them, besides `aws eks update-kubeconfig` and `kubectl config`.
+const CHOOSING: Phrases = "az|eksctl|gcloud|kubectx|tsh";
 /// More of a command is not needed to recognize it.
 const SHOWN_MAX: usize = 60;
 
@@ -16,6 +22,7 @@ pub struct Runbook<'a> {
     pub document: Document<'a>,
     pub session: Session,
     pub steps: Vec<Step>,
+    pub situations: Situations,
 }
 
 /// A command, and what it means to AWS.
@@ -35,6 +42,51 @@ impl Step {
 
     pub fn is(&self, service: &str, command: &str) -> bool {
         self.aws.as_ref().is_some_and(|aws| aws.is(service, command))
+    }
+
+    pub fn is_checked(&self) -> bool {
+        is_one_of(self.program(), PROGRAMS)
+    }
+
+    pub fn kubectl(&self) -> Option<Kubectl<'_>> {
+        (self.program() == "kubectl").then(|| Kubectl::read(self.call.words.get(1..).unwrap_or_default()))
+    }
+
+    /// The arguments of this program, also if it runs in a container: `kubectl exec db -- psql …`.
+    pub fn words_of(&self, program: &str) -> Option<&[Value]> {
+        let words = &self.call.words;
+        let is_remote = is_one_of(self.program(), "docker|kubectl|podman") && self.has("exec");
+        let remote = || words.iter().position(|word| word.is(program)).filter(|_| is_remote);
+        let at = if self.program() == program { 0 } else { remote()? };
+        words.get(at + 1..).filter(|rest| !rest.iter().any(|word| word.is(program)))
+    }
+
+    /// Does it run one of these programs, here or through a remote shell?
+    pub fn runs(&self, programs: Phrases) -> bool {
+        let is_remote = is_one_of(self.program(), REMOTE_SHELLS) || self.is("ssm", "send-command");
+        is_one_of(self.program(), programs) || (is_remote && self.has_token(programs))
+    }
+
+    /// Is one of these phrases in its arguments or its here-document, also within a quoted command or SQL statement?
+    pub fn has_token(&self, phrases: Phrases) -> bool {
+        let texts = self.call.words.iter().chain(&self.call.input).map(Value::raw);
+        let is_gap = |letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-');
+        let tokens: Vec<&str> = texts.flat_map(|text| text.split(is_gap)).filter(|token| !token.is_empty()).collect();
+        let text = format!(" {} ", tokens.join(" ").to_lowercase());
+        phrases.split('|').any(|phrase| text.contains(&format!(" {phrase} ")))
+    }
+
+    /// Does it choose the cluster for later `kubectl` commands?
+    pub fn chooses_cluster(&self) -> bool {
+        let by_kubectl =
+            self.program() == "kubectl" && (self.has("use-context") || self.has("set-context") || self.has("ctx"));
+        self.is("eks", "update-kubeconfig") || by_kubectl || is_one_of(self.program(), CHOOSING)
+    }
+
+    /// Does it say itself which Kubernetes cluster it is for?
+    pub fn names_cluster(&self) -> bool {
+        let flags = "--cluster|--context|--kube-context|--kubeconfig|--server|-s";
+        self.call.has_kubeconfig || Kubectl::read(&self.call.words).has(flags)
     }
 
     /// Is one of its words this one?
@@ -103,8 +155,7 @@ impl Step {
 }
 
 impl<'a> Runbook<'a> {
-    pub fn read(text: &'a str) -> Self {
-        let document = document::read(text);
+    pub fn read(document: Document<'a>) -> Self {
         let mut session = session::follow(&document);
         let calls = std::mem::take(&mut session.calls).into_iter().enumerate();
         let steps = calls.map(|(number, call)| {
@@ -112,28 +163,69 @@ impl<'a> Runbook<'a> {
             let changes = aws.as_ref().map(records::changes).unwrap_or_default();
             Step { number, call, aws, changes }
         });
-        Self { steps: steps.collect(), document, session }
+        Self { steps: steps.collect(), situations: Situations::read(&document), document, session }
     }
 
-    /// Are both given in one go, and neither in a function that nobody calls?
-    pub fn belong_together(&self, one: &Step, other: &Step) -> bool {
-        let section = |step: &Step| self.document.sections.get(step.call.section);
-        let sections = section(one).zip(section(other));
-        !one.call.place.is_detached
-            && !other.call.place.is_detached
-            && sections.is_some_and(|(one, other)| one.belongs_with(other))
+    pub fn situation(&self, step: &Step) -> Situation {
+        self.situations.of(&self.document, &step.call)
+    }
+
+    /// The title of its section, and the paragraph or the comment before it.
+    pub fn lead_in(&self, step: &Step) -> Words {
+        let Document { outline, prose, .. } = &self.document;
+        let before = prose.partition_point(|paragraph| paragraph.line < step.call.line);
+        let text = before.checked_sub(1).and_then(|last| prose.get(last)).map_or("", |paragraph| &paragraph.text);
+        Words::of(&format!("{} {text}", outline.get(step.call.section).map_or("", |section| &section.title)))
+    }
+
+    /// The region of an AWS command or of a Kubernetes cluster. What another scenario has set does not count.
+    pub fn region(&self, step: &Step) -> Option<String> {
+        let outline = &self.document.outline;
+        if let Some(aws) = &step.aws {
+            let setting = step.call.region.as_ref().filter(|_| aws.option("region").is_none());
+            let applies =
+                setting.is_none_or(|setting| outline.applies_to(outline.section_at(setting.line), step.call.section));
+            return step.region().filter(|_| applies).map(str::to_owned);
+        }
+        if step.chooses_cluster() {
+            return step.call.words.iter().find_map(|word| region_within(word.raw()));
+        }
+        if step.names_cluster() {
+            return region_within(step.flag(&["--cluster", "--context", "--kube-context"])?);
+        }
+        self.region(self.cluster_choice(step).filter(|_| matches!(step.program(), "helm" | "kubectl"))?)
+    }
+
+    /// The last step before this one that chose the Kubernetes cluster.
+    pub fn cluster_choice<'s>(&'s self, step: &'s Step) -> Option<&'s Step> {
+        self.possibly_before(step).find(|earlier| earlier.chooses_cluster())
+    }
+
+    /// The steps that may have been carried out before this one, the nearest first. They excuse a step, but only those of
+    /// `before` and `after` can make it a mistake.
+    pub fn possibly_before<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = &'s Step> {
+        let steps = self.steps.get(..step.number).unwrap_or_default().iter().rev();
+        steps.filter(|earlier| {
+            self.document.outline.are_compatible(earlier.call.section, step.call.section)
+                && earlier.call.can_precede(&step.call)
+        })
+    }
+
+    fn are_consecutive(&self, earlier: &Step, later: &Step) -> bool {
+        self.document.outline.are_consecutive(earlier.call.section, later.call.section)
+            && earlier.call.can_precede(&later.call)
     }
 
     /// The steps before this one in its procedure, the nearest first.
     pub fn before<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = &'s Step> {
         let steps = self.steps.get(..step.number).unwrap_or_default();
-        steps.iter().rev().filter(|other| self.belong_together(other, step))
+        steps.iter().rev().filter(|other| self.are_consecutive(other, step))
     }
 
     /// The steps after this one in its procedure.
     pub fn after<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = &'s Step> {
         let steps = self.steps.get(step.number + 1..).unwrap_or_default();
-        steps.iter().filter(|other| self.belong_together(other, step))
+        steps.iter().filter(|other| self.are_consecutive(step, other))
     }
 
     /// The line of a step on which this text stands: it may have many.
@@ -156,7 +248,7 @@ impl<'a> Runbook<'a> {
     }
 
     pub fn commands(&self) -> usize {
-        let known = self.steps.iter().filter(|step| PROGRAMS.contains(&step.program()));
+        let known = self.steps.iter().filter(|step| step.is_checked());
         known.map(|step| (step.call.line, step.shown())).collect::<BTreeSet<_>>().len()
     }
 }

@@ -19,7 +19,7 @@ pub fn log(report: &Report, file: &str, version: &str) -> Value {
         "version": "2.1.0",
         "runs": [{
             "tool": { "driver": { "name": "meshctl lint-runbook", "version": version, "rules": rules } },
-            "invocations": [{ "executionSuccessful": true, "toolExecutionNotifications": unread }],
+            "invocations": [{ "executionSuccessful": !report.nothing_checked, "toolExecutionNotifications": unread }],
             "results": results,
         }],
     })
@@ -54,7 +54,7 @@ fn result(finding: &Finding, uri: &str) -> Value {
 fn notification(remark: &Remark, uri: &str) -> Value {
     json!({
         "level": "note",
-        "message": { "text": format!("This code block was not read: {}.", remark.text) },
+        "message": { "text": format!("This script was not read: {}.", remark.text) },
         "locations": [location(remark.line, uri)],
     })
 }

@@ -16,17 +16,54 @@ pub struct Call {
     /// Lines of the document, from 1.
     pub line: usize,
     pub last_line: usize,
+    /// Where the procedure reaches it: its own line, or that of the outermost call of its function.
+    pub site: usize,
+    /// The section of `site`.
     pub section: usize,
+    /// The branches and the functions that it is in, outermost first.
+    pub branches: Vec<Branch>,
+    pub functions: Vec<String>,
     pub words: Vec<Value>,
     /// The files that its output goes to.
     pub writes: Vec<Value>,
     /// `AWS_REGION`, or `AWS_DEFAULT_REGION`, as this command sees it.
     pub region: Option<Setting>,
+    /// Is `KUBECONFIG` set?
+    pub has_kubeconfig: bool,
+    /// The text of its here-document.
+    pub input: Option<Value>,
     /// The call whose output it reads.
     pub reads_from: Option<usize>,
     pub place: Place,
     /// The line of a backslash with a space after it.
     pub broken_line: Option<usize>,
+}
+
+/// A branch of an `if` or a `case`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// The number of its `if` or `case`.
+    pub choice: usize,
+    pub arm: usize,
+    /// The line of its condition or its pattern.
+    pub line: usize,
+    /// It ends the script.
+    pub exits: bool,
+}
+
+impl Call {
+    /// Can one run of the script reach this call, and then the other one?
+    pub fn can_precede(&self, later: &Self) -> bool {
+        let excludes = |own: &Branch| {
+            let other = later.branches.iter().find(|other| other.choice == own.choice);
+            other.map_or(own.exits, |other| other.arm != own.arm)
+        };
+        let is_same_run = match (self.place.is_detached, later.place.is_detached) {
+            (true, true) => self.functions.first() == later.functions.first(),
+            (one, other) => one == other,
+        };
+        is_same_run && !self.branches.iter().any(excludes)
+    }
 }
 
 /// A variable, and since when it has its value.
@@ -44,6 +81,8 @@ pub struct Setting {
 pub struct Place {
     /// Its exit code decides what comes next: in `if`, `while` or `until`, or before `&&` or `||`.
     pub decides: bool,
+    /// The script handles its failure: it is a condition, or `||` follows.
+    pub has_fallback: bool,
     /// `set -e` was given: the script ends if this command fails.
     pub stops: bool,
     pub is_in_loop: bool,
@@ -76,5 +115,7 @@ pub fn follow(document: &Document<'_>) -> Session {
             Err(Unread { .. }) => {}
         }
     }
-    walk.end()
+    let mut session = walk.end();
+    session.calls.iter_mut().for_each(|call| call.section = document.outline.section_at(call.site));
+    session
 }

@@ -18,6 +18,8 @@ pub struct Unread {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Script {
+    /// Byte in the text: right after `then`, or after the pattern of a `case`.
+    pub start: usize,
     pub items: Vec<Item>,
 }
 
@@ -26,6 +28,8 @@ pub struct Item {
     pub node: Node,
     /// Does `&&` or `||` follow? Then the exit code decides.
     pub is_checked: bool,
+    /// Does `||` follow?
+    pub has_fallback: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +117,11 @@ pub enum Part {
     Sum(String),
     /// `<what a person fills in>`, or something that only the shell can work out.
     Unknown,
+}
+
+/// Can a variable have this name?
+pub fn is_name(text: &str) -> bool {
+    !text.is_empty() && word::name_length(text) == text.len()
 }
 
 impl Word {

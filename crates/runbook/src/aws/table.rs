@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use super::Meant;
+
 const COMMANDS: &str = include_str!("commands.txt");
 /// What `@page` stands for. The command line pages by itself; the services' own options for it are accepted, too.
 const PAGE: [&str; 7] =
@@ -15,6 +17,8 @@ pub struct Named {
     pub kind: Kind,
     pub is_required: bool,
     pub is_place: bool,
+    /// A switch that also exists as `--no-NAME`.
+    pub is_negatable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +36,7 @@ pub enum Known {
     NameOnly,
     /// The service has no such command.
     Nothing {
-        near: Option<&'static str>,
+        meant: Meant,
     },
     NoService,
 }
@@ -66,7 +70,8 @@ pub fn has_subcommands(service: &str, command: &str) -> bool {
 pub fn find(service: &str, command: &str) -> Known {
     let Some(commands) = SERVICES.get(service) else { return Known::NoService };
     let Some(row) = commands.get(command.replace(' ', ".").as_str()) else {
-        return Known::Nothing { near: super::near(&command.replace(' ', "."), commands.keys().copied()) };
+        let names: Vec<&str> = commands.keys().copied().collect();
+        return Known::Nothing { meant: Meant::of(&command.replace(' ', "."), &names) };
     };
     let row = row.strip_prefix("as ").and_then(|other| commands.get(other)).unwrap_or(row);
     if *row == "..." { Known::NameOnly } else { Known::Options(options(row)) }
@@ -76,7 +81,13 @@ fn options(row: &'static str) -> Vec<Named> {
     let mut named: Vec<Named> =
         row.split(' ').filter(|mark| !mark.is_empty() && *mark != "@page").map(option).collect();
     if row.ends_with("@page") {
-        named.extend(PAGE.map(|name| Named { name, kind: Kind::One, is_required: false, is_place: false }));
+        named.extend(PAGE.map(|name| Named {
+            name,
+            kind: Kind::One,
+            is_required: false,
+            is_place: false,
+            is_negatable: false,
+        }));
     }
     named
 }
@@ -90,7 +101,13 @@ fn option(mark: &'static str) -> Named {
         Some('%') => Kind::Binary,
         _ => Kind::One,
     };
-    Named { name: bare, kind, is_required: mark.starts_with('*'), is_place: mark.starts_with('=') }
+    Named {
+        name: bare,
+        kind,
+        is_required: mark.starts_with('*'),
+        is_place: mark.starts_with('='),
+        is_negatable: mark.ends_with('/'),
+    }
 }
 
 #[cfg(test)]

@@ -1,52 +1,94 @@
 //! Kubernetes: which cluster is asked, and how many pods it gets.
 
+use std::collections::BTreeSet;
+
 use super::order::replicas;
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
+use crate::session::{Setting, Value};
+use crate::words::{Words, is_one_of, is_region};
 
-/// They say which cluster a command is for.
-const CLUSTER_FLAGS: [&str; 4] = ["--cluster", "--context", "--kubeconfig", "--server"];
-/// They choose the cluster for the commands after them, besides `aws eks update-kubeconfig`.
-const CHOOSING: [&str; 4] = ["eksctl", "gcloud", "kubectx", "tsh"];
-
-fn chooses(step: &Step) -> bool {
-    let by_kubectl =
-        step.program() == "kubectl" && step.has("config") && (step.has("use-context") || step.has("set-context"));
-    step.is("eks", "update-kubeconfig") || by_kubectl || CHOOSING.contains(&step.program())
-}
-
-/// `AWS_REGION` was changed after the cluster was chosen: the command asks the old one.
+/// kubectl reads no AWS variable: its cluster is the current context of the kubeconfig.
 pub fn kubectl_regions(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut lines = Vec::new();
     let mut findings = Vec::new();
-    for step in runbook.steps.iter().filter(|step| step.program() == "kubectl" && !step.has("config")) {
-        let Some(setting) = &step.call.region else { continue };
-        let Some(chosen) =
-            runbook.steps.get(..step.number).and_then(|before| before.iter().rev().find(|step| chooses(step)))
-        else {
+    let regions = runbook.document.lines.iter().flat_map(|line| Words::of(line).all().to_vec());
+    let has_several_regions = regions.filter(|word| is_region(word)).collect::<BTreeSet<_>>().len() > 1;
+    for step in runbook.steps.iter().filter(|step| uses_cluster(step)) {
+        if step.kubectl().is_some_and(|kubectl| kubectl.has("--region")) {
+            let problem = "kubectl has no flag `--region`".to_owned();
+            let instead = how_to_choose(step.flag(&["--region"]).unwrap_or("REGION"));
+            findings.push(step.finding(Rule::KubectlRegion, problem, "kubectl refuses the command", instead));
+            continue;
+        }
+        let Some(setting) = step.call.region.as_ref().filter(|setting| !lines.contains(&setting.line)) else {
             continue;
         };
-        let names_cluster = step.flag(&CLUSTER_FLAGS).is_some();
-        if names_cluster || setting.since <= chosen.number || lines.contains(&setting.line) {
-            continue;
-        }
-        let (Some(wanted), Some(asked)) = (setting.value.known(), chosen.region()) else { continue };
-        if wanted == asked {
-            continue;
-        }
+        let Some(asked) = cluster_asked(runbook, step, setting, has_several_regions) else { continue };
         lines.push(setting.line);
-        let cluster = chosen.aws.as_ref().and_then(|aws| aws.text("name")).unwrap_or("the cluster");
-        let problem = format!(
-            "`AWS_REGION={wanted}` means nothing to kubectl: it asks {cluster} in {asked}, chosen in line {}",
-            chosen.call.line
-        );
-        let consequence = "the answer is that of the wrong region";
-        let instead = format!(
-            "`aws eks update-kubeconfig --region {wanted} --name CLUSTER` before it, or `kubectl --context CONTEXT`"
-        );
-        findings.push(step.finding(Rule::KubectlRegion, problem, consequence, instead));
+        let wanted = setting.value.shown();
+        let problem = format!("`AWS_REGION={wanted}` means nothing to {}: it asks {asked}", step.program());
+        let consequence = "the command can read or change the cluster of the wrong region";
+        findings.push(step.finding(Rule::KubectlRegion, problem, consequence, how_to_choose(&wanted)));
     }
     findings
+}
+
+fn uses_cluster(step: &Step) -> bool {
+    let is_local = step.has("config") || step.has("version") || step.has("kustomize") || step.chooses_cluster();
+    match step.program() {
+        "kubectl" => !is_local && step.call.words.len() > 1,
+        "helm" => step.has_token("install|list|rollback|status|uninstall|upgrade"),
+        _ => false,
+    }
+}
+
+/// The cluster that the step asks, if `AWS_REGION` was meant to select another one.
+fn cluster_asked(runbook: &Runbook<'_>, step: &Step, setting: &Setting, has_several_regions: bool) -> Option<String> {
+    let outline = &runbook.document.outline;
+    if step.names_cluster() || !outline.applies_to(outline.section_at(setting.line), step.call.section) {
+        return None;
+    }
+    let Some(chosen) = runbook.cluster_choice(step) else {
+        let reads = |other: &Step| {
+            (other.aws.is_some() || is_one_of(other.program(), "eksctl|terraform|tofu"))
+                && other.call.region.as_ref() == Some(setting)
+        };
+        let is_suspect = !step.call.place.is_detached && (has_several_regions || !runbook.steps.iter().any(reads));
+        return is_suspect.then(|| "the cluster of the current context, which no earlier command chooses".to_owned());
+    };
+    let asked = runbook.region(chosen).filter(|_| setting.since > chosen.number)?;
+    let cluster = chosen.aws.as_ref().and_then(|aws| aws.text("name")).unwrap_or("the cluster");
+    (setting.value.known()? != asked).then(|| format!("{cluster} in {asked}, chosen in line {}", chosen.call.line))
+}
+
+fn how_to_choose(region: &str) -> String {
+    format!("`aws eks update-kubeconfig --region {region} --name CLUSTER` before it, or `kubectl --context CONTEXT`")
+}
+
+pub fn names_and_selectors(runbook: &Runbook<'_>) -> Vec<Finding> {
+    let describe = |step: &Step| {
+        let kubectl = step.kubectl()?;
+        let verb = kubectl.verb();
+        let selects = kubectl.has("-l|--selector") || (verb == "delete" && kubectl.has("--all"));
+        // How many words come before the names: the verb, a subcommand, the type.
+        let (skipped, has_type) = match verb {
+            "cordon" | "drain" | "logs" | "uncordon" => (1, false),
+            "annotate" | "delete" | "describe" | "get" | "label" | "scale" | "wait" => (1, true),
+            "rollout" | "set" => (2, true),
+            "top" => (2, false),
+            _ => return None,
+        };
+        // `key=value` and `key-` are changes, and an unquoted variable can be empty or a flag.
+        let is_name = |word: &&&Value| !word.is_open && !word.raw().contains('=') && !word.raw().ends_with('-');
+        let rest = kubectl.arguments.get(skipped..).filter(|_| selects)?;
+        let is_type = has_type && !rest.first()?.raw().contains('/');
+        let name = rest.iter().skip(usize::from(is_type)).find(is_name)?.clipped();
+        let problem = format!("`kubectl {verb}` has both the name `{name}` and a selector");
+        let instead = format!("either `{name}` or the selector");
+        Some(step.finding(Rule::NameAndSelector, problem, "kubectl refuses the command; nothing is done", instead))
+    };
+    runbook.steps.iter().filter_map(describe).collect()
 }
 
 pub fn scale_all(runbook: &Runbook<'_>) -> Vec<Finding> {

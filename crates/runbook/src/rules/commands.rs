@@ -1,13 +1,12 @@
 //! Commands that the shell or the AWS command line does not take as they are written.
 
-use crate::aws::{Aws, Mistake};
+use crate::aws::{Aws, Meant, Mistake, truth};
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
 
 /// What word processors make of `--` and of quotation marks.
 const DASHES: [char; 3] = ['\u{2013}', '\u{2014}', '\u{2212}'];
 const QUOTES: [char; 4] = ['\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}'];
-const PROGRAMS: [&str; 4] = ["aws", "curl", "kubectl", "terraform"];
 
 pub fn refused(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -21,8 +20,8 @@ pub fn refused(runbook: &Runbook<'_>) -> Vec<Finding> {
         let meant = aws
             .mistakes
             .iter()
-            .filter_map(|mistake| if let Mistake::NoOption { near, .. } = mistake { *near } else { None });
-        let meant: Vec<&str> = meant.collect();
+            .flat_map(|mistake| if let Mistake::NoOption { meant, .. } = mistake { meant.names() } else { &[] });
+        let meant: Vec<&str> = meant.copied().collect();
         let is_reported = |mistake: &&Mistake| matches!(mistake, Mistake::Missing { names } if names.iter().all(|name| meant.contains(name)));
         findings.extend(
             aws.mistakes
@@ -38,18 +37,14 @@ fn describe(runbook: &Runbook<'_>, step: &Step, aws: &Aws, mistake: &Mistake) ->
     let refuses = "the AWS command line refuses the command; nothing is done";
     let (service, command) = (&aws.service, &aws.command);
     match mistake {
-        Mistake::NoCommand { near } => {
-            let instead = match near {
-                Some(near) => format!("aws {service} {}", near.replace('.', " ")),
-                None => format!("one of the commands that `aws {service} help` lists"),
-            };
+        Mistake::NoCommand { meant } => {
+            let spelled = |name: &str| format!("aws {service} {}", name.replace('.', " "));
+            let instead = advice(meant, &spelled, &format!("`aws {service} help` lists the commands"));
             step.finding(Rule::UnknownCommand, format!("`aws {service}` has no command `{command}`"), refuses, instead)
         }
-        Mistake::NoOption { name, near } => {
-            let instead = match near {
-                Some(near) => format!("--{near}"),
-                None => format!("the command without it; `aws {service} {command} help` lists what it takes"),
-            };
+        Mistake::NoOption { name, meant } => {
+            let help = format!("`aws {service} {command} help` lists the options");
+            let instead = advice(meant, &|name| format!("--{name}"), &help);
             let problem = format!("`aws {service} {command}` has no option `--{name}`");
             let found = step.finding(Rule::UnknownOption, problem, refuses, instead);
             Finding { line: runbook.line_of(step, &format!("--{name}")), ..found }
@@ -70,6 +65,21 @@ fn describe(runbook: &Runbook<'_>, step: &Step, aws: &Aws, mistake: &Mistake) ->
                 step.finding(Rule::MissingOption, format!("`--{name}` has no value"), refuses, format!("--{name} …"));
             Finding { line: runbook.line_of(step, &format!("--{name}")), ..found }
         }
+        Mistake::SwitchValue { name, value, opposite } => {
+            let off = opposite.as_ref().map_or(format!("the command without `--{name}`"), |other| format!("--{other}"));
+            let instead = match truth(value) {
+                Some(true) => format!("--{name}"),
+                Some(false) => off,
+                None => format!("either --{name} alone, or {off}"),
+            };
+            let found = step.finding(
+                Rule::SwitchValue,
+                format!("`--{name}` takes no value, and has `{value}`"),
+                refuses,
+                instead,
+            );
+            Finding { line: runbook.line_of(step, &format!("--{name}")), ..found }
+        }
         Mistake::Stray { word } => {
             let problem = format!("`{word}` belongs to no option");
             let instead = "its option before it, or quotation marks around a value that has spaces".to_owned();
@@ -81,6 +91,17 @@ fn describe(runbook: &Runbook<'_>, step: &Step, aws: &Aws, mistake: &Mistake) ->
             let instead = format!("--cli-binary-format raw-in-base64-out --{name} …");
             let found = step.finding(Rule::NotBase64, problem, consequence, instead);
             Finding { line: runbook.line_of(step, &format!("--{name}")), ..found }
+        }
+    }
+}
+
+fn advice(meant: &Meant, spelled: &dyn Fn(&str) -> String, help: &str) -> String {
+    match meant {
+        Meant::Typo(name) => spelled(name),
+        Meant::Similar(names) if names.is_empty() => help.to_owned(),
+        Meant::Similar(names) => {
+            let names: Vec<String> = names.iter().map(|name| format!("`{}`", spelled(name))).collect();
+            format!("probably {}; {help}", names.join(" or "))
         }
     }
 }
@@ -99,7 +120,7 @@ fn is_lost(step: &Step) -> bool {
 pub fn broken_lines(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for step in &runbook.steps {
-        if let Some(line) = step.call.broken_line.filter(|_| PROGRAMS.contains(&step.program())) {
+        if let Some(line) = step.call.broken_line.filter(|_| step.is_checked()) {
             let problem = "a space follows the backslash at the end of the line".to_owned();
             let consequence = "the command ends there, without the options of the next lines";
             let found = step.finding(
@@ -112,7 +133,7 @@ pub fn broken_lines(runbook: &Runbook<'_>) -> Vec<Finding> {
         }
         let name = step.call.words.first().map(|word| word.raw()).unwrap_or_default();
         let before = step.number.checked_sub(1).and_then(|number| runbook.steps.get(number));
-        let Some(before) = before.filter(|before| PROGRAMS.contains(&before.program())) else { continue };
+        let Some(before) = before.filter(|before| before.is_checked()) else { continue };
         if is_lost(step) && step.call.section == before.call.section {
             let problem =
                 format!("`{name}` is on a line of its own; the command in line {} has ended", before.call.line);
@@ -130,7 +151,7 @@ fn has_typographic_marks(step: &Step) -> bool {
 }
 
 pub fn typographic_marks(runbook: &Runbook<'_>) -> Vec<Finding> {
-    let known = runbook.steps.iter().filter(|step| PROGRAMS.contains(&step.program()) && has_typographic_marks(step));
+    let known = runbook.steps.iter().filter(|step| step.is_checked() && has_typographic_marks(step));
     let describe = |step: &Step| {
         let word = step
             .call

@@ -2,11 +2,19 @@
 
 use crate::finding::{Finding, Rule};
 use crate::runbook::{Runbook, Step};
+use crate::words::{Words, region_within};
 
 /// After this time RDS shows that it has begun with a change.
 const BEGUN_SECONDS: u64 = 60;
 /// The status of an instance stays `available` for some time after these.
 const SLOW_TO_BEGIN: [&str; 2] = ["modify-db-instance", "promote-read-replica"];
+/// A command that copies, the option for its source, and the type of the source in an ARN.
+const COPIES: [(&str, &str, &str); 4] = [
+    ("create-db-instance-read-replica", "source-db-instance-identifier", "db"),
+    ("create-db-cluster", "replication-source-identifier", "cluster"),
+    ("copy-db-snapshot", "source-db-snapshot-identifier", "snapshot"),
+    ("copy-db-cluster-snapshot", "source-db-cluster-snapshot-identifier", "cluster-snapshot"),
+];
 
 /// `wait db-instance-available` asks at once, and takes the state from before the change for the one after it.
 pub fn waits_too_early(runbook: &Runbook<'_>) -> Vec<Finding> {
@@ -42,28 +50,47 @@ fn too_early(change: &Step, step: &Step, command: &str) -> Finding {
     step.finding(Rule::WaitTooEarly, problem, consequence, instead.to_owned())
 }
 
-/// A replica is made in the region of the command. Of a source in another region it needs the ARN.
+/// A replica or a copy is made in the region of the command. Of a source in another region it needs the ARN.
 pub fn replica_sources(runbook: &Runbook<'_>) -> Vec<Finding> {
-    runbook
-        .steps
-        .iter()
-        .filter(|step| step.is("rds", "create-db-instance-read-replica"))
-        .filter_map(replica_source)
-        .collect()
+    runbook.steps.iter().filter_map(|step| replica_source(runbook, step)).collect()
 }
 
-fn replica_source(step: &Step) -> Option<Finding> {
+fn replica_source(runbook: &Runbook<'_>, step: &Step) -> Option<Finding> {
+    let (_, option, kind) = COPIES.iter().find(|(command, ..)| step.is("rds", command))?;
     let aws = step.aws.as_ref()?;
-    let (here, there) = (step.region()?, aws.text("source-region")?);
-    // The option does not exist, but its value shows which region was meant.
-    let meant = aws.text("destination-region").filter(|meant| *meant != here);
-    if here == there {
-        let problem = format!("the command goes to {here}, where the source is");
+    let (here, given) = (runbook.region(step), aws.text("source-region"));
+    if let Some(there) = given.filter(|there| here.as_deref() == Some(*there)) {
+        // RDS has no such option for a replica, but its value shows which region was meant.
+        let meant = aws.text("destination-region").filter(|meant| *meant != there);
+        let problem = format!("the command goes to {there}, where the source is");
         let instead = format!("--region {} --source-region {there}", meant.unwrap_or("OTHER_REGION"));
-        return Some(step.finding(Rule::ReplicaSource, problem, "the replica is created in the same region", instead));
+        return Some(step.finding(Rule::ReplicaSource, problem, "the copy is created in the same region", instead));
     }
-    let source = aws.text("source-db-instance-identifier").filter(|source| !source.starts_with("arn:"))?;
-    let problem = format!("`{source}` is in {there}, and the command looks for it in {here}");
-    let instead = format!("--source-db-instance-identifier arn:aws:rds:{there}:ACCOUNT:db:{source}");
+    // Capitals are a placeholder: RDS stores identifiers in lowercase.
+    let source = aws.text(option).filter(|source| !source.starts_with("arn:") && *source != source.to_uppercase())?;
+    let there = given.map(str::to_owned).or_else(|| region_of_source(runbook, step, source, here.as_deref()?));
+    let problem = match (&there, &here) {
+        (Some(there), Some(here)) if there == here => return None,
+        (Some(there), Some(here)) => format!("`{source}` is in {there}, and the command looks for it in {here}"),
+        _ if there.is_some() || *kind == "cluster" || runbook.lead_in(step).has("cross region|another region") => {
+            format!("`{source}` is not an ARN, so the command looks for it in its own region")
+        }
+        _ => return None,
+    };
+    let instead = format!("--{option} arn:aws:rds:{}:ACCOUNT:{kind}:{source}", there.as_deref().unwrap_or("REGION"));
     Some(step.finding(Rule::ReplicaSource, problem, "RDS does not find the source", instead))
+}
+
+/// By the other commands that name the source, by its name, or by the primary region of the document.
+fn region_of_source(runbook: &Runbook<'_>, step: &Step, source: &str, here: &str) -> Option<String> {
+    let names = |other: &&Step| {
+        let options = other.aws.iter().filter(|aws| aws.service == "rds").flat_map(|aws| &aws.options);
+        let mut own = options.filter(|(name, _)| name.starts_with("db-") || name.starts_with("target-db-"));
+        other.number != step.number && own.any(|(_, values)| values.iter().any(|value| value.is(source)))
+    };
+    let seen: Vec<String> = runbook.steps.iter().filter(names).filter_map(|other| runbook.region(other)).collect();
+    let is_promoted = runbook.steps.iter().take(step.number).any(super::order::promotes);
+    let is_standby = Words::of(source).has("replica|standby|secondary|dr|restored|copy|promoted");
+    let primary = runbook.situations.primary.clone().filter(|_| !is_promoted && !is_standby);
+    seen.iter().find(|region| *region == here).or(seen.first()).cloned().or_else(|| region_within(source)).or(primary)
 }

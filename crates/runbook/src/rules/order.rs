@@ -1,43 +1,76 @@
 //! Steps that are correct on their own, but in the wrong order.
 
-use mesh_core::facts::elb;
-
+use super::outage::CLUSTER_SERVICES;
 use crate::finding::{Finding, Rule};
 use crate::records::Change;
 use crate::runbook::{Runbook, Step};
+use crate::situation::Situation;
+use crate::words::{Phrases, Words, is_one_of, region_within};
 
 /// A sentence with one of these says that the old primary is closed, by a command that is not in the document.
 const FENCED: [&str; 7] =
     ["block writes", "fence", "fencing", "isolate the", "no more writes", "stop all writes", "stop writes"];
 
-/// Makes a replica accept writes, without asking the old primary.
-fn promotes(step: &Step) -> bool {
-    let commands = ["promote-read-replica", "promote-read-replica-db-cluster", "remove-from-global-cluster"];
-    let is_postgres = step.program() == "pg_ctl" && step.has("promote");
-    commands.iter().any(|command| step.is("rds", command)) || is_postgres || mentions(step, "pg_promote")
+const POSTGRES_TOOLS: Phrases = "pg_ctl|pg_ctlcluster|repmgr";
+const READ_ONLY: Phrases = "read_only on|read_only 1|read_only true|super_read_only on|super_read_only 1|\
+    super_read_only true|default_transaction_read_only on|default_transaction_read_only to on|\
+    default_transaction_read_only true|default_transaction_read_only to true";
+/// The options that name what is scaled.
+const SCALED: [&str; 5] = ["auto-scaling-group-name", "function-name", "nodegroup-name", "resource-id", "service"];
+
+#[derive(Clone, Copy)]
+enum Database {
+    RdsInstance,
+    /// Aurora, DocumentDB or Neptune.
+    Cluster,
+    Postgres,
+    MySql,
 }
 
-fn mentions(step: &Step, text: &str) -> bool {
-    matches!(step.program(), "psql" | "kubectl" | "mysql" | "ssh")
-        && step.call.words.iter().any(|word| word.raw().contains(text))
+/// The database whose replica the step makes accept writes, without asking the old primary.
+fn promoted(step: &Step) -> Option<Database> {
+    if step.is("rds", "promote-read-replica") {
+        Some(Database::RdsInstance)
+    } else if is_cluster_command(step, "promote-read-replica-db-cluster|remove-from-global-cluster") {
+        Some(Database::Cluster)
+    } else if (step.runs(POSTGRES_TOOLS) && step.has_token("promote"))
+        || (step.runs("psql") && step.has_token("pg_promote"))
+    {
+        Some(Database::Postgres)
+    } else {
+        (step.runs("mariadb|mysql") && step.has_token("reset replica all|reset slave all")).then_some(Database::MySql)
+    }
+}
+
+/// Also by a command with which AWS itself stops the writes of the old primary.
+pub fn promotes(step: &Step) -> bool {
+    promoted(step).is_some()
+        || is_cluster_command(step, "failover-global-cluster|switchover-global-cluster|switchover-read-replica")
+}
+
+fn is_cluster_command(step: &Step, commands: Phrases) -> bool {
+    step.aws.as_ref().is_some_and(|aws| is_one_of(&aws.service, CLUSTER_SERVICES) && is_one_of(&aws.command, commands))
 }
 
 /// Keeps writes from the old primary, or stops what writes.
-fn fences(step: &Step) -> bool {
-    let option = |name: &str| step.aws.as_ref().and_then(|aws| aws.option(name)).is_some();
-    let number = |name: &str| step.aws.as_ref().and_then(|aws| aws.number(name));
-    let Some(aws) = &step.aws else {
-        let stops =
-            matches!(step.program(), "pg_ctl" | "systemctl" | "patronictl") && (step.has("stop") || step.has("pause"));
-        return stops || replicas(step) == Some(0) || mentions(step, "read_only");
-    };
-    match (aws.service.as_str(), aws.command.as_str()) {
+pub fn fences(step: &Step) -> bool {
+    let stops =
+        (step.runs(POSTGRES_TOOLS) || step.runs("patronictl|service|systemctl")) && step.has_token("stop|pause");
+    if stops || replicas(step) == Some(0) || (step.runs("mariadb|mysql|psql") && step.has_token(READ_ONLY)) {
+        return true;
+    }
+    let Some(aws) = &step.aws else { return false };
+    let service = if is_one_of(&aws.service, CLUSTER_SERVICES) { "rds" } else { &aws.service };
+    match (service, aws.command.as_str()) {
         ("rds", "stop-db-instance" | "stop-db-cluster" | "delete-db-instance" | "delete-db-cluster") => true,
-        ("rds", "modify-db-instance" | "modify-db-cluster") => option("vpc-security-group-ids"),
+        ("rds", "modify-db-instance" | "modify-db-cluster") => aws.option("vpc-security-group-ids").is_some(),
         ("rds", "modify-db-parameter-group" | "modify-db-cluster-parameter-group") => true,
         ("ec2", "revoke-security-group-ingress" | "stop-instances" | "terminate-instances") => true,
-        ("ecs", "update-service") => number("desired-count") == Some(0),
-        ("lambda", "put-function-concurrency") => number("reserved-concurrent-executions") == Some(0),
+        ("ecs", "update-service") => aws.number("desired-count") == Some(0),
+        ("autoscaling", "set-desired-capacity" | "update-auto-scaling-group") => {
+            aws.number("desired-capacity") == Some(0)
+        }
+        ("lambda", "put-function-concurrency") => aws.number("reserved-concurrent-executions") == Some(0),
         _ => false,
     }
 }
@@ -48,17 +81,36 @@ pub fn replicas(step: &Step) -> Option<i64> {
     step.flag(&["--replicas"]).filter(|_| scales)?.parse().ok()
 }
 
-/// Makes room for more requests.
+/// Makes room for more requests. A number that the document does not show is assumed not to be 0.
 fn adds_capacity(step: &Step) -> bool {
-    let Some(aws) = &step.aws else { return replicas(step).is_some_and(|count| count > 0) };
-    let is_more = |name: &str| aws.number(name).is_some_and(|count| count > 0);
+    let Some(aws) = &step.aws else {
+        return match step.program() {
+            "kubectl" if step.has("scale") => replicas(step) != Some(0),
+            "kubectl" => step.has("patch") && step.has_token("replicas|minreplicas") && !step.has_token("replicas 0"),
+            "eksctl" => step.has("scale") && step.flag(&["--nodes", "-N"]) != Some("0"),
+            _ => false,
+        };
+    };
+    let is_more = |name: &str| aws.option(name).is_some_and(|count| !count.is("0"));
     match (aws.service.as_str(), aws.command.as_str()) {
         ("eks", "update-nodegroup-config") => {
-            aws.option("scaling-config").is_some_and(|sizes| !sizes.raw().contains("desiredSize=0"))
+            aws.option("scaling-config").is_some() && !step.has_token("desiredsize 0")
         }
         ("ecs", "update-service") => is_more("desired-count"),
-        ("autoscaling", "set-desired-capacity" | "update-auto-scaling-group") => is_more("desired-capacity"),
+        ("autoscaling", "set-desired-capacity" | "update-auto-scaling-group") => {
+            is_more("desired-capacity") || is_more("min-size")
+        }
+        ("application-autoscaling", "register-scalable-target") => is_more("min-capacity"),
+        ("lambda", "put-provisioned-concurrency-config") => true,
         _ => false,
+    }
+}
+
+/// The name of what a step scales.
+fn scaled(step: &Step) -> Option<String> {
+    match (&step.aws, step.kubectl()) {
+        (Some(aws), _) => SCALED.iter().find_map(|name| aws.option(name)).map(|name| name.shown()),
+        (None, kubectl) => kubectl?.arguments.last().map(|name| name.shown()),
     }
 }
 
@@ -66,47 +118,94 @@ fn moves(step: &Step) -> impl Iterator<Item = &Change> {
     step.changes.iter().filter(|change| change.moves_traffic())
 }
 
-/// The regions that a change leads to, as far as its targets say.
-fn leads_to(step: &Step) -> Vec<&str> {
-    moves(step).flat_map(Change::targets).filter_map(elb::region_of).collect()
+fn moves_traffic(runbook: &Runbook<'_>, step: &Step) -> bool {
+    let Some(aws) = &step.aws else { return false };
+    match (aws.service.as_str(), aws.command.as_str()) {
+        // The document does not show the batch, so its file name and the text say what it is for.
+        ("route53", "change-resource-record-sets") if step.changes.is_empty() => {
+            let other = "ttl|txt|mx|acm|certificate|validation|delete|database|db";
+            let file = Words::of(aws.option("change-batch").map_or("", |batch| batch.raw()));
+            !file.has(other) && !runbook.lead_in(step).has("ttl|txt|mx|certificate")
+        }
+        ("route53", "change-resource-record-sets") => moves(step).next().is_some(),
+        ("route53", "update-health-check") => aws.switch("inverted") == Some(true),
+        ("route53-recovery-cluster", "update-routing-control-state" | "update-routing-control-states") => {
+            step.has_token("on")
+        }
+        ("globalaccelerator", "update-endpoint-group") => {
+            aws.option("traffic-dial-percentage").or(aws.option("endpoint-configurations")).is_some()
+        }
+        ("cloudfront", "update-distribution") => runbook.lead_in(step).has("origin|traffic"),
+        _ => false,
+    }
 }
 
 /// Can the traffic go to the region of the other step?
-fn is_for(traffic: &Step, other: &Step) -> bool {
-    let regions = leads_to(traffic);
-    regions.is_empty() || other.region().is_none_or(|region| regions.contains(&region))
+fn is_for(runbook: &Runbook<'_>, traffic: &Step, other: &Step) -> bool {
+    let Some(region) = runbook.region(other) else { return true };
+    let targets = moves(traffic).filter(|change| change.weight != Some(0)).flat_map(Change::targets);
+    let regions: Vec<String> = targets.filter_map(region_within).collect();
+    if regions.is_empty() {
+        return runbook.situations.primary != Some(region) || runbook.situation(traffic) == Situation::Planned;
+    }
+    regions.contains(&region)
 }
 
-/// Is one of the names moved once more after this step? Then the first time was for something else.
+/// Is the traffic moved once more after this step? Then the first time was for something else.
 fn is_moved_after(runbook: &Runbook<'_>, traffic: &Step, step: &Step) -> bool {
-    runbook.after(step).any(|later| moves(later).any(|again| moves(traffic).any(|change| change.name == again.name)))
+    runbook.after(step).any(|later| match moves(traffic).next() {
+        Some(_) => moves(later).any(|again| moves(traffic).any(|change| change.name == again.name)),
+        None => moves_traffic(runbook, later),
+    })
 }
 
 pub fn promotions_without_fence(runbook: &Runbook<'_>) -> Vec<Finding> {
-    let open = runbook.steps.iter().filter(|step| promotes(step) && !step.call.place.is_detached).filter(|step| {
-        let first = runbook.before(step).map(|before| before.call.line).min().unwrap_or(1);
-        let text = runbook.document.lines.get(first.saturating_sub(1)..step.call.line).unwrap_or_default();
-        let says_so = text.iter().any(|line| FENCED.iter().any(|word| line.to_lowercase().contains(word)));
-        !says_so && !runbook.before(step).any(fences)
-    });
     let describe = |step: &Step| {
+        let database = promoted(step).filter(|_| !step.call.place.is_detached)?;
+        let outline = &runbook.document.outline;
+        let lines = (1..=step.call.site.max(step.call.line)).zip(&runbook.document.lines);
+        let mut text = lines.filter(|(line, _)| outline.are_compatible(outline.section_at(*line), step.call.section));
+        let says_so = text.any(|(_, line)| FENCED.iter().any(|word| line.to_lowercase().contains(word)));
+        if says_so || runbook.possibly_before(step).any(fences) {
+            return None;
+        }
         let problem = "nothing before this keeps writes from the old primary".to_owned();
         let consequence =
             "if it is still reachable for some clients, two databases accept writes, and those of one are lost";
-        let instead = "first, in the old region, `aws rds modify-db-instance` with `--apply-immediately` and with a security group that \
-                       lets nobody in, then `aws rds reboot-db-instance`, which ends open connections";
-        step.finding(Rule::PromotionWithoutFence, problem, consequence, instead.to_owned())
+        Some(step.finding(Rule::PromotionWithoutFence, problem, consequence, fence_advice(step, database)))
     };
-    open.map(describe).collect()
+    runbook.steps.iter().filter_map(describe).collect()
 }
 
-/// The first later step of a kind that should have come before the traffic.
-fn too_early<'r>(runbook: &'r Runbook<'_>, is_needed: fn(&Step) -> bool) -> Vec<(&'r Step, &'r Step)> {
-    let traffic = runbook.steps.iter().filter(|step| moves(step).next().is_some());
+fn fence_advice(step: &Step, database: Database) -> String {
+    let service = step.aws.as_ref().map_or("rds", |aws| &aws.service);
+    let closed = "with `--apply-immediately` and a security group without inbound rules";
+    match database {
+        Database::RdsInstance => format!(
+            "first, in the old region, `aws rds modify-db-instance` {closed}, then `aws rds reboot-db-instance`, which ends \
+             open connections"
+        ),
+        Database::Cluster => format!(
+            "first, in the old region, `aws {service} modify-db-cluster` {closed}, then a reboot of its writer, which ends \
+             open connections"
+        ),
+        Database::Postgres if step.program() == "kubectl" => {
+            "first, in the old cluster, `kubectl scale statefulset/NAME --replicas=0`, or the fencing of your PostgreSQL operator".to_owned()
+        }
+        Database::Postgres => {
+            "first, on the old primary, `pg_ctl stop --mode fast`, and disable its service so that nothing restarts it".to_owned()
+        }
+        Database::MySql => "first, on the old primary, `SET GLOBAL super_read_only = ON`, or stop its server".to_owned(),
+    }
+}
+
+/// Each step that moves traffic, with the first later step that should have come before it.
+fn too_early<'r>(runbook: &'r Runbook<'_>, is_needed: &dyn Fn(&Step, &Step) -> bool) -> Vec<(&'r Step, &'r Step)> {
+    let traffic = runbook.steps.iter().filter(|step| moves_traffic(runbook, step));
     let needed = |step: &'r Step| {
-        let later = runbook.after(step).filter(|later| is_needed(later) && is_for(step, later));
-        let mut later = later.filter(|later| !is_moved_after(runbook, step, later));
-        later.next().map(|later| (step, later))
+        let later = runbook.after(step).find(|later| is_needed(step, later) && is_for(runbook, step, later))?;
+        let last = runbook.after(step).filter(|later| is_needed(step, later) && is_for(runbook, step, later)).last()?;
+        [later, last].into_iter().find(|later| !is_moved_after(runbook, step, later)).map(|later| (step, later))
     };
     traffic.filter_map(needed).collect()
 }
@@ -119,7 +218,7 @@ pub fn traffic_before_promotion(runbook: &Runbook<'_>) -> Vec<Finding> {
             format!("this command after the one in line {}, when the new primary accepts writes", later.call.line);
         step.finding(Rule::TrafficBeforePromotion, problem, consequence, instead)
     };
-    too_early(runbook, promotes).into_iter().map(describe).collect()
+    too_early(runbook, &|_, later| promotes(later)).into_iter().map(describe).collect()
 }
 
 pub fn traffic_before_capacity(runbook: &Runbook<'_>) -> Vec<Finding> {
@@ -129,5 +228,19 @@ pub fn traffic_before_capacity(runbook: &Runbook<'_>) -> Vec<Finding> {
         let instead = format!("this command after the one in line {}, when the new capacity is ready", later.call.line);
         step.finding(Rule::TrafficBeforeCapacity, problem, consequence, instead)
     };
-    too_early(runbook, adds_capacity).into_iter().map(describe).collect()
+    let is_needed = |traffic: &Step, later: &Step| {
+        // Another section adjusts what was already scaled up for the move.
+        let is_adjusted = || {
+            let is_same = |earlier: &Step| {
+                adds_capacity(earlier)
+                    && scaled(earlier) == scaled(later)
+                    && runbook.region(earlier) == runbook.region(later)
+            };
+            later.call.section != traffic.call.section && runbook.before(traffic).any(is_same)
+        };
+        adds_capacity(later)
+            && !runbook.lead_in(later).has("scale down|scale in|scale back|reduce|shrink")
+            && !is_adjusted()
+    };
+    too_early(runbook, &is_needed).into_iter().map(describe).collect()
 }

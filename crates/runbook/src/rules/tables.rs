@@ -73,7 +73,7 @@ pub fn secrets_in_tmp(runbook: &Runbook<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for secret in runbook.steps.iter().filter(|step| reads_secret(step)) {
         let is_private = runbook
-            .before(secret)
+            .possibly_before(secret)
             .any(|step| step.program() == "umask" && step.call.words.iter().any(|word| word.raw().ends_with("77")));
         // The output can go through other commands before it is written.
         let mut last = secret;

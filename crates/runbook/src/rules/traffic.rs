@@ -1,5 +1,6 @@
 //! DNS records that Route 53 refuses, or that lead elsewhere for a while.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use mesh_core::facts::elb;
@@ -7,6 +8,7 @@ use mesh_core::facts::elb;
 use crate::finding::{Finding, Rule};
 use crate::records::{self, Alias, Change};
 use crate::runbook::{Runbook, Step};
+use crate::words::{Words, region_within};
 
 /// Aliases to these name the same hosted zone everywhere. Route 53 API Reference, "AliasTarget".
 const EVERYWHERE: [(&str, &str); 2] =
@@ -58,7 +60,7 @@ pub fn record_sets(runbook: &Runbook<'_>) -> Vec<Finding> {
         let problem = format!("the record set `{}` {problem}", change.name);
         Some(step.finding(Rule::RecordSet, problem, "Route 53 refuses the whole batch", instead.to_owned()))
     });
-    refused.chain(runbook.steps.iter().filter_map(no_json)).collect()
+    refused.chain(runbook.steps.iter().filter_map(|step| no_json(step).or_else(|| no_batch(step)))).collect()
 }
 
 fn why_refused(change: &Change) -> Option<(String, &'static str)> {
@@ -81,7 +83,7 @@ fn why_refused(change: &Change) -> Option<(String, &'static str)> {
             "\"ResourceRecords\": [{\"Value\": \"…\"}]",
         ));
     }
-    match (change.policy, change.has_identifier) {
+    match (change.policy, change.identifier.is_some()) {
         (Some(policy), false) => {
             return Some((
                 format!("has `{policy}` and no `SetIdentifier`"),
@@ -122,6 +124,67 @@ fn no_json(step: &Step) -> Option<Finding> {
         "the AWS command line refuses it",
         "a batch that `jq .` accepts".to_owned(),
     ))
+}
+
+/// JSON of another shape than `{"Changes": [{"Action": …, "ResourceRecordSet": …}]}`, such as a pasted listing.
+fn no_batch(step: &Step) -> Option<Finding> {
+    let batch = records::batch(step.aws.as_ref()?).filter(|batch| batch.is_object() || batch.is_array())?;
+    let lacks = |key: &&str| match batch.get("Changes") {
+        None => *key == "Changes",
+        Some(changes) => {
+            let changes = changes.as_array().into_iter().flatten();
+            *key != "Changes" && changes.filter(|change| change.is_object()).any(|change| change.get(key).is_none())
+        }
+    };
+    let key = ["Changes", "Action", "ResourceRecordSet"].into_iter().find(lacks)?;
+    let instead = r#"`{"Changes": [{"Action": "UPSERT", "ResourceRecordSet": {…}}]}`"#.to_owned();
+    Some(step.finding(Rule::RecordSet, format!("the batch lacks `{key}`"), "the AWS command line refuses it", instead))
+}
+
+/// A name has one `PRIMARY` and one `SECONDARY` record set. Another `SetIdentifier` is another set, also for `UPSERT`.
+pub fn second_failover_records(runbook: &Runbook<'_>) -> Vec<Finding> {
+    let is_written = |change: &&Change| change.action != "DELETE" && !change.failover.is_empty();
+    let describe = |step: &Step| {
+        let problem = step.changes.iter().filter(is_written).find_map(|change| second_record(runbook, step, change))?;
+        let instead =
+            "one batch that changes both record sets, or an `UPSERT` with the `SetIdentifier` of the existing one";
+        Some(step.finding(Rule::RecordSet, problem, "Route 53 refuses the whole batch", instead.to_owned()))
+    };
+    runbook.steps.iter().filter_map(describe).collect()
+}
+
+fn second_record(runbook: &Runbook<'_>, step: &Step, change: &Change) -> Option<String> {
+    let own = change.identifier.as_deref().filter(|own| !own.is_empty())?;
+    let zone =
+        |step: &Step| step.aws.as_ref().and_then(|aws| aws.option("hosted-zone-id")).map(|id| id.raw().to_owned());
+    // The last change of each record set of this name.
+    let mut sets: BTreeMap<&str, (&Step, &Change)> = BTreeMap::new();
+    for earlier in
+        std::iter::once(step).chain(runbook.possibly_before(step)).filter(|earlier| zone(earlier) == zone(step))
+    {
+        for other in earlier.changes.iter().rev().filter(|other| other.name == change.name && other.kind == change.kind)
+        {
+            sets.entry(other.identifier.as_deref().unwrap_or_default()).or_insert((earlier, other));
+        }
+    }
+    sets.remove(own);
+    let Change { name, failover, .. } = change;
+    let is_rival = |(earlier, other): &(&Step, &Change)| {
+        other.action != "DELETE" && other.failover == *failover && (!name.is_empty() || earlier.number == step.number)
+    };
+    if let Some((id, (earlier, _))) = sets.iter().find(|(id, set)| !id.is_empty() && is_rival(set)) {
+        return Some(format!(
+            "`{own}` becomes a second {failover} record set of `{name}`, beside `{id}` of line {}",
+            earlier.call.line
+        ));
+    }
+    // The document does not show the existing sets, but the identifier says that this one is the standby's.
+    let is_elsewhere =
+        region_within(own).zip(runbook.situations.primary.as_ref()).is_some_and(|(own, primary)| own != *primary);
+    let words = Words::of(own);
+    let is_standby = (is_elsewhere || words.has("secondary|standby|dr|backup")) && !words.has("primary");
+    (failover == "PRIMARY" && is_standby && sets.is_empty())
+        .then(|| format!("`{own}` becomes a second PRIMARY record set of `{name}`: nothing changes the existing one"))
 }
 
 /// The name of a record is asked before its change has reached the name servers.
@@ -194,6 +257,6 @@ fn is_soon(runbook: &Runbook<'_>, step: &Step, after: &Step) -> bool {
 fn speaks_of_ttl(runbook: &Runbook<'_>, step: &Step) -> bool {
     let lines = runbook.document.lines.get(..step.call.line.saturating_sub(1)).unwrap_or_default();
     let comments = lines.iter().rev().take_while(|line| line.trim_start().starts_with('#')).copied();
-    let title = runbook.document.sections.get(step.call.section).map(|section| section.title.as_str());
+    let title = runbook.document.outline.get(step.call.section).map(|section| section.title.as_str());
     comments.chain(title).any(|text| text.to_lowercase().contains("ttl"))
 }

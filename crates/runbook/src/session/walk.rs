@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Place, Session, Setting, Value};
+use super::{Branch, Call, Place, Session, Setting, Value};
 use crate::document::Block;
 use crate::shell::{self, Command, Compound, Node, Part, Redirect, RedirectKind, Role, Script, Unread, Word};
 
 /// The limit on commands. No real runbook has more, but recursive functions can produce any number.
 const STEPS_MAX: usize = 5_000;
 const DEPTH_MAX: usize = 8;
+/// Functions that pass on `"$@"` several times multiply their arguments.
+const ARGUMENTS_MAX: usize = 200;
 /// They run the command that stands behind them.
-const BEFORE: [&str; 6] = ["builtin", "command", "exec", "nohup", "sudo", "time"];
+const BEFORE: [&str; 5] = ["builtin", "command", "exec", "nohup", "time"];
 /// They set variables.
 const DECLARING: [&str; 5] = ["declare", "export", "local", "readonly", "typeset"];
 
@@ -24,6 +26,19 @@ pub(super) struct Walk {
     stops_at_errors: bool,
     steps: usize,
     depth: usize,
+    /// How many `if` and `case` there have been. Loops and groups are counted, too.
+    choices: usize,
+    branches: Vec<Branch>,
+    frames: Vec<Frame>,
+}
+
+/// A function that is running.
+struct Frame {
+    name: String,
+    /// The first and the last line of its call.
+    lines: Option<(usize, usize)>,
+    /// `None`: not known.
+    arguments: Option<Vec<Value>>,
 }
 
 #[derive(Clone)]
@@ -40,7 +55,6 @@ struct Spot {
     lines: Vec<usize>,
     /// The byte at which each of the script's lines begins.
     starts: Vec<usize>,
-    section: usize,
 }
 
 impl Spot {
@@ -53,7 +67,7 @@ impl Spot {
     fn within(&self, at: usize, text: &str) -> Self {
         let starts = line_starts(text);
         let first = self.line(at);
-        Self { lines: (first..first + starts.len()).collect(), starts, section: self.section }
+        Self { lines: (first..first + starts.len()).collect(), starts }
     }
 }
 
@@ -63,16 +77,22 @@ fn line_starts(text: &str) -> Vec<usize> {
 
 impl Walk {
     pub fn block(&mut self, block: &Block, script: &Script) {
-        let spot = Spot { lines: block.lines.clone(), starts: line_starts(&block.text), section: block.section };
+        let spot = Spot { lines: block.lines.clone(), starts: line_starts(&block.text) };
         self.script(script, &spot, Place::default());
     }
 
     /// Functions that were never called are checked, too.
     pub fn end(mut self) -> Session {
         self.stops_at_errors = false;
-        for function in std::mem::take(&mut self.functions).into_values().filter(|function| !function.is_called) {
-            self.variables.retain(|name, _| !name.starts_with(|letter: char| letter.is_ascii_digit()));
-            self.script(&function.body, &function.spot, Place { is_detached: true, ..Place::default() });
+        // Callers are usually defined after the functions that they call.
+        let mut functions: Vec<(String, Function)> = self.functions.clone().into_iter().collect();
+        functions.sort_by_key(|(_, function)| std::cmp::Reverse(function.spot.line(function.body.start)));
+        for (name, function) in functions {
+            if self.functions.get(&name).is_some_and(|function| !function.is_called) {
+                self.frames.push(Frame { name, lines: None, arguments: None });
+                self.script(&function.body, &function.spot, Place { is_detached: true, ..Place::default() });
+                self.frames.pop();
+            }
         }
         if self.steps > STEPS_MAX {
             self.session.unread.push((1, "the document has more commands than can be checked"));
@@ -82,7 +102,8 @@ impl Walk {
 
     fn script(&mut self, script: &Script, spot: &Spot, place: Place) {
         for item in &script.items {
-            self.node(&item.node, spot, Place { decides: place.decides || item.is_checked, ..place });
+            let (decides, has_fallback) = (place.decides || item.is_checked, place.has_fallback || item.has_fallback);
+            self.node(&item.node, spot, Place { decides, has_fallback, ..place });
         }
     }
 
@@ -120,15 +141,22 @@ impl Walk {
             let from = || values.iter().flat_map(|value| value.from.iter().copied()).collect();
             self.set(name, value.unwrap_or_else(|| Value::unknown(from())), line, false);
         }
-        for (role, script) in &compound.parts {
+        self.choices += 1;
+        let choice = self.choices;
+        for (arm, (role, script)) in compound.parts.iter().enumerate() {
             let place = match role {
-                Role::Condition => Place { decides: true, ..place },
+                Role::Condition => Place { decides: true, has_fallback: true, ..place },
                 Role::Loop => Place { is_in_loop: true, decides: false, ..place },
                 Role::Branch => Place { decides: false, ..place },
                 Role::Group | Role::Subshell => place,
             };
             let before = (*role == Role::Subshell).then(|| self.variables.clone());
+            let outer = self.branches.len();
+            if *role == Role::Branch {
+                self.branches.push(Branch { choice, arm, line: spot.line(script.start), exits: exits(script) });
+            }
             self.script(script, spot, place);
+            self.branches.truncate(outer);
             if let Some(before) = before {
                 self.variables = before;
             }
@@ -145,7 +173,9 @@ impl Walk {
         }
         let line = spot.line(command.start);
         // What stands before a command is set for that command alone.
-        let before = (!command.assignments.is_empty() && !command.words.is_empty()).then(|| self.variables.clone());
+        let name = command.words.first().and_then(Word::keyword).unwrap_or_default();
+        let is_prefixed = name == "env" || (!command.assignments.is_empty() && !command.words.is_empty());
+        let before = is_prefixed.then(|| self.variables.clone());
         for (name, word) in &command.assignments {
             let value = self.value(word, spot);
             self.set(name, value, line, before.is_some());
@@ -153,7 +183,6 @@ impl Walk {
         if command.words.is_empty() {
             return;
         }
-        let name = command.words.first().and_then(Word::keyword).unwrap_or_default();
         if DECLARING.contains(&name) {
             self.declare(command, spot, name == "export");
         } else {
@@ -165,22 +194,44 @@ impl Walk {
     }
 
     fn run(&mut self, command: &Command, spot: &Spot, place: Place) {
-        let words = command.words.iter().flat_map(|word| self.words(word, spot)).collect();
+        let words: Vec<Value> = command.words.iter().flat_map(|word| self.words(word, spot)).collect();
+        // `run aws …` with `run() { "$@"; }`: the command is written where the function is called.
+        let caller =
+            self.frames.last().and_then(|frame| frame.lines).filter(|_| command.words.iter().any(is_arguments));
+        let (line, last_line) = caller.unwrap_or((spot.line(command.start), spot.line(command.end.saturating_sub(1))));
+        if words.first().is_some_and(|word| word.is("env")) {
+            for (word, (name, value)) in
+                words.iter().skip(1).map_while(|word| Some((word, word.raw().split_once('=')?)))
+            {
+                self.set(name, word.cut(value), line, true);
+            }
+        }
         let words = without_wrappers(words);
-        let writes = self.redirects(&command.redirects, &words, spot);
+        let (writes, input) = self.redirects(&command.redirects, &words, spot);
         let name = words.first().map(Value::shown).unwrap_or_default();
         match name.as_str() {
             "set" if words.iter().any(|word| word.beginning().starts_with("-e")) => self.stops_at_errors = true,
             "unset" => words.iter().for_each(|word| drop(self.variables.remove(word.raw()))),
             "bash" | "sh" | "watch" | "eval" => self.inner(command, spot, place),
-            _ if self.functions.contains_key(&name) => return self.call(&name, &words, place),
+            "shift" => self.shift(words.get(1).map_or(Some(1), |count| count.known()?.parse().ok())),
+            // `aws() { command aws "$@"; }` calls the program.
+            _ if self.functions.contains_key(&name)
+                && command.words.first().and_then(Word::keyword) != Some("command") =>
+            {
+                return self.call(name, words, (line, last_line), place);
+            }
             _ => {}
         }
         let region = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| self.variables.get(*name)).cloned();
         self.session.calls.push(Call {
-            line: spot.line(command.start),
-            last_line: spot.line(command.end.saturating_sub(1)),
-            section: spot.section,
+            line,
+            last_line,
+            site: self.frames.iter().find_map(|frame| frame.lines).map_or(line, |(first, _)| first),
+            section: 0,
+            branches: self.branches.clone(),
+            functions: self.frames.iter().map(|frame| frame.name.clone()).collect(),
+            has_kubeconfig: self.variables.contains_key("KUBECONFIG"),
+            input,
             words,
             writes,
             region,
@@ -213,19 +264,37 @@ impl Walk {
         }
     }
 
-    fn call(&mut self, name: &str, words: &[Value], place: Place) {
-        let Some(function) = self.functions.get_mut(name) else { return };
+    fn call(&mut self, name: String, words: Vec<Value>, lines: (usize, usize), place: Place) {
+        let Some(function) = self.functions.get_mut(&name) else { return };
         function.is_called = true;
         let Function { body, spot, .. } = function.clone();
         if self.depth >= DEPTH_MAX {
             return;
         }
+        let is_known = words.len() <= ARGUMENTS_MAX;
+        let arguments = is_known.then(|| words.into_iter().skip(1).collect());
         self.depth += 1;
-        for (number, word) in words.iter().enumerate().skip(1) {
-            self.set(&number.to_string(), word.clone(), 0, false);
-        }
+        self.frames.push(Frame { name, lines: Some(lines), arguments });
         self.script(&body, &spot, place);
+        self.frames.pop();
         self.depth -= 1;
+    }
+
+    fn shift(&mut self, count: Option<usize>) {
+        let Some(frame) = self.frames.last_mut() else { return };
+        frame.arguments = frame.arguments.take().zip(count).and_then(|(all, count)| Some(all.get(count..)?.to_vec()));
+    }
+
+    fn arguments(&self) -> Option<&[Value]> {
+        self.frames.last()?.arguments.as_deref()
+    }
+
+    /// A variable, or an argument of the running function.
+    fn lookup(&self, name: &str) -> Option<&Value> {
+        match name.parse::<usize>() {
+            Ok(number) => self.arguments()?.get(number.checked_sub(1)?),
+            Err(_) => self.variables.get(name).map(|setting| &setting.value),
+        }
     }
 
     /// A script that is a word of another program: `watch 'aws …'`, `bash -c '…'`.
@@ -246,8 +315,8 @@ impl Walk {
         }
     }
 
-    /// The files that are written. If the document has their text, it is remembered.
-    fn redirects(&mut self, redirects: &[Redirect], words: &[Value], spot: &Spot) -> Vec<Value> {
+    /// The files that are written, and the here-document. If the document has the text of a file, it is remembered.
+    fn redirects(&mut self, redirects: &[Redirect], words: &[Value], spot: &Spot) -> (Vec<Value>, Option<Value>) {
         let name = words.first().map(Value::raw).unwrap_or_default();
         let mut writes = Vec::new();
         let mut text = if matches!(name, "echo" | "printf") { words.last().cloned() } else { None };
@@ -269,14 +338,14 @@ impl Walk {
                 None => drop(self.files.remove(file)),
             }
         }
-        writes
+        (writes, text)
     }
 
     /// `100 - share`: two numbers or variables, and what is done with them.
     fn sum(&self, text: &str) -> Option<i64> {
         let number = |word: &str| {
             let name = word.trim_start_matches('$');
-            word.parse::<i64>().ok().or_else(|| self.variables.get(name)?.value.known()?.parse().ok())
+            word.parse::<i64>().ok().or_else(|| self.lookup(name)?.known()?.parse().ok())
         };
         let words: Vec<&str> = text.split_whitespace().collect();
         let [one, operator, other] = words.as_slice() else { return None };
@@ -292,6 +361,9 @@ impl Walk {
 
     /// The words that one word becomes.
     fn words(&mut self, word: &Word, spot: &Spot) -> Vec<Value> {
+        if let Some(arguments) = self.arguments().filter(|_| is_arguments(word)) {
+            return arguments.to_vec();
+        }
         let value = self.value(word, spot);
         // Text around a variable is mostly quoted, and its spaces belong to the word.
         let is_split = matches!(word.parts.as_slice(), [Part::Variable { is_quoted: false, .. }]);
@@ -304,7 +376,7 @@ impl Walk {
             self.part(part, spot, &mut value);
         }
         // Only a word that is nothing but a variable can be several options.
-        value.is_open &= word.parts.len() == 1;
+        value.is_open &= filled(word).count() == 1;
         if let Some(name) = value.raw().strip_prefix("file://") {
             value.file = self.files.get(name.trim_start_matches("./")).cloned().map(Box::new);
         }
@@ -317,20 +389,21 @@ impl Walk {
                 value.is_pattern |= !is_quoted && text.contains(['*', '?']);
                 value.push(text);
             }
-            Part::Variable { name, default, is_quoted } => match (self.variables.get(name), default) {
-                (Some(setting), _) => {
-                    value.push_value(&setting.value);
-                    value.is_open |= !is_quoted && setting.value.known().is_none();
+            Part::Variable { name, default, is_quoted } => match (self.lookup(name), default) {
+                (Some(known), _) => {
+                    value.push_value(known);
+                    value.is_open |= !is_quoted && known.known().is_none();
                 }
                 (None, Some(default)) => value.push(default),
                 (None, None) => {
                     value.push_unknown();
-                    value.is_open |= !is_quoted || name == "@";
+                    value.is_open |= !is_quoted || matches!(name.as_str(), "@" | "*");
                 }
             },
             Part::Output { script, is_quoted } => {
+                let is_detached = self.frames.first().is_some_and(|frame| frame.lines.is_none());
                 let (first, before) = (self.session.calls.len(), self.variables.clone());
-                self.script(script, spot, Place { is_captured: true, ..Place::default() });
+                self.script(script, spot, Place { is_captured: true, is_detached, ..Place::default() });
                 self.variables = before;
                 value.from.extend(first..self.session.calls.len());
                 value.push_unknown();
@@ -345,13 +418,34 @@ impl Walk {
     }
 }
 
-/// Leaves out `sudo`, `env NAME=value`, `timeout 10`, `aws-vault exec NAME --`.
+/// The parts of a word, without the empty text that a double quote begins with.
+fn filled(word: &Word) -> impl Iterator<Item = &Part> {
+    word.parts.iter().filter(|part| !matches!(part, Part::Text { text, .. } if text.is_empty()))
+}
+
+/// Is it `"$@"`?
+fn is_arguments(word: &Word) -> bool {
+    matches!(filled(word).collect::<Vec<_>>().as_slice(), [Part::Variable { name, .. }] if name == "@")
+}
+
+fn exits(script: &Script) -> bool {
+    let Some(Node::Command(last)) = script.items.last().map(|item| &item.node) else { return false };
+    last.words.first().and_then(Word::keyword) == Some("exit")
+}
+
+/// Leaves out `sudo -u NAME`, `env NAME=value`, `timeout 10`, `aws-vault exec NAME --`.
 fn without_wrappers(mut words: Vec<Value>) -> Vec<Value> {
     loop {
         let name = words.first().map(Value::shown).unwrap_or_default();
         let arguments = || words.iter().skip(1);
         let count = match name.as_str() {
             "timeout" => 2 + arguments().take_while(|word| word.beginning().starts_with('-')).count(),
+            "sudo" => {
+                let is_own = |(before, word): &(&Value, &Value)| {
+                    word.raw().starts_with('-') || (before.raw().starts_with('-') && before.raw().ends_with('u'))
+                };
+                1 + words.iter().zip(arguments()).take_while(is_own).count()
+            }
             "env" => 1 + arguments().take_while(|word| word.beginning().contains('=')).count(),
             "aws-vault" => words.iter().position(|word| word.is("--")).map_or(0, |at| at + 1),
             other => usize::from(BEFORE.contains(&other)),

@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
 
     /// Commands up to one of these words, or to the end.
     pub(super) fn script(&mut self, ends: &[&str]) -> Result<Script, Unread> {
-        let before = self.depth;
+        let (start, before) = (self.at, self.depth);
         self.depth = self.deeper()?;
         let mut items = Vec::new();
         loop {
@@ -126,12 +126,13 @@ impl<'a> Reader<'a> {
             }
             let node = self.pipeline()?;
             self.blanks();
-            let is_checked = self.rest().starts_with("&&") || self.rest().starts_with("||");
+            let has_fallback = self.rest().starts_with("||");
+            let is_checked = has_fallback || self.rest().starts_with("&&");
             self.at += if is_checked { 2 } else { usize::from(self.peek() == Some('&')) };
-            items.push(Item { node, is_checked });
+            items.push(Item { node, is_checked, has_fallback });
         }
         self.depth = before;
-        Ok(Script { items })
+        Ok(Script { start, items })
     }
 
     fn pipeline(&mut self) -> Result<Node, Unread> {
@@ -300,9 +301,11 @@ impl<'a> Reader<'a> {
         }
         self.lines();
         self.depth = self.deeper()?;
+        let start = self.at;
         let body = self.command()?;
         self.depth -= 1;
-        Ok(Node::Function { name, body: Script { items: vec![Item { node: body, is_checked: false }] } })
+        let items = vec![Item { node: body, is_checked: false, has_fallback: false }];
+        Ok(Node::Function { name, body: Script { start, items } })
     }
 
     /// `[[ … ]]`, in which operators are words.

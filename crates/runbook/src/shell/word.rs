@@ -213,9 +213,11 @@ fn parameter(inner: &str, is_quoted: bool) -> Part {
         Some(default) if !default.contains(['$', '`', '\'', '"']) => {
             Part::Variable { name: name.to_owned(), default: Some(default.to_owned()), is_quoted }
         }
+        // `${name:?message}` ends the script if the variable is empty.
+        _ if rest.starts_with(":?") => Part::Variable { name: name.to_owned(), default: None, is_quoted },
         // An array: none, one or many words.
         _ if rest.starts_with("[@]") || rest.starts_with("[*]") => {
-            Part::Variable { name: "@".to_owned(), default: None, is_quoted }
+            Part::Variable { name: "*".to_owned(), default: None, is_quoted }
         }
         _ => Part::Unknown,
     }

@@ -3,3 +3,5 @@
 mod mistakes;
 mod runbooks;
 mod sarif;
+mod scripts;
+mod situations;

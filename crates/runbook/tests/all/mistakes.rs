@@ -29,6 +29,33 @@ macro_rules! metric {
         concat!("aws cloudwatch get-metric-statistics --period 60 --start-time A --end-time B ", $rest)
     };
 }
+macro_rules! health_check {
+    ($rest:expr) => {
+        concat!("aws route53 update-health-check --health-check-id a ", $rest, "\n")
+    };
+}
+macro_rules! batch {
+    ($($batch:expr),+) => {
+        concat!("aws route53 change-resource-record-sets --hosted-zone-id Z --change-batch ", $($batch),+, "\n")
+    };
+}
+/// A batch of failover records: the identifier and the role of each.
+macro_rules! failover {
+    ($id:literal $role:literal $(, $other:literal $other_role:literal)?) => {
+        batch!(r#"'{"Changes": ["#, failover!(@ $id $role), $(",", failover!(@ $other $other_role),)? "]}'")
+    };
+    (@ $id:literal $role:literal) => {
+        concat!(
+            r#"{"Action": "UPSERT", "ResourceRecordSet": {"Name": "a.example.org", "Type": "A", "TTL": 60, "SetIdentifier": ""#, $id,
+            r#"", "Failover": ""#, $role, r#"", "ResourceRecords": [{"Value": "192.0.2.1"}]}}"#
+        )
+    };
+}
+macro_rules! listing {
+    ($rest:expr) => {
+        concat!("aws route53 list-resource-record-sets --hosted-zone-id Z ", $rest, "\n", batch!("file://old.json"))
+    };
+}
 /// A rule, commands with its mistake, and the same without.
 const EXAMPLES: &[(Rule, &str, &str)] = &[
     (Rule::UnknownCommand, "aws rds promote-replica", "aws rds promote-read-replica-db-cluster help"),
@@ -224,6 +251,101 @@ const EXAMPLES: &[(Rule, &str, &str)] = &[
         concat_change!("a.example.org", "b.example.org", "curl -I https://a.example.org/health"),
         concat_change!("a.example.org", "b.example.org", "curl https://a.example.org/region"),
     ),
+    (Rule::SwitchValue, health_check!("--inverted=false"), health_check!("--no-inverted")),
+    (Rule::SwitchValue, health_check!("--inverted True"), health_check!("--inverted --search-string true")),
+    (Rule::SwitchValue, "aws s3 ls --no-paginate=true", "aws s3 ls --no-paginate --region=eu-west-1"),
+    (Rule::DisabledHealthCheck, health_check!("--disabled"), health_check!("--disabled --inverted")),
+    (
+        Rule::DisabledHealthCheck,
+        r#"aws route53 update-health-check --cli-input-json '{"HealthCheckId": "a", "Disabled": true}'"#,
+        concat!(health_check!("--disabled"), health_check!("--inverted"), health_check!("--no-disabled")),
+    ),
+    (
+        Rule::SwitchoverInOutage,
+        "aws rds failover-global-cluster --global-cluster-identifier a --target-db-cluster-identifier b",
+        "aws rds failover-global-cluster --global-cluster-identifier a --target-db-cluster-identifier b --allow-data-loss",
+    ),
+    (
+        Rule::LostRegion,
+        "# eu-west-1 is down\naws sns publish --message a --region eu-west-1",
+        "# eu-west-1 is down\naws sns publish --message a --region eu-north-1",
+    ),
+    (Rule::RecordSet, failover!("a" "PRIMARY", "b" "PRIMARY"), failover!("a" "SECONDARY", "standby" "PRIMARY")),
+    (
+        Rule::RecordSet,
+        concat!(failover!("a" "PRIMARY", "b" "SECONDARY"), failover!("b" "PRIMARY")),
+        concat!(failover!("a" "PRIMARY", "b" "SECONDARY"), failover!("b" "PRIMARY", "a" "SECONDARY")),
+    ),
+    (Rule::RecordSet, failover!("standby" "PRIMARY"), failover!("primary" "PRIMARY")),
+    (Rule::RecordSet, batch!(r#"'{"ResourceRecordSets": []}'"#), batch!(r#"'{"Changes": ['"$CHANGE"']}'"#)),
+    (Rule::OutputAsInput, listing!("> old.json"), listing!("| jq '{Changes: [.ResourceRecordSets[]]}' > old.json")),
+    (Rule::OutputAsInput, listing!("| jq . | tee ./old.json"), listing!("> old.json\n./convert old.json")),
+    (
+        Rule::OutputAsInput,
+        batch!("\"$(aws route53 list-resource-record-sets --hosted-zone-id Z)\""),
+        batch!("\"$(cat a)\""),
+    ),
+    (
+        Rule::OutputAsInput,
+        "aws cloudfront get-distribution-config --id a > c\naws cloudfront update-distribution --id a --distribution-config file://c",
+        "aws cloudfront get-distribution-config --id a --query DistributionConfig > c\n\
+         aws cloudfront update-distribution --id a --distribution-config file://c",
+    ),
+    (
+        Rule::ReplicaSource,
+        "aws rds describe-db-instances --db-instance-identifier a --region eu-west-1\n\
+         aws rds create-db-instance-read-replica --db-instance-identifier b --source-db-instance-identifier a --region eu-north-1",
+        "aws rds describe-db-instances --db-instance-identifier a --region eu-north-1\n\
+         aws rds create-db-instance-read-replica --db-instance-identifier b --source-db-instance-identifier a --region eu-north-1",
+    ),
+    (
+        Rule::ReplicaSource,
+        "aws rds copy-db-snapshot --source-db-snapshot-identifier a --target-db-snapshot-identifier b --source-region eu-west-1",
+        "aws rds copy-db-snapshot --source-db-snapshot-identifier a --target-db-snapshot-identifier b",
+    ),
+    (
+        Rule::KubectlRegion,
+        "AWS_REGION=eu-west-1 kubectl get pods",
+        "AWS_REGION=eu-west-1 kubectl --context \"$C\" get pods",
+    ),
+    (
+        Rule::KubectlRegion,
+        "env AWS_DEFAULT_REGION=$R helm upgrade a b",
+        "export AWS_REGION=a KUBECONFIG=b\nkubectl get pods",
+    ),
+    (
+        Rule::KubectlRegion,
+        "export AWS_REGION=eu-west-1\nkubectl get pods",
+        "export AWS_REGION=eu-west-1\nkubectl config use-context west\nkubectl get pods",
+    ),
+    (Rule::KubectlRegion, "kubectl get pods --region eu-west-1", "kubectl exec a -- aws s3 ls --region eu-west-1"),
+    (
+        Rule::NameAndSelector,
+        "kubectl cordon node-1 -l zone=a",
+        "kubectl cordon -l zone=a\nkubectl drain -l a=b --timeout 5m",
+    ),
+    (Rule::NameAndSelector, "kubectl -n a get pod/b --selector=c=d", "kubectl -n a get pods -o wide --selector c=d"),
+    (Rule::NameAndSelector, "kubectl label nodes a b=c -l d=e", "kubectl label nodes b=c f- -l d=e"),
+    (Rule::PsqlOption, "psql --database shop", "psql --db shop --user=a -tAc '--a comment' -v ON_ERROR_STOP=1 -p5432"),
+    (Rule::PsqlOption, "kubectl exec db -- psql -u a", "sudo -u postgres psql -U a -h \"$HOST\" -p \"$PORT\""),
+    (Rule::PsqlOption, "psql --password=a", "psql --password --help=commands"),
+    (
+        Rule::PromotionWithoutFence,
+        "psql -h b -c 'set default_transaction_read_only = off'\npsql -h b <<END\nSELECT pg_promote();\nEND",
+        "ssh a 'sudo systemctl stop postgresql'\nssh b 'sudo -u postgres pg_ctl promote'",
+    ),
+    (
+        Rule::TrafficBeforeCapacity,
+        concat!(batch!("file://failover.json"), "kubectl scale deployment/a --replicas=\"$COUNT\""),
+        concat!(batch!("file://lower-ttl.json"), "kubectl scale deployment/a --replicas=\"$COUNT\""),
+    ),
+    (
+        Rule::TrafficBeforeCapacity,
+        "aws route53-recovery-cluster update-routing-control-state --routing-control-arn a --routing-control-state On\n\
+         aws autoscaling update-auto-scaling-group --auto-scaling-group-name a --min-size 4",
+        "aws route53-recovery-cluster update-routing-control-state --routing-control-arn a --routing-control-state On\n\
+         aws autoscaling update-auto-scaling-group --auto-scaling-group-name a --min-size 0",
+    ),
 ];
 
 const ALIAS_WRONG: &str = r#"aws route53 change-resource-record-sets --hosted-zone-id Z --change-batch '{"Changes": [{"Action": "UPSERT",
@@ -257,6 +379,28 @@ fn each_rule_finds_its_mistake_and_not_the_right_way() {
 fn a_misspelt_option_is_one_mistake() {
     let typo = found("aws rds reboot-db-instance --db-instance-identifer shop");
     assert_eq!(typo, BTreeSet::from([Rule::UnknownOption]));
+}
+
+#[test]
+fn the_advice_fits_the_command() {
+    for (command, advice) in [
+        ("aws ecs update-service --service a --desired-tasks 3", "`--desired-count`"),
+        ("aws autoscaling set-desired-capacity --auto-scaling-group-name a --desired-count 3", "`--desired-capacity`"),
+        ("aws rds promote-replica", "`aws rds promote-read-replica`"),
+        ("aws s3 ls --colourful", "`aws s3 ls help` lists"),
+        (health_check!("--inverted=false"), "--no-inverted"),
+        ("aws s3 sync a s3://b --delete false", "without `--delete`"),
+        ("psql --database a", "--dbname"),
+        ("aws rds promote-read-replica --db-instance-identifier b", "aws rds modify-db-instance"),
+        ("aws rds promote-read-replica-db-cluster --db-cluster-identifier b", "aws rds modify-db-cluster"),
+        ("aws docdb remove-from-global-cluster", "aws docdb modify-db-cluster"),
+        ("sudo -u postgres /usr/lib/postgresql/16/bin/pg_ctl promote", "pg_ctl stop"),
+        ("kubectl exec db-0 -- pg_ctl promote", "kubectl scale statefulset"),
+        ("mysql -e 'STOP REPLICA; RESET REPLICA ALL'", "super_read_only"),
+    ] {
+        let findings = lint(&format!("```sh\n{command}\n```\n")).findings;
+        assert!(matches!(findings.as_slice(), [one] if one.instead.contains(advice)), "{command}\n{findings:?}");
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use mesh_runbook::{Report, Rule, lint};
+use mesh_runbook::{Report, Rule, lint, lint_script};
 
 fn runbooks() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/runbooks");
@@ -79,8 +79,9 @@ fn no_input_ends_the_process_or_takes_long() {
             text.extend((0..random(4)).filter_map(|_| marks.get(random(marks.len()))));
         }
         let lines = text.lines().count() + 1;
-        let report = lint(&text);
-        assert!(report.findings.iter().all(|finding| (1..=lines).contains(&finding.line)), "{text}");
+        for report in [lint(&text), lint(text.trim_start_matches("```sh")), lint_script(text.trim_start_matches('`'))] {
+            assert!(report.findings.iter().all(|finding| (1..=lines).contains(&finding.line)), "{text}");
+        }
     }
 }
 
@@ -96,6 +97,7 @@ fn deep_nesting_and_growing_variables_are_refused_and_not_followed() {
     let calls: String =
         (1..200).map(|number| format!("f{number}() {{ f{}; f{}; }}\n", number - 1, number - 1)).collect();
     lint(&format!("```sh\nf0() {{ aws s3 ls; }}\n{calls}f199\n```\n"));
+    lint_script(&format!("f() {{ f {}; }}\nf a\n", "\"$@\" ".repeat(100)));
 }
 
 #[test]
