@@ -16,7 +16,7 @@ pub const CONTENT: &str = "Content";
 pub const BODY: &str = "Body";
 
 /// Headers that ask for something which the double does, or that change nothing.
-const KNOWN: [&str; 18] = [
+const KNOWN: [&str; 19] = [
     "x-amz-content-sha256",
     "x-amz-copy-source",
     "x-amz-copy-source-if-match",
@@ -35,6 +35,7 @@ const KNOWN: [&str; 18] = [
     "x-amz-tagging-directive",
     "x-amz-te",
     "x-amz-trailer",
+    "x-amz-user-agent",
 ];
 const PREFIXES: [&str; 3] = ["x-amz-meta-", "x-amz-checksum-crc", "x-amz-checksum-sha"];
 /// Headers without that prefix that are input.
