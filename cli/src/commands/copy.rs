@@ -259,7 +259,6 @@ mod tests {
             code: code.to_owned(),
             message: "no".to_owned(),
             status: 400,
-            found: None,
         };
         let denied = failure(refused("dynamodb:Scan", "AccessDeniedException").into());
         assert_eq!(denied.exit, Exit::NotAllowed);

@@ -15,6 +15,7 @@ use std::time::Duration;
 use mesh_core::ids::RegionId;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use wildmatch::WildMatch;
 
 use crate::aws::s3::{Bucket, Keeping, Upload};
 use crate::aws::{Aws, SETTLED_AFTER};
@@ -22,7 +23,6 @@ use crate::clock::Clock;
 use crate::error::CopyError;
 use crate::home::{self, Entered, Home};
 use crate::plan::object::{Begun, Conflict};
-use crate::plan::pattern;
 use crate::report::{Progress, Report};
 
 const FORMAT: u32 = 1;
@@ -38,7 +38,7 @@ pub struct Options {
     /// Any region; each knows where the buckets are.
     pub asked: RegionId,
     pub prefix: String,
-    /// Keys that are left alone, with `*` and `?`.
+    /// Keys that are left alone.
     pub exclude: Vec<String>,
     /// A key of the target's region. None: the target bucket's own encryption.
     pub kms_key: Option<String>,
@@ -177,6 +177,13 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Outcome, CopyErr
     Run { options, report, home, source, target, keeping, clock, state, about, outcome }.go().await
 }
 
+impl Options {
+    /// `*` matches any characters, also `/`, and `?` matches one, as with `aws s3 sync --exclude`.
+    fn excludes(&self, key: &str) -> bool {
+        self.exclude.iter().any(|pattern| WildMatch::new(pattern).matches(key))
+    }
+}
+
 impl State {
     fn new(options: &Options) -> Self {
         Self {
@@ -288,7 +295,7 @@ impl Run<'_> {
     }
 
     fn is_excluded(&self, key: &str) -> bool {
-        self.options.exclude.iter().any(|exclude| pattern::fits(exclude, key))
+        self.options.excludes(key)
     }
 
     fn conflict(&self, key: &str, conflict: Conflict) {

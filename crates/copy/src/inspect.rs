@@ -5,23 +5,20 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use aws_credential_types::Credentials;
-use bytes::Bytes;
-use mesh_core::facts::partition;
+use aws_sdk_account::types::RegionOptStatus;
+use aws_sdk_s3::types::{BucketVersioningStatus, ReplicationRule, ReplicationRuleStatus};
 use mesh_core::ids::RegionId;
 use rand::Rng as _;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
 use tokio::time::sleep;
 
-use crate::aws::xml::{self, Element};
-use crate::aws::{Aws, CallError, Outgoing, dynamodb, s3};
+use crate::aws::{Aws, CallError, client, dynamodb, s3};
+use crate::plan::item::{Attribute, Binary, Item};
 
 const SESSION: &str = "meshctl-check";
 const PROBE: &str = "mesh-check";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// S3 replicates most objects within 15 minutes (User Guide, "S3 Replication Time Control"). Younger ones may be on their way.
 const REPLICATED_WITHIN_MS: u64 = 15 * 60 * 1000;
-const STATUS: &str = "x-amz-replication-status";
 /// Keys that are named.
 const NAMED_MAX: usize = 5;
 
@@ -96,52 +93,36 @@ impl Account {
     /// Acts as this role. `mfa`: a device, and the code that it shows now.
     pub async fn assume(&self, role: &str, mfa: Option<(&str, &str)>) -> Result<Self, CallError> {
         let action = "sts:AssumeRole";
-        let mut fields =
-            vec![("Action", "AssumeRole"), ("Version", STS), ("RoleArn", role), ("RoleSessionName", SESSION)];
-        fields.extend(mfa.into_iter().flat_map(|(device, code)| [("SerialNumber", device), ("TokenCode", code)]));
-        let root = self.ask_sts(action, &fields).await?;
-        let given = root.child("AssumeRoleResult").and_then(|result| result.child("Credentials"));
-        let text = |name| given.and_then(|given| given.text_of(name)).map(str::to_owned);
-        let (id, secret, token) = (text("AccessKeyId"), text("SecretAccessKey"), text("SessionToken"));
-        let (Some(id), Some(secret), Some(_)) = (id, secret, &token) else {
-            return Err(CallError::Unreadable { action, reason: "the answer has no credentials".to_owned() });
-        };
-        let credentials = Credentials::new(id, secret, token, None, "an assumed role");
+        let (device, code) = mfa.map(|(device, code)| (device.to_owned(), code.to_owned())).unzip();
+        let request = self.sts().assume_role().role_arn(role).role_session_name(SESSION);
+        let request = request.set_serial_number(device).set_token_code(code);
+        let output = self.aws.call(action, || request.clone().send()).await?;
+        let given = output.credentials.ok_or_else(|| CallError::incomplete(action, "Credentials"))?;
+        let (id, secret, token) = (given.access_key_id, given.secret_access_key, given.session_token);
+        let credentials = Credentials::new(id, secret, Some(token), None, "an assumed role");
         Ok(Self { aws: self.aws.with(credentials), region: self.region.clone() })
     }
 
     /// The number of the account.
     pub async fn number(&self) -> Result<String, CallError> {
         let action = "sts:GetCallerIdentity";
-        let root = self.ask_sts(action, &[("Action", "GetCallerIdentity"), ("Version", STS)]).await?;
-        let number = root.child("GetCallerIdentityResult").and_then(|result| result.text_of("Account"));
-        let missing = || CallError::Unreadable { action, reason: "the answer names no account".to_owned() };
-        number.map(str::to_owned).ok_or_else(missing)
+        let request = self.sts().get_caller_identity();
+        let output = self.aws.call(action, || request.clone().send()).await?;
+        output.account.ok_or_else(|| CallError::incomplete(action, "Account"))
     }
 
-    async fn ask_sts(&self, action: &'static str, fields: &[(&str, &str)]) -> Result<Element, CallError> {
-        let answer = self.aws.service("sts", "sts", &self.region).call(&Outgoing::form(action, fields)).await?;
-        let unreadable = || CallError::Unreadable { action, reason: "the answer cannot be read".to_owned() };
-        xml::parse(&answer.body).ok_or_else(unreadable)
+    fn sts(&self) -> aws_sdk_sts::Client {
+        client!(aws_sdk_sts, self.aws, self.region)
     }
 
     /// Is the region enabled in this account? Some are only after somebody has opted in.
     pub async fn has_enabled(&self, region: &RegionId) -> Result<bool, CallError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Answer {
-            region_opt_status: String,
-        }
         let action = "account:GetRegionOptStatus";
-        let unreadable = |reason: String| CallError::Unreadable { action, reason };
-        let home = RegionId::new(partition::of_region(region.as_str()).global_region);
-        let home = home.map_err(|error| unreadable(error.to_string()))?;
-        let body = Bytes::from(json!({ "RegionName": region }).to_string());
-        let outgoing = Outgoing::rest(action, "/getRegionOptStatus", body);
-        let answer = self.aws.service("account", "account", &home).call(&outgoing).await?;
-        let Answer { region_opt_status } =
-            serde_json::from_slice(&answer.body).map_err(|error| unreadable(error.to_string()))?;
-        Ok(["ENABLED", "ENABLED_BY_DEFAULT"].contains(&region_opt_status.as_str()))
+        let request =
+            client!(aws_sdk_account, self.aws, self.region).get_region_opt_status().region_name(region.as_str());
+        let output = self.aws.call(action, || request.clone().send()).await?;
+        let status = output.region_opt_status.ok_or_else(|| CallError::incomplete(action, "RegionOptStatus"))?;
+        Ok([RegionOptStatus::Enabled, RegionOptStatus::EnabledByDefault].contains(&status))
     }
 
     pub async fn bucket(&self, name: &str) -> Result<Bucket, CallError> {
@@ -154,45 +135,34 @@ impl Account {
     }
 }
 
-const STS: &str = "2011-06-15";
-
 impl Bucket {
     pub fn region(&self) -> &RegionId {
         self.bucket.region()
     }
 
     pub async fn has_versions(&self) -> Result<bool, CallError> {
-        let found = self.bucket.setting("s3:GetBucketVersioning", "versioning", None).await?;
-        Ok(found.and_then(|found| found.text_of("Status").map(str::to_owned)).as_deref() == Some("Enabled"))
+        Ok(self.bucket.versioning().await?.status == Some(BucketVersioningStatus::Enabled))
     }
 
     pub async fn blocked(&self) -> Result<Blocked, CallError> {
-        let missing = "NoSuchPublicAccessBlockConfiguration";
-        let found = self.bucket.setting("s3:GetBucketPublicAccessBlock", "publicAccessBlock", Some(missing)).await?;
-        let is = |name| found.as_ref().and_then(|found| found.text_of(name)).is_some_and(|text| text == "true");
+        let Some(found) = self.bucket.public_access_block().await? else { return Ok(Blocked::default()) };
         Ok(Blocked {
-            public_acls: is("BlockPublicAcls"),
-            ignores_acls: is("IgnorePublicAcls"),
-            public_policy: is("BlockPublicPolicy"),
-            restricts: is("RestrictPublicBuckets"),
+            public_acls: found.block_public_acls == Some(true),
+            ignores_acls: found.ignore_public_acls == Some(true),
+            public_policy: found.block_public_policy == Some(true),
+            restricts: found.restrict_public_buckets == Some(true),
         })
     }
 
     /// `AES256` or `aws:kms`, if new objects are encrypted by default.
     pub async fn encryption(&self) -> Result<Option<String>, CallError> {
-        let missing = "ServerSideEncryptionConfigurationNotFoundError";
-        let found = self.bucket.setting("s3:GetEncryptionConfiguration", "encryption", Some(missing)).await?;
-        let by_default =
-            found.as_ref().and_then(|found| found.child("Rule")?.child("ApplyServerSideEncryptionByDefault"));
-        Ok(by_default.and_then(|by_default| by_default.text_of("SSEAlgorithm")).map(str::to_owned))
+        self.bucket.encryption().await
     }
 
     /// Those that are enabled.
     pub async fn replication(&self) -> Result<Vec<Rule>, CallError> {
-        let missing = "ReplicationConfigurationNotFoundError";
-        let found = self.bucket.setting("s3:GetReplicationConfiguration", "replication", Some(missing)).await?;
-        let rules = found.iter().flat_map(|found| &found.children).filter(|child| child.name == "Rule");
-        Ok(rules.filter(|rule| rule.text_of("Status") == Some("Enabled")).filter_map(rule).collect())
+        let rules = self.bucket.replication().await?;
+        Ok(rules.iter().filter(|rule| rule.status == ReplicationRuleStatus::Enabled).filter_map(rule).collect())
     }
 
     /// Writes, reads and deletes an object. With a replica it waits for the object there, too. Also returns what could not be deleted.
@@ -223,7 +193,7 @@ impl Bucket {
             let found = self.bucket.head(key).await?.ok_or_else(missing)?;
             let Some(replica) = replica else { return Ok(None) };
             let is_there = replica.bucket.head(key).await?.is_some();
-            match found.header(STATUS) {
+            match found.replication_status().map(|status| status.as_str()) {
                 Some("COMPLETED" | "COMPLETE") if is_there => {
                     return Ok(Some(Arrival::After(begun.elapsed())));
                 }
@@ -278,38 +248,32 @@ impl Bucket {
     }
 }
 
-fn rule(rule: &Element) -> Option<Rule> {
-    let target = rule.child("Destination")?.text_of("Bucket")?;
-    let filter = rule.child("Filter");
-    let both = filter.and_then(|filter| filter.child("And"));
-    let prefix = [both, filter, Some(rule)].into_iter().flatten().find_map(|part| part.text_of("Prefix"));
+fn rule(rule: &ReplicationRule) -> Option<Rule> {
+    let target = rule.destination()?.bucket();
+    let filtered = rule.filter().and_then(|filter| filter.and().and_then(|and| and.prefix()).or(filter.prefix()));
+    #[allow(deprecated, reason = "older rules have their prefix there")]
+    let prefix = filtered.or(rule.prefix());
     let target = target.rsplit(':').next().unwrap_or(target).to_owned();
     Some(Rule { target, prefix: prefix.unwrap_or_default().to_owned() })
 }
 
 impl Table {
     pub async fn describe(&self) -> Result<Described, CallError> {
-        let found = self.0.settings().await?;
-        let is_on_demand = found.is_on_demand();
-        let kind = |name: &str| {
-            let attribute = found.attribute_definitions.iter().find(|attribute| attribute.attribute_name == name)?;
-            Some((name.to_owned(), attribute.attribute_type.clone()))
-        };
-        let key = found.key_schema.iter().filter_map(|part| kind(&part.attribute_name)).collect();
-        Ok(Described { status: found.table_status, is_on_demand, key })
+        let (found, _) = self.0.describe().await?;
+        let typed = |name: String| found.attribute_type(&name).map(|kind| (name, kind.to_owned()));
+        let key = found.key_names().into_iter().filter_map(typed).collect();
+        Ok(Described { status: found.status().to_owned(), is_on_demand: found.is_on_demand(), key })
     }
 
     /// Writes, reads and deletes an item. Also returns what could not be deleted.
     pub async fn probe(&self, described: &Described) -> Result<Option<String>, CallError> {
         let random = rand::rng().random::<u64>();
         let value = |kind: &str| match kind {
-            "N" => json!({ "N": random.to_string() }),
-            // In Base64, as DynamoDB wants it: each letter and digit is six bits.
-            "B" => json!({ "B": format!("{random:016x}") }),
-            _ => json!({ "S": format!("{PROBE}-{random:016x}") }),
+            "N" => Attribute::N(random.to_string()),
+            "B" => Attribute::B(Binary(random.to_be_bytes().to_vec())),
+            _ => Attribute::S(format!("{PROBE}-{random:016x}")),
         };
-        let key: Map<String, Value> = described.key.iter().map(|(name, kind)| (name.clone(), value(kind))).collect();
-        let key = Value::Object(key);
+        let key = Item(described.key.iter().map(|(name, kind)| (name.clone(), value(kind))).collect());
         self.0.put(&key, None).await?;
         let found = self.0.get(&key).await;
         let left =
@@ -325,15 +289,20 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
+    use aws_sdk_s3::types::{Destination, ReplicationRuleAndOperator, ReplicationRuleFilter};
+
     use super::*;
 
     #[test]
     fn a_rule_names_the_other_bucket_and_the_keys_that_it_is_for() {
-        let text = "<R><Rule><Filter><And><Prefix>a/</Prefix><Tag/></And></Filter><Destination>\
-                    <Bucket>arn:aws:s3:::data-failover</Bucket></Destination></Rule><Rule><Prefix/><Destination>\
-                    <Bucket>arn:aws:s3:::x</Bucket></Destination></Rule></R>";
-        let root = xml::parse(text.as_bytes()).expect("well formed");
-        let rules: Vec<Rule> = root.children.iter().filter_map(rule).collect();
+        let to = |bucket: &str| {
+            let destination =
+                Destination::builder().bucket(format!("arn:aws:s3:::{bucket}")).build().expect("complete");
+            ReplicationRule::builder().status(ReplicationRuleStatus::Enabled).destination(destination)
+        };
+        let filter = ReplicationRuleFilter::builder().and(ReplicationRuleAndOperator::builder().prefix("a/").build());
+        let rules = [to("data-failover").filter(filter.build()), to("x")].map(|rule| rule.build().expect("complete"));
+        let rules: Vec<Rule> = rules.iter().filter_map(rule).collect();
         let read: Vec<_> = rules.iter().map(|rule| (rule.target.as_str(), rule.prefix.as_str())).collect();
         assert_eq!(read, [("data-failover", "a/"), ("x", "")]);
     }

@@ -15,7 +15,6 @@ mod kills;
 pub mod merge;
 pub mod object;
 pub mod pace;
-pub mod pattern;
 pub mod ranges;
 pub mod settings;
 pub mod shards;

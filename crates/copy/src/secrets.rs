@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use aws_sdk_secretsmanager::types::StatusType;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use mesh_core::ids::RegionId;
 use rustix::process::{Resource, Rlimit, setrlimit};
@@ -185,7 +186,7 @@ impl<'a> Run<'a> {
         }
         let Some(held) = there.current() else { return Ok((Fate::Differs, true)) };
         let (one, other) = tokio::try_join!(self.source.open(&secret.name), self.target.open(&secret.name))?;
-        if one.has_value_of(&other)? {
+        if one.has_value_of(&other) {
             return Ok((Fate::Equal, false));
         }
         // A version that the source had before was copied from there.
@@ -207,14 +208,14 @@ impl<'a> Run<'a> {
         }
         if fate != Fate::Missing {
             let value = self.source.open(name).await?;
-            let version = value.version()?;
+            let version = &value.version;
             self.target.put(name, &value).await?;
             let there = self.target.describe(name).await?;
-            if let Some(other) = there.as_ref().and_then(Secret::current).filter(|current| **current != version) {
-                self.target.promote(name, &version, other).await?;
+            if let Some(other) = there.as_ref().and_then(Secret::current).filter(|current| *current != version) {
+                self.target.promote(name, version, other).await?;
             }
             if there.is_some_and(|there| there.is_copy_from(from)) {
-                self.target.mark(name, from, &version).await?;
+                self.target.mark(name, from, version).await?;
             }
             return Ok(Fate::Updated);
         }
@@ -230,10 +231,10 @@ impl<'a> Run<'a> {
         for _ in 0..REPLICA_POLLS_MAX {
             let replicas =
                 self.source.describe(name).await?.map(|secret| secret.replication_status).unwrap_or_default();
-            let replica = replicas.iter().find(|replica| replica.region == self.options.to.as_str());
-            match replica.map(|replica| (replica.status.as_str(), &replica.status_message)) {
-                Some(("InSync", _)) => return Ok(Fate::Replica),
-                Some(("Failed", why)) => {
+            let replica = replicas.iter().find(|replica| replica.region() == Some(self.options.to.as_str()));
+            match replica.and_then(|replica| Some((replica.status()?, replica.status_message().unwrap_or_default()))) {
+                Some((StatusType::InSync, _)) => return Ok(Fate::Replica),
+                Some((StatusType::Failed, why)) => {
                     return Err(CopyError::refused(format!(
                         "AWS could not replicate {name} to {}: {why}",
                         self.options.to

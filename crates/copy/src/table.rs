@@ -111,7 +111,7 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Progress, CopyEr
         Entered::Home(home) => home,
         Entered::InSync(progress) => return Ok(progress),
     };
-    let stream = described.latest_stream_arn.as_ref().filter(|_| options.changes != Changes::Left);
+    let stream = described.stream_arn().filter(|_| options.changes != Changes::Left);
     let stream = stream.map(|arn| Stream::new(&aws, &options.from, arn));
     let state = match home::load::<State>(&options.home)? {
         Some(state) => resume(state, &sides, stream.as_ref(), clock).await?,
@@ -124,18 +124,17 @@ pub async fn copy(options: &Options, report: &Report) -> Result<Progress, CopyEr
         }
     };
     home.save(&state)?;
-    let view = described.stream_specification.as_ref().map(|stream| stream.stream_view_type.as_str());
     let run = Run {
         options,
         report,
         home,
         stream,
-        has_images: view == Some(IMAGES),
+        has_images: described.stream_view() == Some(IMAGES),
         key: described.key_names().into_iter().next().unwrap_or_default(),
         reads: Pacer::new(&described.reads(), options.share),
         writes: Pacer::new(&target_described.writes(), options.share),
         item_bytes: described.item_bytes(),
-        about: described.item_count,
+        about: described.item_count(),
         state: Mutex::new(state),
         flight: Mutex::default(),
         landed: Notify::new(),
@@ -158,11 +157,11 @@ fn check(options: &Options, source: &Description, target: &Description) -> Resul
         return Err(CopyError::refused(format!("{name} is a global table with a replica in {to}: DynamoDB copies it")));
     }
     for (table, name, region) in [(source, name, from), (target, to_name, to)] {
-        if !["ACTIVE", "UPDATING"].contains(&table.table_status.as_str()) {
-            return Err(CopyError::refused(format!("{name} in {region} is {}", table.table_status)));
+        if !["ACTIVE", "UPDATING"].contains(&table.status()) {
+            return Err(CopyError::refused(format!("{name} in {region} is {}", table.status())));
         }
     }
-    if source.key_schema != target.key_schema {
+    if source.key_schema() != target.key_schema() {
         let keys = |table: &Description| table.key_names().join(", ");
         let (one, other) = (keys(source), keys(target));
         return Err(CopyError::refused(format!("the keys differ: {one} in {from}, {other} in {to}")));
@@ -246,8 +245,7 @@ impl Run<'_> {
         loop {
             sleep(DESCRIBE_EVERY).await;
             let (source, _) = self.source.describe().await?;
-            let has_ended =
-                |stream: &Stream| !source.has_stream() || source.latest_stream_arn.as_ref() != Some(&stream.arn);
+            let has_ended = |stream: &Stream| !source.has_stream() || source.stream_arn() != Some(&stream.arn);
             if self.stream.as_ref().is_some_and(has_ended) {
                 let error =
                     format!("somebody has disabled the stream of {}, and changes are missing", self.source.name);

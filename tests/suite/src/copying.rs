@@ -1,5 +1,6 @@
 //! An AWS double in this process, and the real `meshctl copy` and `meshctl check` against it. No mesh is needed.
 
+use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::Stdio;
@@ -57,22 +58,37 @@ impl Site {
         self.home.path()
     }
 
+    pub fn endpoint(&self) -> &str {
+        &self.running.addresses.aws
+    }
+
     fn command(&self, args: &[&str]) -> Command {
         self.program(&crate::binaries().join("meshctl"), args)
     }
 
     fn program(&self, program: &Path, args: &[&str]) -> Command {
         let mut command = Command::new(program);
-        command.args(args).env("AWS_ENDPOINT_URL", &self.running.addresses.aws).env("AWS_REGION", EAST);
+        command.args(args).env("AWS_ENDPOINT_URL", self.endpoint()).env("AWS_REGION", EAST);
         command.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", "test").env_remove("AWS_SESSION_TOKEN");
         command.env_remove("AWS_PROFILE").env_remove("XDG_STATE_HOME").env("HOME", self.home.path());
         command.env("AWS_DEFAULT_REGION", EAST);
-        command.env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
+        command.env("NO_PROXY", "127.0.0.1,localhost").env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
         command
     }
 
     pub async fn run(&self, args: &[&str]) -> Said {
         Self::ended(self.command(args), args).await
+    }
+
+    /// With these environment variables in place of `AWS_ENDPOINT_URL`.
+    pub async fn run_with(
+        &self,
+        variables: impl IntoIterator<Item = (impl AsRef<OsStr>, impl AsRef<OsStr>)>,
+        args: &[&str],
+    ) -> Said {
+        let mut command = self.command(args);
+        command.env_remove("AWS_ENDPOINT_URL").envs(variables);
+        Self::ended(command, args).await
     }
 
     /// A line as a person copies it into a shell: `aws` or `meshctl`. Files are in [`Self::home`].

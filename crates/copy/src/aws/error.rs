@@ -1,9 +1,12 @@
 //! The error of a failed call: may it be repeated, did it happen, and which permission is missing?
 
-use serde::Deserialize;
-use serde_json::Value;
+use std::error::Error;
+use std::iter::successors;
 
-use super::{Answer, xml};
+use aws_credential_types::provider::error::CredentialsError;
+use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
+use aws_smithy_runtime_api::client::result::SdkError;
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 
 /// Throttling of the account or the table, or a fault of the service. Any other refusal is permanent.
 const PASSING: &[&str] = &[
@@ -45,14 +48,7 @@ const BAD_REQUEST: &str = "BadRequest";
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
     #[error("{action}: {code}: {message}")]
-    Refused {
-        action: &'static str,
-        code: String,
-        message: String,
-        status: u16,
-        /// The item that a failed condition found.
-        found: Option<Box<Value>>,
-    },
+    Refused { action: &'static str, code: String, message: String, status: u16 },
     #[error("{action} got no answer: {reason}")]
     Unanswered { action: &'static str, reason: String },
     #[error("{action}: {reason}")]
@@ -63,67 +59,48 @@ pub enum CallError {
     NoAuthorities,
 }
 
-/// None: the call succeeded.
-pub(super) fn refusal(action: &'static str, answer: &Answer) -> Option<CallError> {
-    let status = answer.status.as_u16();
-    if answer.status.is_success() && !is_late(&answer.body) {
-        return None;
-    }
-    let (code, message, found) = read(answer);
-    let code = code.filter(|code| !code.is_empty()).unwrap_or_else(|| {
-        match status {
-            // Answers to HEAD have no body.
-            400 => BAD_REQUEST,
-            403 => "AccessDenied",
-            404 => "NotFound",
-            412 => "PreconditionFailed",
-            500.. => "InternalError",
-            _ => "Refused",
-        }
-        .to_owned()
-    });
-    Some(CallError::Refused {
-        action,
-        code,
-        message: message.unwrap_or_else(|| answer.status.to_string()),
-        status,
-        found,
-    })
-}
-
-/// S3 begins to answer before a copy has ended, and sends spaces until then. So an error may come with status 200.
-fn is_late(body: &[u8]) -> bool {
-    let body = body.trim_ascii_start();
-    let root = match body.starts_with(b"<?xml") {
-        true => body.splitn(2, |byte| *byte == b'>').nth(1).unwrap_or_default().trim_ascii_start(),
-        false => body,
-    };
-    root.starts_with(b"<Error>")
-}
-
-fn read(answer: &Answer) -> (Option<String>, Option<String>, Option<Box<Value>>) {
-    #[derive(Deserialize)]
-    struct Body {
-        #[serde(rename = "__type")]
-        kind: Option<String>,
-        #[serde(alias = "Message")]
-        message: Option<String>,
-        #[serde(rename = "Item")]
-        item: Option<Box<Value>>,
-    }
-    if let Ok(Body { kind, message, item }) = serde_json::from_slice(&answer.body) {
-        // Services whose paths name their operations have the code in a header.
-        let kind = answer.header("x-amzn-errortype").or(kind.as_deref());
-        let code = kind.and_then(|kind| kind.split(':').next()?.rsplit('#').next());
-        return (code.map(str::to_owned), message, item);
-    }
-    let root = xml::parse(&answer.body).unwrap_or_default();
-    // S3's root is the error itself.
-    let error = root.child("Error").unwrap_or(&root);
-    (error.text_of("Code").map(str::to_owned), error.text_of("Message").map(str::to_owned), None)
-}
-
 impl CallError {
+    pub(super) fn from_sdk<E: ProvideErrorMetadata + Error + 'static>(
+        action: &'static str,
+        error: &SdkError<E, HttpResponse>,
+        is_sent: bool,
+    ) -> Self {
+        if let SdkError::ServiceError(failed) = error {
+            return Self::from_response(action, failed.raw().status().as_u16(), failed.err());
+        }
+        let cause = error.source().unwrap_or(error);
+        if is_sent {
+            return Self::Unanswered { action, reason: describe(cause) };
+        }
+        match chain(cause).find(|cause| cause.is::<CredentialsError>()) {
+            Some(cause) => Self::Credentials(describe(cause)),
+            None => Self::Unreadable { action, reason: format!("the request cannot be made: {}", describe(cause)) },
+        }
+    }
+
+    /// S3 begins to respond before a copy has ended, so an error may come with status 200.
+    fn from_response(action: &'static str, status: u16, error: &dyn ProvideErrorMetadata) -> Self {
+        let code = match (error.code().filter(|code| !code.is_empty()), status) {
+            (Some(code), _) => code,
+            // The parser's message is left out: it can quote a secret or an item.
+            (None, 200..300) => return Self::Unreadable { action, reason: "the response cannot be read".to_owned() },
+            // Responses to HEAD have no body.
+            (None, 400) => BAD_REQUEST,
+            (None, 403) => "AccessDenied",
+            (None, 404) => "NotFound",
+            (None, 412) => "PreconditionFailed",
+            (None, 500..) => "InternalError",
+            (None, _) => "Refused",
+        };
+        let message = error.message().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
+        Self::Refused { action, code: code.to_owned(), message, status }
+    }
+
+    /// The SDK accepts a response without its members, which must not pass for an empty result.
+    pub(crate) fn incomplete(action: &'static str, member: &str) -> Self {
+        Self::Unreadable { action, reason: format!("the response has no valid {member}") }
+    }
+
     pub fn code(&self) -> &str {
         match self {
             Self::Refused { code, .. } => code,
@@ -153,13 +130,9 @@ impl CallError {
         }
     }
 
-    pub(super) fn is_expired(&self) -> bool {
-        EXPIRED.contains(&self.code())
-    }
-
     /// AWS rejects the credentials, whatever their permissions are.
     pub fn is_of_credentials(&self) -> bool {
-        UNKNOWN.contains(&self.code()) || self.is_expired()
+        UNKNOWN.contains(&self.code()) || EXPIRED.contains(&self.code())
     }
 
     /// The permission without which the call was refused, as IAM names it.
@@ -173,58 +146,71 @@ impl CallError {
     }
 }
 
+fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    successors(Some(error), |error| (*error).source())
+}
+
+/// An error with its causes.
+fn describe(error: &(dyn Error + 'static)) -> String {
+    chain(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use http::{HeaderMap, StatusCode};
+    use aws_credential_types::credential_fn::provide_credentials_fn;
+    use aws_credential_types::provider::SharedCredentialsProvider;
 
     use super::*;
+    use crate::aws::attempt::BODY_MAX;
+    use crate::aws::dynamodb::Table;
+    use crate::aws::fake::{Fake, region, response};
+    use crate::aws::{Aws, IMPATIENT_ATTEMPTS_MAX};
 
-    fn answered(status: u16, body: &'static str) -> Option<CallError> {
-        let status = StatusCode::from_u16(status).expect("a status");
-        let answer = Answer { status, headers: HeaderMap::new(), body: Bytes::from_static(body.as_bytes()) };
-        refusal("s3:PutObject", &answer)
+    async fn scan_error(aws: &Aws) -> CallError {
+        Table::new(aws, &region(), "orders").has_items().await.expect_err("the scan fails")
+    }
+
+    #[tokio::test]
+    async fn a_denial_names_the_permission_and_is_not_retried() {
+        let body = r#"{"__type":"com.amazon.coral.service#AccessDeniedException","Message":"User: arn:aws:iam::1:user/ann is not authorized to perform: kms:Decrypt on resource: arn:aws:kms:us-east-1:1:key/k"}"#;
+        let fake = Fake::new([response(400, &[], body), response(403, &[], "")]);
+        assert_eq!(scan_error(&fake.aws()).await.missing_permission().as_deref(), Some("kms:Decrypt"));
+        let silent = scan_error(&fake.aws()).await;
+        assert_eq!(silent.missing_permission().as_deref(), Some("dynamodb:Scan"), "a response to HEAD has no body");
+        assert_eq!(fake.take_requests().len(), 2);
     }
 
     #[test]
-    fn a_denial_names_the_permission() {
-        let said = r#"{"__type":"com.amazon.coral.service#AccessDeniedException","Message":"User: arn:aws:iam::1:user/ann is not authorized to perform: dynamodb:Scan on resource: arn:aws:dynamodb:us-east-1:1:table/t"}"#;
-        let error = answered(400, said).expect("refused");
-        assert_eq!(error.missing_permission().as_deref(), Some("dynamodb:Scan"));
-        let silent = answered(403, "").expect("refused");
-        assert_eq!(silent.missing_permission().as_deref(), Some("s3:PutObject"), "S3 says nothing to a HEAD");
-        assert!(!silent.may_pass());
-        let expired = answered(400, r#"{"__type":"x#ExpiredTokenException","message":"m"}"#).expect("refused");
+    fn expired_credentials_are_not_a_missing_permission() {
+        let metadata = aws_smithy_types::error::ErrorMetadata::builder().code("ExpiredTokenException").build();
+        let expired = CallError::from_response("dynamodb:Scan", 400, &metadata);
         assert!(expired.is_of_credentials() && expired.missing_permission().is_none());
     }
 
-    #[test]
-    fn an_error_under_a_success_is_an_error_that_may_have_had_its_effect() {
-        let late = answered(200, "<?xml version=\"1.0\"?><Error><Code>SlowDown</Code><Message>x</Message></Error>");
-        let late = late.expect("refused");
-        assert!(late.is("SlowDown") && late.may_pass() && late.may_have_happened());
-        let waited = format!("<?xml version=\"1.0\"?>\n{}<Error><Code>InternalError</Code></Error>", " ".repeat(500));
-        assert!(answered(200, waited.leak()).expect("refused").is("InternalError"), "S3 sends spaces meanwhile");
-        assert!(answered(200, "<CopyObjectResult><ETag>1</ETag></CopyObjectResult>").is_none());
-        assert!(answered(200, "<p>an object's own content").is_none());
+    #[tokio::test]
+    async fn throttling_is_retried_a_bounded_number_of_times_and_only_by_us() {
+        let code = [("x-amzn-errortype", "TooManyRequestsException:http://internal.amazon.com/")];
+        let fake = Fake::new((0..20).map(|_| response(429, &code, r#"{"message":"slower"}"#)));
+        assert!(scan_error(&fake.aws()).await.is("TooManyRequestsException"), "the code may be in a header");
+        assert_eq!(u32::try_from(fake.take_requests().len()), Ok(IMPATIENT_ATTEMPTS_MAX));
     }
 
-    #[test]
-    fn a_code_may_be_in_a_header() {
-        let headers = HeaderMap::from_iter([(
-            http::HeaderName::from_static("x-amzn-errortype"),
-            http::HeaderValue::from_static("TooManyRequestsException:http://internal.amazon.com/"),
-        )]);
-        let body = Bytes::from_static(br#"{"message":"slower"}"#);
-        let answer = Answer { status: StatusCode::TOO_MANY_REQUESTS, headers, body };
-        let error = refusal("account:GetRegionOptStatus", &answer).expect("refused");
-        assert!(error.is("TooManyRequestsException") && error.may_pass());
+    #[tokio::test]
+    async fn an_oversized_response_and_a_lost_connection_have_an_unknown_outcome() {
+        let oversized = format!(r#"{{"Items":[]}}{}"#, " ".repeat(BODY_MAX));
+        let error = scan_error(&Fake::new([response(200, &[], &oversized)]).aws()).await;
+        assert!(matches!(error, CallError::Unanswered { .. }) && error.may_have_happened(), "{error}");
     }
 
-    #[test]
-    fn a_refused_condition_shows_what_was_found() {
-        let body = r#"{"__type":"x#ConditionalCheckFailedException","message":"m","Item":{"pk":{"S":"a"}}}"#;
-        let Some(CallError::Refused { found: Some(found), .. }) = answered(400, body) else { panic!("refused") };
-        assert_eq!(*found, serde_json::json!({"pk": {"S": "a"}}));
+    #[tokio::test]
+    async fn a_request_that_was_not_sent_is_not_retried() {
+        let fake = Fake::new([]);
+        let none = provide_credentials_fn(|| async { Err(CredentialsError::not_loaded("no profile")) });
+        let error =
+            scan_error(&fake.aws_with(|aws| aws.credentials_provider(SharedCredentialsProvider::new(none)))).await;
+        assert!(matches!(&error, CallError::Credentials(reason) if reason.contains("no profile")), "{error}");
+        let error = scan_error(&fake.aws_with(|aws| aws.use_fips(true).endpoint_url("http://localhost"))).await;
+        assert!(!error.may_pass() && error.to_string().contains("FIPS"), "{error}");
+        assert!(fake.take_requests().is_empty());
     }
 }

@@ -1,49 +1,41 @@
-//! Buckets, by S3's REST protocol. Contents are copied by S3 itself and never pass through this process.
-
-use std::borrow::Cow;
-use std::time::Duration;
-
-use aws_smithy_types::DateTime;
-use aws_smithy_types::date_time::Format;
-use bytes::Bytes;
-use mesh_core::facts::partition;
-use mesh_core::ids::RegionId;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
-
-use super::xml::{self, Element};
-use super::{Answer, Aws, CallError, IMPATIENT_ATTEMPTS_MAX, Outgoing, Service, pause};
-use crate::plan::object::{Held, Object};
-
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// S3 copies up to 5 GB in one call.
-const COPIED_WITHIN: Duration = Duration::from_secs(1800);
-/// Everything but unreserved characters.
-const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
-/// What an object has beside its content and its tags.
-const METADATA: [&str; 7] = [
-    "content-type",
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "expires",
-    "x-amz-website-redirect-location",
-];
-const REGION: &str = "x-amz-bucket-region";
-
-type Headers = Vec<(Cow<'static, str>, String)>;
+//! The calls to S3. Contents are copied by S3 itself and never pass through this process.
 
 mod settings;
 
+use std::error::Error;
+use std::time::Duration;
+
+use aws_sdk_s3::Client;
+use aws_sdk_s3::config::RequestChecksumCalculation;
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
+use aws_sdk_s3::operation::head_object::HeadObjectOutput;
+use aws_sdk_s3::primitives::ByteStream;
+use aws_sdk_s3::types::{
+    self, ChecksumMode, CompletedMultipartUpload, CompletedPart, EncodingType, ServerSideEncryption, StorageClass,
+};
+use aws_types::service_config::ServiceConfigKey;
+use mesh_core::ids::RegionId;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+
+use super::{Aws, CallError, Tried, client, unix_ms};
+use crate::plan::object::{Held, Object};
+
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+/// S3 copies up to 5 GB in one call.
+const COPIED_WITHIN: Duration = Duration::from_secs(1800);
+/// Everything but unreserved characters. The SDK leaves it to the caller to encode tags and the source of a copy.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
+const LIST: &str = "s3:ListBucket";
+const PUT: &str = "s3:PutObject";
+
 #[derive(Clone)]
 pub(crate) struct Bucket {
-    service: Service,
+    aws: Aws,
+    client: Client,
+    region: RegionId,
     pub name: String,
-    /// The path prefix of every key: empty where the bucket has a host of its own.
-    path: String,
 }
 
 /// How the target keeps what is copied.
@@ -63,89 +55,72 @@ pub(crate) struct Upload {
 impl Bucket {
     /// Looks up the bucket's region, which any other region knows. Also returns S3's own time.
     pub async fn find(aws: &Aws, name: &str, asked: &RegionId) -> Result<(Self, Option<u64>), CallError> {
-        let action = "s3:ListBucket";
-        let global = aws.service("s3", "s3", asked);
-        let outgoing = request(action, "HEAD", format!("/{name}"), Headers::new());
-        let mut attempt = 0;
-        let answer = loop {
-            attempt += 1;
-            let answered = global.once(&outgoing).await;
-            let may_pass = match &answered {
-                Ok(answer) => answer.status.is_server_error(),
-                Err(error) => error.may_pass(),
+        let request = s3_client(aws, asked).head_bucket().bucket(name);
+        let send = || async {
+            let error = match request.clone().send().await {
+                Ok(output) => return Ok(output.bucket_region),
+                Err(error) => error,
             };
-            if !may_pass || attempt >= IMPATIENT_ATTEMPTS_MAX {
-                break answered?;
-            }
-            sleep(pause(attempt)).await;
+            // Another region responds with a redirect, or with 400 for a region that needs an opt-in.
+            let elsewhere = error.raw_response().filter(|response| matches!(response.status().as_u16(), 300..=400));
+            let region = elsewhere.and_then(|response| response.headers().get("x-amz-bucket-region"));
+            region.map(|region| Some(region.to_owned())).ok_or(error)
         };
-        let Some(region) = answer.header(REGION).and_then(|region| RegionId::new(region).ok()) else {
-            let unknown = || CallError::Unreadable { action, reason: format!("the region of {name} is not known") };
-            return Err(super::error::refusal(action, &answer).unwrap_or_else(unknown));
-        };
-        if answer.status == http::StatusCode::FORBIDDEN || answer.status == http::StatusCode::NOT_FOUND {
-            return Err(super::error::refusal(action, &answer)
-                .unwrap_or(CallError::Unreadable { action, reason: format!("{name} cannot be read") }));
-        }
-        let service = aws.service("s3", "s3", &region);
-        // A certificate of S3 does not cover names with dots.
-        let (service, path) = match aws.has_own_endpoint() || name.contains('.') {
-            true => (service, format!("/{name}")),
-            false => {
-                let suffix = partition::of_region(region.as_str()).dns_suffix;
-                (service.at(format!("https://{name}.s3.{region}.{suffix}")), String::new())
-            }
-        };
-        Ok((Self { service, name: name.to_owned(), path }, answer.date_ms()))
+        let tried = aws.impatient().tried(LIST, RESPONSE_WITHIN, send).await;
+        let region = tried.result?.and_then(|region| RegionId::new(region).ok());
+        let region = region.ok_or_else(|| CallError::incomplete(LIST, &format!("region of {name}")))?;
+        Ok((Self { aws: aws.clone(), client: s3_client(aws, &region), region, name: name.to_owned() }, tried.date_ms))
     }
 
     pub fn region(&self) -> &RegionId {
-        self.service.region()
+        &self.region
     }
 
     /// Up to a thousand keys after this one, in the order of their bytes; and whether there are no more. The page is
     /// never empty while keys remain.
     pub async fn list(&self, prefix: &str, after: &str) -> Result<(Vec<(String, Object)>, bool), CallError> {
-        self.page(prefix, after, "").await
+        self.page(prefix, after, None).await
     }
 
-    async fn page(&self, prefix: &str, after: &str, more: &str) -> Result<(Vec<(String, Object)>, bool), CallError> {
-        let action = "s3:ListBucket";
-        let encoded = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string();
-        let (prefix, after) = (encoded(prefix), encoded(after));
-        let path = if self.path.is_empty() { "/" } else { &self.path };
-        let mut begin = format!("&start-after={after}");
+    async fn page(
+        &self,
+        prefix: &str,
+        after: &str,
+        keys_max: Option<i32>,
+    ) -> Result<(Vec<(String, Object)>, bool), CallError> {
+        // XML cannot hold every character of a key.
+        let listing = self.client.list_objects_v2().bucket(&self.name).encoding_type(EncodingType::Url);
+        let listing = listing.prefix(prefix).set_max_keys(keys_max);
+        let mut request = listing.clone().start_after(after);
         loop {
-            let target = format!("{path}?encoding-type=url&list-type=2{more}&prefix={prefix}{begin}");
-            let answer = self.service.call(&request(action, "GET", target, Headers::new())).await?;
-            let unreadable = || CallError::Unreadable { action, reason: "the listing cannot be read".to_owned() };
-            let root = xml::parse(&answer.body).ok_or_else(unreadable)?;
-            let objects = root.children.iter().filter(|child| child.name == "Contents").map(listed);
-            let objects = objects.collect::<Option<Vec<_>>>().ok_or_else(unreadable)?;
-            let is_last = root.text_of("IsTruncated") != Some("true");
-            if is_last || !objects.is_empty() {
-                return Ok((objects, is_last));
+            let output = self.call(LIST, || request.clone().send()).await?;
+            // The SDK parses a document that ends too early without an error. Its missing keys would look deleted.
+            let is_whole = output.key_count.is_none_or(|count| usize::try_from(count) == Ok(output.contents().len()));
+            let objects: Option<Vec<_>> = output.contents.into_iter().flatten().map(listed).collect();
+            let (Some(objects), Some(is_truncated), true) = (objects, output.is_truncated, is_whole) else {
+                return Err(CallError::incomplete(LIST, "listing"));
+            };
+            if !is_truncated || !objects.is_empty() {
+                return Ok((objects, !is_truncated));
             }
             // A page of a bucket with versions may have nothing but deleted keys.
-            let token = root.text_of("NextContinuationToken").ok_or_else(unreadable)?;
-            begin = format!("&continuation-token={}", encoded(token));
+            let token =
+                output.next_continuation_token.ok_or_else(|| CallError::incomplete(LIST, "NextContinuationToken"))?;
+            request = listing.clone().continuation_token(token);
         }
     }
 
     /// One object as a listing shows it now. None: there is no such object.
     pub async fn listed(&self, key: &str) -> Result<Option<Object>, CallError> {
         // A key is the first of those that begin with it.
-        let (first, _) = self.page(key, "", "&max-keys=1").await?;
+        let (first, _) = self.page(key, "", Some(1)).await?;
         Ok(first.into_iter().find(|(found, _)| found == key).map(|(_, object)| object))
     }
 
     /// With its checksums, if it has any. None: there is no such object.
-    pub async fn head(&self, key: &str) -> Result<Option<Answer>, CallError> {
-        let headers = vec![("x-amz-checksum-mode".into(), "ENABLED".to_owned())];
-        match self.service.call(&request("s3:GetObject", "HEAD", self.target(key), headers)).await {
-            Err(error) if error.is("NotFound") || error.is("NoSuchKey") => Ok(None),
-            answered => answered.map(Some),
-        }
+    pub async fn head(&self, key: &str) -> Result<Option<HeadObjectOutput>, CallError> {
+        let request = self.client.head_object().bucket(&self.name).key(key).checksum_mode(ChecksumMode::Enabled);
+        self.call_unless("s3:GetObject", "NotFound", || request.clone().send()).await
     }
 
     /// The new object's ETag. Also says whether an attempt that got no answer may have been the one that wrote.
@@ -156,12 +131,21 @@ impl Bucket {
         over: &Held,
         keeping: &Keeping,
     ) -> (Result<String, CallError>, bool) {
-        let mut headers = source(from, key, object);
-        headers.push(condition(over));
-        headers.extend(kept(object, keeping));
-        let outgoing = Outgoing { within: COPIED_WITHIN, ..request("s3:PutObject", "PUT", self.target(key), headers) };
-        let (answered, is_doubtful) = self.service.tried(&outgoing).await;
-        (answered.and_then(|answer| etag(outgoing.action, &answer)), is_doubtful)
+        let (if_match, if_none_match) = conditions(over);
+        let request = self
+            .client
+            .copy_object()
+            .bucket(&self.name)
+            .key(key)
+            .copy_source(from.copy_source(key))
+            .copy_source_if_match(&object.etag)
+            .set_if_match(if_match)
+            .set_if_none_match(if_none_match)
+            .set_storage_class(storage_class(object))
+            .set_server_side_encryption(keeping.encryption())
+            .set_ssekms_key_id(keeping.kms_key.clone());
+        let Tried { result, is_doubtful, .. } = self.aws.tried(PUT, COPIED_WITHIN, || request.clone().send()).await;
+        (result.and_then(|output| etag(output.copy_object_result.and_then(|result| result.e_tag))), is_doubtful)
     }
 
     /// Begins a copy in parts. S3 takes neither metadata nor tags from the source then.
@@ -176,24 +160,34 @@ impl Bucket {
             code: "NoSuchKey".to_owned(),
             message: "The specified key does not exist.".to_owned(),
             status: 404,
-            found: None,
         };
-        let found = from.head(key).await?.ok_or_else(gone)?;
-        let own = |name: &str| METADATA.contains(&name) || name.starts_with("x-amz-meta-");
-        let text = |value: &http::HeaderValue| value.to_str().map(str::to_owned).ok();
-        let metadata = found.headers.iter().filter(|(name, _)| own(name.as_str()));
-        let mut headers: Headers =
-            metadata.filter_map(|(name, value)| Some((Cow::Owned(name.as_str().to_owned()), text(value)?))).collect();
-        let tags = from.tags(key).await?;
-        if !tags.is_empty() {
-            headers.push(("x-amz-tagging".into(), tags));
-        }
-        headers.extend(kept(object, keeping));
-        let action = "s3:PutObject";
-        let answer =
-            self.service.call(&request(action, "POST", format!("{}?uploads=", self.target(key)), headers)).await?;
-        let id = xml::parse(&answer.body).and_then(|root| root.text_of("UploadId").map(str::to_owned));
-        let id = id.ok_or_else(|| CallError::Unreadable { action, reason: "the answer names no upload".to_owned() })?;
+        let head = from.head(key).await?.ok_or_else(gone)?;
+        let request = self
+            .client
+            .create_multipart_upload()
+            .bucket(&self.name)
+            .key(key)
+            .set_content_type(head.content_type)
+            .set_cache_control(head.cache_control)
+            .set_content_disposition(head.content_disposition)
+            .set_content_encoding(head.content_encoding)
+            .set_content_language(head.content_language)
+            .set_website_redirect_location(head.website_redirect_location)
+            .set_metadata(head.metadata)
+            .set_tagging(from.tags(key).await?)
+            .set_storage_class(storage_class(object))
+            .set_server_side_encryption(keeping.encryption())
+            .set_ssekms_key_id(keeping.kms_key.clone());
+        let send = || {
+            // The SDK's setter takes only a date, but S3 stores any text, such as `0`.
+            let expires = head.expires_string.clone();
+            let request = request.clone().customize().map_request(move |mut request| {
+                let inserted = expires.clone().map(|expires| request.headers_mut().try_insert("expires", expires));
+                inserted.transpose().map(|_| request)
+            });
+            request.send()
+        };
+        let id = self.call(PUT, send).await?.upload_id.ok_or_else(|| CallError::incomplete(PUT, "UploadId"))?;
         Ok(Upload { key: key.to_owned(), id })
     }
 
@@ -205,131 +199,216 @@ impl Bucket {
         upload: &Upload,
         (number, first, last): (u32, u64, u64),
     ) -> Result<String, CallError> {
-        let mut headers = source(from, &upload.key, object);
-        headers.push(("x-amz-copy-source-range".into(), format!("bytes={first}-{last}")));
-        let target = format!("{}?partNumber={number}&uploadId={}", self.target(&upload.key), id(upload));
-        let outgoing = Outgoing { within: COPIED_WITHIN, ..request("s3:PutObject", "PUT", target, headers) };
-        etag(outgoing.action, &self.service.call(&outgoing).await?)
+        let request = self
+            .client
+            .upload_part_copy()
+            .bucket(&self.name)
+            .key(&upload.key)
+            .upload_id(&upload.id)
+            .part_number(i32::try_from(number).unwrap_or(i32::MAX))
+            .copy_source(from.copy_source(&upload.key))
+            .copy_source_if_match(&object.etag)
+            .copy_source_range(format!("bytes={first}-{last}"));
+        let output = self.aws.tried(PUT, COPIED_WITHIN, || request.clone().send()).await.result?;
+        etag(output.copy_part_result.and_then(|result| result.e_tag))
     }
 
     /// As [`Self::copy`].
     pub async fn complete(&self, upload: &Upload, parts: &[String], over: &Held) -> (Result<String, CallError>, bool) {
-        let part = |(at, etag): (usize, &String)| {
-            let etag = etag.replace('"', "&quot;");
-            format!("<Part><PartNumber>{}</PartNumber><ETag>{etag}</ETag></Part>", at + 1)
-        };
-        let parts: String = parts.iter().enumerate().map(part).collect();
-        let namespace = "http://s3.amazonaws.com/doc/2006-03-01/";
-        let body = format!("<CompleteMultipartUpload xmlns=\"{namespace}\">{parts}</CompleteMultipartUpload>");
-        let target = format!("{}?uploadId={}", self.target(&upload.key), id(upload));
-        let outgoing = Outgoing {
-            within: COPIED_WITHIN,
-            body: Bytes::from(body),
-            ..request("s3:PutObject", "POST", target, vec![condition(over)])
-        };
-        let (answered, is_doubtful) = self.service.tried(&outgoing).await;
-        (answered.and_then(|answer| etag(outgoing.action, &answer)), is_doubtful)
+        let parts = parts
+            .iter()
+            .zip(1..)
+            .map(|(etag, number)| CompletedPart::builder().part_number(number).e_tag(etag).build());
+        let (if_match, if_none_match) = conditions(over);
+        let request = self
+            .client
+            .complete_multipart_upload()
+            .bucket(&self.name)
+            .key(&upload.key)
+            .upload_id(&upload.id)
+            .multipart_upload(CompletedMultipartUpload::builder().set_parts(Some(parts.collect())).build())
+            .set_if_match(if_match)
+            .set_if_none_match(if_none_match);
+        let Tried { result, is_doubtful, .. } = self.aws.tried(PUT, COPIED_WITHIN, || request.clone().send()).await;
+        (result.and_then(|output| etag(output.e_tag)), is_doubtful)
     }
 
     pub async fn abort(&self, upload: &Upload) -> Result<(), CallError> {
-        let target = format!("{}?uploadId={}", self.target(&upload.key), id(upload));
-        match self.service.call(&request("s3:AbortMultipartUpload", "DELETE", target, Headers::new())).await {
-            Err(error) if !error.is("NoSuchUpload") => Err(error),
-            _ => Ok(()),
-        }
+        let request = self.client.abort_multipart_upload().bucket(&self.name).key(&upload.key).upload_id(&upload.id);
+        self.call_unless("s3:AbortMultipartUpload", "NoSuchUpload", || request.clone().send()).await.map(drop)
     }
 
     /// Deletes the object if it has this ETag.
     pub async fn delete(&self, key: &str, etag: &str) -> Result<(), CallError> {
-        let headers = vec![("if-match".into(), etag.to_owned())];
-        match self.service.call(&request("s3:DeleteObject", "DELETE", self.target(key), headers)).await {
-            Err(error) if !error.is("NoSuchKey") => Err(error),
-            _ => Ok(()),
-        }
+        let request = self.client.delete_object().bucket(&self.name).key(key).if_match(etag);
+        self.call_unless("s3:DeleteObject", "NoSuchKey", || request.clone().send()).await.map(drop)
+    }
+
+    /// Writes a test object. Returns its version, if the bucket has versions.
+    pub async fn put(&self, key: &str, content: &'static str) -> Result<Option<String>, CallError> {
+        let body = || ByteStream::from_static(content.as_bytes());
+        let output =
+            self.call(PUT, || self.client.put_object().bucket(&self.name).key(key).body(body()).send()).await?;
+        Ok(output.version_id)
+    }
+
+    /// Deletes a test object. With its version, nothing is left of it.
+    pub async fn remove(&self, key: &str, version: Option<&str>) -> Result<(), CallError> {
+        let action = if version.is_some() { "s3:DeleteObjectVersion" } else { "s3:DeleteObject" };
+        let request =
+            self.client.delete_object().bucket(&self.name).key(key).set_version_id(version.map(str::to_owned));
+        self.call(action, || request.clone().send()).await.map(drop)
     }
 
     /// As a header has them: `a=1&b=2`.
-    async fn tags(&self, key: &str) -> Result<String, CallError> {
-        let target = format!("{}?tagging=", self.target(key));
-        let answer = self.service.call(&request("s3:GetObjectTagging", "GET", target, Headers::new())).await?;
-        let root = xml::parse(&answer.body).unwrap_or_default();
-        let tags = root.child("TagSet").map(|set| set.children.as_slice()).unwrap_or_default();
-        let pair = |tag: &Element| {
-            let encoded = |name| utf8_percent_encode(tag.text_of(name).unwrap_or_default(), IN_QUERY).to_string();
-            format!("{}={}", encoded("Key"), encoded("Value"))
+    async fn tags(&self, key: &str) -> Result<Option<String>, CallError> {
+        let request = self.client.get_object_tagging().bucket(&self.name).key(key);
+        let output = self.call("s3:GetObjectTagging", || request.clone().send()).await?;
+        let pair = |tag: &types::Tag| {
+            format!("{}={}", utf8_percent_encode(&tag.key, IN_QUERY), utf8_percent_encode(&tag.value, IN_QUERY))
         };
-        Ok(tags.iter().map(pair).collect::<Vec<_>>().join("&"))
+        Ok(Some(output.tag_set.iter().map(pair).collect::<Vec<_>>().join("&")).filter(|tags| !tags.is_empty()))
     }
 
-    fn target(&self, key: &str) -> String {
-        format!("{}/{}", self.path, utf8_percent_encode(key, IN_PATH))
+    fn copy_source(&self, key: &str) -> String {
+        format!("{}/{}", self.name, utf8_percent_encode(key, IN_PATH))
+    }
+
+    /// None: S3 responded with the error code `missing`.
+    async fn call_unless<T, E, F>(
+        &self,
+        action: &'static str,
+        missing: &str,
+        send: impl Fn() -> F,
+    ) -> Result<Option<T>, CallError>
+    where
+        F: Future<Output = Result<T, SdkError<E>>>,
+        E: ProvideErrorMetadata + Error + 'static,
+    {
+        match self.call(action, send).await {
+            Err(error) if error.is(missing) => Ok(None),
+            output => output.map(Some),
+        }
+    }
+
+    async fn call<T, E, F>(&self, action: &'static str, send: impl Fn() -> F) -> Result<T, CallError>
+    where
+        F: Future<Output = Result<T, SdkError<E>>>,
+        E: ProvideErrorMetadata + Error + 'static,
+    {
+        self.aws.tried(action, RESPONSE_WITHIN, send).await.result
     }
 }
 
-fn request(action: &'static str, method: &'static str, target: String, headers: Headers) -> Outgoing {
-    Outgoing { action, method, target, headers, body: Bytes::new(), within: ANSWER_WITHIN }
+impl Keeping {
+    fn encryption(&self) -> Option<ServerSideEncryption> {
+        self.kms_key.as_ref().map(|_| ServerSideEncryption::AwsKms)
+    }
 }
 
-/// Exactly the object that was listed, or none.
-fn source(from: &Bucket, key: &str, object: &Object) -> Headers {
-    vec![
-        ("x-amz-copy-source".into(), format!("{}/{}", from.name, utf8_percent_encode(key, IN_PATH))),
-        ("x-amz-copy-source-if-match".into(), object.etag.clone()),
-    ]
+/// A custom endpoint rarely has a host name for each bucket. And only without a checksum does a bucket with a default
+/// retention refuse a test object, which nobody could delete.
+fn s3_client(aws: &Aws, region: &RegionId) -> Client {
+    let key = ServiceConfigKey::builder().service_id("S3").env("AWS_ENDPOINT_URL").profile("endpoint_url").build();
+    let for_s3 = aws.config().service_config().zip(key.ok()).and_then(|(config, key)| config.load_config(key));
+    let is_custom = for_s3.is_some() || aws.config().endpoint_url().is_some();
+    let checksums = RequestChecksumCalculation::WhenRequired;
+    client!(aws_sdk_s3, aws, region, force_path_style(is_custom), request_checksum_calculation(checksums))
 }
 
-fn condition(over: &Held) -> (Cow<'static, str>, String) {
+/// `If-Match` and `If-None-Match`.
+fn conditions(over: &Held) -> (Option<String>, Option<String>) {
     match over {
-        Held::Nothing => ("if-none-match".into(), "*".to_owned()),
-        Held::Object(etag) => ("if-match".into(), etag.clone()),
+        Held::Nothing => (None, Some("*".to_owned())),
+        Held::Object(etag) => (Some(etag.clone()), None),
     }
 }
 
-fn kept(object: &Object, keeping: &Keeping) -> Headers {
-    let mut headers = Headers::new();
-    if !["", "STANDARD"].contains(&object.storage_class.as_str()) {
-        headers.push(("x-amz-storage-class".into(), object.storage_class.clone()));
-    }
-    if let Some(key) = &keeping.kms_key {
-        headers.push(("x-amz-server-side-encryption".into(), "aws:kms".to_owned()));
-        headers.push(("x-amz-server-side-encryption-aws-kms-key-id".into(), key.clone()));
-    }
-    headers
+fn storage_class(object: &Object) -> Option<StorageClass> {
+    Some(object.storage_class.as_str()).filter(|class| !["", "STANDARD"].contains(class)).map(StorageClass::from)
 }
 
-fn id(upload: &Upload) -> String {
-    utf8_percent_encode(&upload.id, IN_QUERY).to_string()
+fn etag(found: Option<String>) -> Result<String, CallError> {
+    found.ok_or_else(|| CallError::incomplete(PUT, "ETag"))
 }
 
-fn etag(action: &'static str, answer: &Answer) -> Result<String, CallError> {
-    let found = xml::parse(&answer.body).and_then(|root| root.text_of("ETag").map(str::to_owned));
-    found.ok_or_else(|| CallError::Unreadable { action, reason: "the answer names no ETag".to_owned() })
-}
-
-fn listed(entry: &Element) -> Option<(String, Object)> {
+fn listed(entry: types::Object) -> Option<(String, Object)> {
     // S3 writes a space as a plus there.
-    let key = percent_decode_str(&entry.text_of("Key")?.replace('+', " ")).decode_utf8().ok()?.into_owned();
-    let modified = DateTime::from_str(entry.text_of("LastModified")?, Format::DateTimeWithOffset).ok()?;
+    let key = percent_decode_str(&entry.key?.replace('+', " ")).decode_utf8().ok()?.into_owned();
     let object = Object {
-        etag: entry.text_of("ETag")?.to_owned(),
-        size: entry.text_of("Size")?.parse().ok()?,
-        modified_ms: u64::try_from(modified.to_millis().ok()?).ok()?,
-        storage_class: entry.text_of("StorageClass").unwrap_or_default().to_owned(),
+        etag: entry.e_tag?,
+        size: u64::try_from(entry.size?).ok()?,
+        modified_ms: unix_ms(&entry.last_modified?)?,
+        storage_class: entry.storage_class.map(|class| class.as_str().to_owned()).unwrap_or_default(),
     };
     Some((key, object))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 
-    #[test]
-    fn a_listed_key_is_the_key_that_it_was() {
-        let entry = "<Contents><Key>a%2Bb+c/%C3%A9%0A</Key><LastModified>2026-01-02T03:04:05.000Z</LastModified>\
-                     <ETag>&quot;1&quot;</ETag><Size>7</Size><StorageClass>STANDARD</StorageClass></Contents>";
-        let (key, object) = listed(&xml::parse(entry.as_bytes()).expect("well formed")).expect("whole");
+    use super::*;
+    use crate::aws::fake::{Fake, region, response};
+
+    const ENTRY: &str = "<Contents><Key>a%2Bb+c/%C3%A9%0A</Key><LastModified>2026-01-02T03:04:05.000Z</LastModified>\
+                         <ETag>&quot;1&quot;</ETag><Size>7</Size><StorageClass>STANDARD</StorageClass></Contents>";
+
+    pub(super) fn bucket(fake: &Fake) -> Bucket {
+        let aws = fake.aws();
+        Bucket { client: s3_client(&aws, &region()), aws, region: region(), name: "data".to_owned() }
+    }
+
+    fn listing(key_count: usize, rest: &str) -> HttpResponse {
+        let head = format!("<ListBucketResult><KeyCount>{key_count}</KeyCount><IsTruncated>false</IsTruncated>");
+        response(200, &[], &format!("{head}{rest}"))
+    }
+
+    #[tokio::test]
+    async fn a_listed_key_is_the_key_that_it_was() {
+        let bucket = bucket(&Fake::new([listing(1, &format!("{ENTRY}</ListBucketResult>"))]));
+        let (page, _) = bucket.list("", "").await.expect("a listing");
+        let (key, object) = &page[0];
         assert_eq!(key, "a+b c/é\n");
         assert_eq!((object.etag.as_str(), object.modified_ms), ("\"1\"", 1_767_323_045_000));
-        assert_eq!(utf8_percent_encode(&key, IN_PATH).to_string(), "a%2Bb%20c/%C3%A9%0A");
+        assert_eq!(bucket.copy_source(key), "data/a%2Bb%20c/%C3%A9%0A");
+    }
+
+    #[tokio::test]
+    async fn a_listing_that_ends_too_early_is_refused() {
+        for cut in [listing(2, ENTRY), response(200, &[], "<ListBucketResult>")] {
+            let listed = bucket(&Fake::new([cut])).list("", "").await;
+            assert!(matches!(listed, Err(CallError::Unreadable { .. })), "{listed:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_error_under_a_success_is_an_error_that_may_have_had_its_effect() {
+        let late = format!("<?xml version=\"1.0\"?>\n{}<Error><Code>SlowDown</Code></Error>", " ".repeat(500));
+        let bucket = bucket(&Fake::new([response(200, &[], &late), response(412, &[], "")]));
+        let object = Object { etag: "1".to_owned(), size: 1, modified_ms: 0, storage_class: String::new() };
+        let (copied, is_doubtful) = bucket.copy(&bucket, ("key", &object), &Held::Nothing, &Keeping::default()).await;
+        assert!(copied.expect_err("refused").is("PreconditionFailed") && is_doubtful);
+    }
+
+    #[tokio::test]
+    async fn a_bucket_is_called_in_its_own_region_at_the_configured_endpoint() {
+        let headers = [("x-amz-bucket-region", "us-west-2"), ("date", "Tue, 29 Apr 2014 18:30:38 GMT")];
+        for (endpoint, is_fips, name, url) in [
+            (None, false, "data", "https://data.s3.us-west-2.amazonaws.com/key"),
+            (None, false, "da.ta", "https://s3.us-west-2.amazonaws.com/da.ta/key"),
+            (None, true, "data", "https://data.s3-fips.us-west-2.amazonaws.com/key"),
+            (Some("http://localhost"), false, "data", "http://localhost/data/key"),
+        ] {
+            let fake = Fake::new([response(301, &headers, ""), response(404, &[], "")]);
+            let aws = fake.aws_with(|mut config| {
+                config.set_endpoint_url(endpoint.map(str::to_owned));
+                config.use_fips(is_fips)
+            });
+            let (bucket, date_ms) = Bucket::find(&aws, name, &region()).await.expect("it exists");
+            assert_eq!(date_ms, Some(1_398_796_238_000));
+            assert!(bucket.head("key").await.expect("a response").is_none());
+            assert_eq!(fake.take_requests()[1].uri(), url);
+        }
     }
 }

@@ -1,18 +1,17 @@
-//! Secrets, by Secrets Manager's JSON protocol. A value stays the bytes that it came as, and they are zeroed after use.
+//! The calls to Secrets Manager.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
-use bytes::Bytes;
+use aws_sdk_secretsmanager::Client;
+use aws_sdk_secretsmanager::operation::describe_secret::DescribeSecretOutput;
+use aws_sdk_secretsmanager::primitives::{Blob, DateTime};
+use aws_sdk_secretsmanager::types::{
+    Filter, FilterNameStringType, ReplicaRegionType, ReplicationStatusType, SecretListEntry, Tag,
+};
 use mesh_core::ids::RegionId;
-use serde::Deserialize;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
-use zeroize::Zeroizing;
 
-use super::dynamodb::read;
-use super::{Aws, CallError, Outgoing, Service};
+use super::{Aws, CallError, client};
 
-const PROTOCOL: &str = "1.1";
 /// An account has 500,000 secrets at most, and each page names a hundred.
 const PAGES_MAX: usize = 5001;
 const CURRENT: &str = "AWSCURRENT";
@@ -21,63 +20,72 @@ const MARK: &str = "mesh:copied-from";
 /// The limit of AWS for one secret.
 const TAGS_MAX: usize = 50;
 /// The longest time for which AWS can restore a deleted secret.
-const RECOVERY_DAYS: u32 = 30;
+const RECOVERY_DAYS: i64 = 30;
 
 #[derive(Clone)]
 pub(crate) struct Secrets {
-    service: Service,
+    aws: Aws,
+    client: Client,
+    region: RegionId,
 }
 
 /// What may be shown of a secret.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug)]
 pub(crate) struct Secret {
     pub name: String,
-    pub description: Option<String>,
-    #[serde(default)]
-    pub tags: Vec<Value>,
-    #[serde(alias = "SecretVersionsToStages", default)]
-    pub version_ids_to_stages: BTreeMap<String, Vec<String>>,
+    description: Option<String>,
+    tags: Vec<Tag>,
+    pub version_ids_to_stages: HashMap<String, Vec<String>>,
     /// Owned by another service, such as a password that RDS manages. Only that service can create it.
     pub owning_service: Option<String>,
     /// Another region's for a replica.
-    pub primary_region: Option<String>,
-    pub deleted_date: Option<f64>,
-    #[serde(default)]
-    pub replication_status: Vec<Replica>,
+    primary_region: Option<String>,
+    pub deleted_date: Option<DateTime>,
+    /// Empty in a listing.
+    pub replication_status: Vec<ReplicationStatusType>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Replica {
-    pub region: String,
-    #[serde(default)]
-    pub status: String,
-    #[serde(default)]
-    pub status_message: String,
-}
-
-/// The answer with a secret's value.
-pub(crate) struct Opened(Zeroizing<Vec<u8>>);
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Content<'a> {
-    version_id: String,
-    #[serde(borrow)]
-    secret_string: Option<&'a RawValue>,
-    #[serde(borrow)]
-    secret_binary: Option<&'a RawValue>,
+/// A version of a secret with its value. It has no `Debug`, so that no message can show it.
+pub(crate) struct Opened {
+    pub version: String,
+    string: Option<String>,
+    binary: Option<Blob>,
 }
 
 impl Secret {
+    fn listed(entry: SecretListEntry) -> Option<Self> {
+        Some(Self {
+            name: entry.name?,
+            description: entry.description,
+            tags: entry.tags.unwrap_or_default(),
+            version_ids_to_stages: entry.secret_versions_to_stages.unwrap_or_default(),
+            owning_service: entry.owning_service,
+            primary_region: entry.primary_region,
+            deleted_date: entry.deleted_date,
+            replication_status: Vec::new(),
+        })
+    }
+
+    fn described(output: DescribeSecretOutput) -> Option<Self> {
+        Some(Self {
+            name: output.name?,
+            description: output.description,
+            tags: output.tags.unwrap_or_default(),
+            version_ids_to_stages: output.version_ids_to_stages.unwrap_or_default(),
+            owning_service: output.owning_service,
+            primary_region: output.primary_region,
+            deleted_date: output.deleted_date,
+            replication_status: output.replication_status.unwrap_or_default(),
+        })
+    }
+
     pub fn current(&self) -> Option<&String> {
         let has = |stages: &Vec<String>| stages.iter().any(|stage| stage == CURRENT);
         self.version_ids_to_stages.iter().find(|(_, stages)| has(stages)).map(|(id, _)| id)
     }
 
     fn mark(&self) -> Option<&str> {
-        self.tags.iter().find(|tag| is_mark(tag))?.get("Value")?.as_str()
+        self.tags.iter().find(|tag| is_mark(tag))?.value()
     }
 
     /// Has a copy from this region created it?
@@ -100,63 +108,42 @@ fn mark(from: &RegionId, version: &str) -> String {
     format!("{from} {}", version.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "_"))
 }
 
-fn is_mark(tag: &Value) -> bool {
-    tag.get("Key").is_some_and(|key| key == MARK)
+fn mark_tag(from: &RegionId, version: &str) -> Tag {
+    Tag::builder().key(MARK).value(mark(from, version)).build()
+}
+
+fn is_mark(tag: &Tag) -> bool {
+    tag.key() == Some(MARK)
 }
 
 impl Opened {
-    fn content(&self) -> Result<Content<'_>, CallError> {
-        // The text of this error is made without the value.
-        serde_json::from_slice(&self.0).map_err(|_| CallError::Unreadable {
-            action: "secretsmanager:GetSecretValue",
-            reason: "the answer cannot be read".to_owned(),
-        })
-    }
-
-    pub fn version(&self) -> Result<String, CallError> {
-        self.content().map(|content| content.version_id)
-    }
-
-    pub fn has_value_of(&self, other: &Self) -> Result<bool, CallError> {
-        let (one, other) = (self.content()?, other.content()?);
-        let same =
-            |one: Option<&RawValue>, other: Option<&RawValue>| one.map(RawValue::get) == other.map(RawValue::get);
-        Ok(same(one.secret_string, other.secret_string) && same(one.secret_binary, other.secret_binary))
+    pub fn has_value_of(&self, other: &Self) -> bool {
+        self.string == other.string && self.binary == other.binary
     }
 }
 
 impl Secrets {
     pub fn new(aws: &Aws, region: &RegionId) -> Self {
-        Self { service: aws.service("secretsmanager", "secretsmanager", region) }
+        Self { aws: aws.clone(), client: client!(aws_sdk_secretsmanager, aws, region), region: region.clone() }
     }
 
     pub fn region(&self) -> &RegionId {
-        self.service.region()
+        &self.region
     }
 
     /// Those whose name begins with the prefix, by name.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Secret>, CallError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Listed {
-            #[serde(default)]
-            secret_list: Vec<Secret>,
-            next_token: Option<String>,
-        }
         let action = "secretsmanager:ListSecrets";
-        let (mut all, mut token) = (Vec::new(), None::<String>);
+        let filter = Filter::builder().key(FilterNameStringType::Name).values(prefix).build();
+        let request =
+            self.client.list_secrets().max_results(100).set_filters((!prefix.is_empty()).then(|| vec![filter]));
+        let (mut all, mut token) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
-            let mut input = json!({ "MaxResults": 100 });
-            if let Some(input) = input.as_object_mut() {
-                input.extend(token.map(|token| ("NextToken".to_owned(), json!(token))));
-                if !prefix.is_empty() {
-                    input.insert("Filters".to_owned(), json!([{ "Key": "name", "Values": [prefix] }]));
-                }
-            }
-            let answer = self.call(action, input.to_string().into()).await?;
-            let page: Listed = read(action, &answer)?;
+            let page = self.aws.call(action, || request.clone().set_next_token(token.clone()).send()).await?;
+            let secrets: Option<Vec<Secret>> = page.secret_list.into_iter().flatten().map(Secret::listed).collect();
+            let secrets = secrets.ok_or_else(|| CallError::incomplete(action, "Name"))?;
             // AWS also finds names in which a later word begins like this.
-            all.extend(page.secret_list.into_iter().filter(|secret| secret.name.starts_with(prefix)));
+            all.extend(secrets.into_iter().filter(|secret| secret.name.starts_with(prefix)));
             token = page.next_token;
             if token.is_none() {
                 all.sort_by(|one: &Secret, other| one.name.cmp(&other.name));
@@ -168,24 +155,30 @@ impl Secrets {
 
     pub async fn describe(&self, name: &str) -> Result<Option<Secret>, CallError> {
         let action = "secretsmanager:DescribeSecret";
-        match self.call(action, json!({ "SecretId": name }).to_string().into()).await {
+        match self.aws.call(action, || self.client.describe_secret().secret_id(name).send()).await {
             Err(error) if error.is("ResourceNotFoundException") => Ok(None),
-            answered => read(action, &answered?).map(Some),
+            output => Secret::described(output?).map(Some).ok_or_else(|| CallError::incomplete(action, "Name")),
         }
     }
 
     pub async fn open(&self, name: &str) -> Result<Opened, CallError> {
-        let answer = self.call("secretsmanager:GetSecretValue", json!({ "SecretId": name }).to_string().into()).await?;
-        Ok(Opened(Zeroizing::new(answer.to_vec())))
+        self.value(name, None).await
     }
 
     /// Also one without a label, which a listing does not show.
     pub async fn has_version(&self, name: &str, version: &str) -> Result<bool, CallError> {
-        let input = json!({ "SecretId": name, "VersionId": version });
-        match self.call("secretsmanager:GetSecretValue", input.to_string().into()).await {
+        match self.value(name, Some(version)).await {
             Err(error) if error.is("ResourceNotFoundException") => Ok(false),
-            answered => answered.map(|_| true),
+            value => value.map(|_| true),
         }
+    }
+
+    async fn value(&self, name: &str, version: Option<&str>) -> Result<Opened, CallError> {
+        let action = "secretsmanager:GetSecretValue";
+        let request = self.client.get_secret_value().secret_id(name).set_version_id(version.map(str::to_owned));
+        let output = self.aws.call(action, || request.clone().send()).await?;
+        let version = output.version_id.ok_or_else(|| CallError::incomplete(action, "VersionId"))?;
+        Ok(Opened { version, string: output.secret_string, binary: output.secret_binary })
     }
 
     /// Under the same version id as in the source, so that a repetition changes nothing, and the two can be compared without
@@ -196,44 +189,50 @@ impl Secrets {
         value: &Opened,
         key: Option<&str>,
     ) -> Result<(), CallError> {
-        let mut members = vec![("Name", json!(secret.name))];
-        let description = secret.description.as_ref().filter(|text| !text.is_empty());
-        members.extend(description.map(|text| ("Description", json!(text))));
-        members.extend(key.map(|key| ("KmsKeyId", json!(key))));
-        let mut tags: Vec<Value> = secret.tags.iter().filter(|tag| !is_mark(tag)).cloned().collect();
+        let mut tags: Vec<Tag> = secret.tags.iter().filter(|tag| !is_mark(tag)).cloned().collect();
         if tags.len() < TAGS_MAX {
-            tags.push(json!({ "Key": MARK, "Value": mark(from, &value.version()?) }));
+            tags.push(mark_tag(from, &value.version));
         }
-        members.push(("Tags", json!(tags)));
-        self.call("secretsmanager:CreateSecret", sealed(&members, value)?).await.map(drop)
+        let request = self
+            .client
+            .create_secret()
+            .name(&secret.name)
+            .set_description(secret.description.clone().filter(|text| !text.is_empty()))
+            .set_kms_key_id(key.map(str::to_owned))
+            .set_tags(Some(tags))
+            .client_request_token(&value.version)
+            .set_secret_string(value.string.clone())
+            .set_secret_binary(value.binary.clone());
+        self.aws.call("secretsmanager:CreateSecret", || request.clone().send()).await.map(drop)
     }
 
     /// The same for a secret that exists.
     pub async fn put(&self, name: &str, value: &Opened) -> Result<(), CallError> {
-        self.call("secretsmanager:PutSecretValue", sealed(&[("SecretId", json!(name))], value)?).await.map(drop)
+        let request = self.client.put_secret_value().secret_id(name).client_request_token(&value.version);
+        let request = request.set_secret_string(value.string.clone()).set_secret_binary(value.binary.clone());
+        self.aws.call("secretsmanager:PutSecretValue", || request.clone().send()).await.map(drop)
     }
 
     /// Makes a version that the secret has already its current one: to put the same value again would change nothing.
     pub async fn promote(&self, name: &str, version: &str, instead_of: &str) -> Result<(), CallError> {
-        let input = json!({
-            "SecretId": name, "VersionStage": CURRENT, "MoveToVersionId": version, "RemoveFromVersionId": instead_of,
-        });
-        self.call("secretsmanager:UpdateSecretVersionStage", input.to_string().into()).await.map(drop)
+        let request = self.client.update_secret_version_stage().secret_id(name).version_stage(CURRENT);
+        let request = request.move_to_version_id(version).remove_from_version_id(instead_of);
+        self.aws.call("secretsmanager:UpdateSecretVersionStage", || request.clone().send()).await.map(drop)
     }
 
     /// Notes on a secret that a copy has created which version it has copied last.
     pub async fn mark(&self, name: &str, from: &RegionId, version: &str) -> Result<(), CallError> {
-        let input = json!({ "SecretId": name, "Tags": [{ "Key": MARK, "Value": mark(from, version) }] });
-        self.call("secretsmanager:TagResource", input.to_string().into()).await.map(drop)
+        let request = self.client.tag_resource().secret_id(name).tags(mark_tag(from, version));
+        self.aws.call("secretsmanager:TagResource", || request.clone().send()).await.map(drop)
     }
 
     /// Schedules the deletion. Nobody can read the secret from now on, but it can be restored.
     pub async fn delete(&self, name: &str) -> Result<(), CallError> {
-        let input = json!({ "SecretId": name, "RecoveryWindowInDays": RECOVERY_DAYS });
-        match self.call("secretsmanager:DeleteSecret", input.to_string().into()).await {
+        let request = self.client.delete_secret().secret_id(name).recovery_window_in_days(RECOVERY_DAYS);
+        match self.aws.call("secretsmanager:DeleteSecret", || request.clone().send()).await {
             // An earlier attempt may have done it.
             Err(error) if self.is_gone(name, &error).await? => Ok(()),
-            answered => answered.map(drop),
+            deleted => deleted.map(drop),
         }
     }
 
@@ -250,67 +249,47 @@ impl Secrets {
 
     /// AWS copies the secret itself, and keeps the replica as it is here.
     pub async fn replicate(&self, name: &str, to: &RegionId, key: Option<&str>) -> Result<(), CallError> {
-        let mut region = json!({ "Region": to });
-        if let (Some(key), Some(region)) = (key, region.as_object_mut()) {
-            region.insert("KmsKeyId".to_owned(), json!(key));
-        }
-        let input = json!({ "SecretId": name, "AddReplicaRegions": [region] });
-        self.call("secretsmanager:ReplicateSecretToRegions", input.to_string().into()).await.map(drop)
+        let replica = ReplicaRegionType::builder().region(to.as_str()).set_kms_key_id(key.map(str::to_owned));
+        let request = self.client.replicate_secret_to_regions().secret_id(name).add_replica_regions(replica.build());
+        self.aws.call("secretsmanager:ReplicateSecretToRegions", || request.clone().send()).await.map(drop)
     }
-
-    async fn call(&self, action: &'static str, body: Bytes) -> Result<Bytes, CallError> {
-        let operation = action.rsplit(':').next().unwrap_or(action);
-        let outgoing = Outgoing::json(action, PROTOCOL, &format!("secretsmanager.{operation}"), body);
-        self.service.call(&outgoing).await.map(|answer| answer.body)
-    }
-}
-
-/// A request with a value. Its bytes are zeroed once it is sent, and there is no other copy of them: the buffer never grows.
-fn sealed(members: &[(&str, Value)], value: &Opened) -> Result<Bytes, CallError> {
-    /// Two quotes, a colon, a comma or a brace.
-    const SIGNS: usize = 4;
-    let Content { version_id, secret_string, secret_binary } = value.content()?;
-    let mut plain: Vec<(&str, String)> = members.iter().map(|(name, value)| (*name, value.to_string())).collect();
-    plain.push(("ClientRequestToken", json!(version_id).to_string()));
-    let secret = [("SecretString", secret_string), ("SecretBinary", secret_binary)];
-    let secret = secret.into_iter().filter_map(|(name, value)| Some((name, value?.get())));
-    let all: Vec<(&str, &str)> = plain.iter().map(|(name, value)| (*name, value.as_str())).chain(secret).collect();
-    let length = 1 + all.iter().map(|(name, value)| name.len() + value.len() + SIGNS).sum::<usize>();
-    let mut body = Zeroizing::new(Vec::with_capacity(length));
-    for (at, (name, value)) in all.into_iter().enumerate() {
-        for part in [if at == 0 { "{\"" } else { ",\"" }, name, "\":", value] {
-            body.extend_from_slice(part.as_bytes());
-        }
-    }
-    body.push(b'}');
-    Ok(Bytes::from_owner(body))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use serde_json::{Value, json};
 
-    fn opened(text: &str) -> Opened {
-        Opened(Zeroizing::new(text.as_bytes().to_vec()))
+    use super::*;
+    use crate::aws::fake::{Fake, region, response};
+
+    #[tokio::test]
+    async fn a_value_is_written_unchanged_under_the_version_of_its_source() {
+        for (member, value) in [("SecretString", "{\"password\":\"päss\"}"), ("SecretBinary", "AP8=")] {
+            let source = json!({"VersionId": "0123", member: value}).to_string();
+            let fake = Fake::new([response(200, &[], &source), response(200, &[], "{}")]);
+            let secrets = Secrets::new(&fake.aws(), &region());
+            secrets.put("a/b", &secrets.open("a/b").await.expect("readable")).await.expect("accepted");
+            let sent: Value =
+                serde_json::from_slice(fake.take_requests()[1].body().bytes().expect("a body")).expect("JSON");
+            assert_eq!(sent, json!({"SecretId": "a/b", "ClientRequestToken": "0123", member: value}));
+        }
     }
 
-    #[test]
-    fn a_value_travels_as_it_is_and_no_error_shows_it() {
-        let value = opened(r#"{"ARN":"x","VersionId":"0123","SecretString":"{\"password\":\"p\u00e4ss\"}"}"#);
-        let body = sealed(&[("SecretId", json!("a/b"))], &value).expect("readable");
-        let sent: Value = serde_json::from_slice(&body).expect("JSON");
-        let value = "{\"password\":\"päss\"}";
-        assert_eq!(sent, json!({"SecretId": "a/b", "ClientRequestToken": "0123", "SecretString": value}));
-        let broken = opened(r#"{"VersionId": 7, "SecretString": "hunter2"}"#);
-        let error = broken.version().expect_err("no version id");
-        assert!(!error.to_string().contains("hunter2"), "{error}");
+    #[tokio::test]
+    async fn no_error_shows_a_value() {
+        let fake = Fake::new([response(200, &[], r#"{"VersionId": 7, "SecretString": "hunter2"}"#)]);
+        let error = Secrets::new(&fake.aws(), &region()).open("a/b").await.err().expect("no version id");
+        assert_eq!(error.to_string(), "secretsmanager:GetSecretValue: the response cannot be read");
     }
 
     #[test]
     fn equal_values_are_equal_whatever_their_version() {
-        let of =
-            |version: &str, value: &str| opened(&format!(r#"{{"VersionId":"{version}","SecretString":"{value}"}}"#));
-        assert!(of("1", "a").has_value_of(&of("2", "a")).expect("readable"));
-        assert!(!of("1", "a").has_value_of(&of("1", "b")).expect("readable"));
+        let of = |version: &str, value: &str| Opened {
+            version: version.to_owned(),
+            string: Some(value.to_owned()),
+            binary: None,
+        };
+        assert!(of("1", "a").has_value_of(&of("2", "a")));
+        assert!(!of("1", "a").has_value_of(&of("1", "b")));
     }
 }

@@ -1,32 +1,26 @@
-//! The stream of a table, by the JSON protocol of DynamoDB Streams.
+//! The calls to DynamoDB Streams.
 
+use aws_sdk_dynamodbstreams::Client;
+use aws_sdk_dynamodbstreams::primitives::DateTime;
+use aws_sdk_dynamodbstreams::types::{self, OperationType, ShardIteratorType};
 use mesh_core::ids::RegionId;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::dynamodb::read;
-use super::{Aws, CallError, Outgoing, Service};
+use super::dynamodb::items::from_stream;
+use super::{Aws, CallError, client, unix_ms};
 use crate::plan::change::Record;
 use crate::plan::shards::Position;
 
-const PROTOCOL: &str = "1.0";
-const TARGET: &str = "DynamoDBStreams_20120810";
-/// Records are held as values, which take ten times the memory of small attributes.
-const RECORDS_MAX: u32 = 500;
+const GET_RECORDS: &str = "dynamodb:GetRecords";
+/// Parsed records take ten times the memory of small attributes.
+const RECORDS_MAX: i32 = 500;
 /// More than any table has; each listing names a hundred.
 const PAGES_MAX: usize = 1000;
 
 #[derive(Clone)]
 pub(crate) struct Stream {
-    service: Service,
+    aws: Aws,
+    client: Client,
     pub arn: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Shard {
-    shard_id: String,
-    parent_shard_id: Option<String>,
 }
 
 /// An answer of a shard.
@@ -44,33 +38,21 @@ pub(crate) struct Batch {
 
 impl Stream {
     pub fn new(aws: &Aws, region: &RegionId, arn: &str) -> Self {
-        Self { service: aws.service("streams.dynamodb", "dynamodb", region), arn: arn.to_owned() }
+        Self { aws: aws.clone(), client: client!(aws_sdk_dynamodbstreams, aws, region), arn: arn.to_owned() }
     }
 
     /// Each shard with its parent.
     pub async fn shards(&self) -> Result<Vec<(String, Option<String>)>, CallError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Described {
-            stream_description: Description,
-        }
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Description {
-            #[serde(default)]
-            shards: Vec<Shard>,
-            last_evaluated_shard_id: Option<String>,
-        }
         let action = "dynamodb:DescribeStream";
         let (mut all, mut after) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
-            let mut input = json!({ "StreamArn": self.arn });
-            if let (Some(after), Some(input)) = (after, input.as_object_mut()) {
-                input.insert("ExclusiveStartShardId".to_owned(), json!(after));
+            let request = self.client.describe_stream().stream_arn(&self.arn).set_exclusive_start_shard_id(after);
+            let output = self.aws.call(action, || request.clone().send()).await?;
+            let page = output.stream_description.ok_or_else(|| CallError::incomplete(action, "StreamDescription"))?;
+            for shard in page.shards.into_iter().flatten() {
+                let id = shard.shard_id.ok_or_else(|| CallError::incomplete(action, "ShardId"))?;
+                all.push((id, shard.parent_shard_id));
             }
-            let answer = self.call(action, &input).await?;
-            let Described { stream_description: page } = read(action, &answer)?;
-            all.extend(page.shards.into_iter().map(|shard| (shard.shard_id, shard.parent_shard_id)));
             after = page.last_evaluated_shard_id;
             if after.is_none() {
                 return Ok(all);
@@ -81,76 +63,90 @@ impl Stream {
 
     /// Valid for 15 minutes.
     pub async fn iterator(&self, shard: &str, position: &Position, since_ms: u64) -> Result<String, CallError> {
-        #[derive(Deserialize)]
-        struct Given {
-            #[serde(rename = "ShardIterator")]
-            iterator: String,
-        }
-        let mut input = json!({ "StreamArn": self.arn, "ShardId": shard });
-        if let Some(input) = input.as_object_mut() {
-            match position {
-                Position::After(sequence) => {
-                    input.insert("ShardIteratorType".to_owned(), json!("AFTER_SEQUENCE_NUMBER"));
-                    input.insert("SequenceNumber".to_owned(), json!(sequence));
-                }
-                Position::Start | Position::Ended => {
-                    input.insert("ShardIteratorType".to_owned(), json!("AT_TIMESTAMP"));
-                    input.insert("Timestamp".to_owned(), json!(since_ms / 1000));
-                }
-            }
-        }
         let action = "dynamodb:GetShardIterator";
-        let answer = match self.call(action, &input).await {
+        let of_type =
+            |kind| self.client.get_shard_iterator().stream_arn(&self.arn).shard_id(shard).shard_iterator_type(kind);
+        let request = match position {
+            Position::After(sequence) => of_type(ShardIteratorType::AfterSequenceNumber).sequence_number(sequence),
+            Position::Start | Position::Ended => {
+                let since = DateTime::from_secs(i64::try_from(since_ms / 1000).unwrap_or_default());
+                of_type(ShardIteratorType::AtTimestamp).timestamp(since)
+            }
+        };
+        let output = match self.aws.call(action, || request.clone().send()).await {
             // Nothing was written after that record for a day: it is gone, and the oldest that is left comes next.
             Err(error) if error.is("TrimmedDataAccessException") => {
-                let oldest = json!({ "StreamArn": self.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON" });
-                self.call(action, &oldest).await?
+                self.aws.call(action, || of_type(ShardIteratorType::TrimHorizon).send()).await?
             }
-            answered => answered?,
+            output => output?,
         };
-        read::<Given>(action, &answer).map(|given| given.iterator)
+        output.shard_iterator.ok_or_else(|| CallError::incomplete(action, "ShardIterator"))
     }
 
     pub async fn records(&self, iterator: &str) -> Result<Batch, CallError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Got {
-            #[serde(default)]
-            records: Vec<Event>,
-            next_shard_iterator: Option<String>,
+        let request = self.client.get_records().shard_iterator(iterator).limit(RECORDS_MAX);
+        let output = self.aws.call(GET_RECORDS, || request.clone().send()).await?;
+        let mut batch = Batch { next: output.next_shard_iterator, ..Batch::default() };
+        for record in output.records.ok_or_else(|| missing("Records"))? {
+            batch.add(record)?;
         }
-        #[derive(Deserialize)]
-        struct Event {
-            #[serde(rename = "eventName")]
-            name: String,
-            dynamodb: Entry,
-        }
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Entry {
-            sequence_number: String,
-            approximate_creation_date_time: f64,
-            keys: Value,
-            old_image: Option<Value>,
-            new_image: Option<Value>,
-        }
-        let action = "dynamodb:GetRecords";
-        let answer = self.call(action, &json!({ "ShardIterator": iterator, "Limit": RECORDS_MAX })).await?;
-        let Got { records, next_shard_iterator: next } = read(action, &answer)?;
-        let written_ms = |seconds: f64| format!("{:.0}", (seconds * 1000.0).max(0.0)).parse().unwrap_or_default();
-        let last = records.last().map(|event| &event.dynamodb);
-        let last = last.map(|entry| (entry.sequence_number.clone(), written_ms(entry.approximate_creation_date_time)));
-        let count = |name: &str| records.iter().map(|event| u64::from(event.name == name)).sum();
-        let (inserted, removed) = (count("INSERT"), count("REMOVE"));
-        let record =
-            |Event { dynamodb: entry, .. }| Record { key: entry.keys, before: entry.old_image, after: entry.new_image };
-        Ok(Batch { records: records.into_iter().map(record).collect(), inserted, removed, last, next })
+        Ok(batch)
+    }
+}
+
+impl Batch {
+    fn add(&mut self, record: types::Record) -> Result<(), CallError> {
+        let operation = record.event_name.ok_or_else(|| missing("eventName"))?;
+        self.inserted += u64::from(operation == OperationType::Insert);
+        self.removed += u64::from(operation == OperationType::Remove);
+        let change = record.dynamodb.ok_or_else(|| missing("dynamodb"))?;
+        let written_ms = change.approximate_creation_date_time.as_ref().and_then(unix_ms);
+        self.last = Some((
+            change.sequence_number.ok_or_else(|| missing("SequenceNumber"))?,
+            written_ms.ok_or_else(|| missing("ApproximateCreationDateTime"))?,
+        ));
+        let item = |attributes| from_stream(GET_RECORDS, attributes);
+        self.records.push(Record {
+            key: item(change.keys.ok_or_else(|| missing("Keys"))?)?,
+            before: change.old_image.map(item).transpose()?,
+            after: change.new_image.map(item).transpose()?,
+        });
+        Ok(())
+    }
+}
+
+fn missing(member: &str) -> CallError {
+    CallError::incomplete(GET_RECORDS, member)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::aws::fake::{Fake, region, response};
+
+    async fn records(body: &str) -> Result<Batch, CallError> {
+        Stream::new(&Fake::new([response(200, &[], body)]).aws(), &region(), "arn").records("iterator").await
     }
 
-    async fn call(&self, action: &'static str, input: &Value) -> Result<bytes::Bytes, CallError> {
-        let operation = action.rsplit(':').next().unwrap_or(action);
-        let body = input.to_string().into_bytes();
-        let outgoing = Outgoing::json(action, PROTOCOL, &format!("{TARGET}.{operation}"), body.into());
-        self.service.call(&outgoing).await.map(|answer| answer.body)
+    #[tokio::test]
+    async fn a_record_with_an_unknown_attribute_type_is_refused() {
+        let with = |value| {
+            let change = json!({
+                "SequenceNumber": "7", "ApproximateCreationDateTime": 5, "Keys": {"pk": {"S": "a"}},
+                "NewImage": {"pk": {"S": "a"}, "v": value},
+            });
+            json!({"Records": [{"eventName": "INSERT", "dynamodb": change}]}).to_string()
+        };
+        let batch = records(&with(json!({"N": "1"}))).await.expect("readable");
+        assert_eq!((batch.inserted, batch.last), (1, Some(("7".to_owned(), 5000))));
+        let error = records(&with(json!({"FUTURE": "1"}))).await.expect_err("the attribute would be lost");
+        assert!(error.to_string().contains("unknown type"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn an_empty_response_does_not_end_a_shard() {
+        assert!(matches!(records("").await, Err(CallError::Unreadable { .. })));
     }
 }

@@ -40,7 +40,7 @@ impl Run<'_> {
         };
         if is_doubtful && CHANGED.contains(&error.code()) {
             // An earlier attempt got no answer. If it has written, the target no longer holds what this one expected.
-            let held = self.target.head(key).await?.and_then(|answer| answer.header("etag").map(str::to_owned));
+            let held = self.target.head(key).await?.and_then(|head| head.e_tag);
             let expected = match over {
                 Held::Nothing => None,
                 Held::Object(etag) => Some(etag),

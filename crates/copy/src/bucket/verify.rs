@@ -1,30 +1,23 @@
 //! Do two buckets hold the same objects? Both are listed side by side; where ETags are inconclusive, checksums or the
 //! copy's own notes decide. The buckets' settings must be equal too.
 
+use aws_sdk_s3::operation::head_object::HeadObjectOutput;
+use aws_sdk_s3::types::ServerSideEncryption;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use super::notes::Reader;
 use super::{Left, Options, note};
+use crate::aws::Aws;
 use crate::aws::s3::Bucket;
-use crate::aws::{Answer, Aws};
 use crate::error::CopyError;
 use crate::plan::merge::{Merge, Step, Which};
 use crate::plan::object::{Copied, Known, Object, is_same};
-use crate::plan::pattern;
 use crate::plan::settings::{Difference, differences};
 use crate::report::{Progress, Report};
 
 const CHUNK: usize = 1000;
 const LOOKERS: usize = 32;
-/// S3 keeps one of them for each object that was written since the end of 2024.
-const CHECKSUMS: [&str; 5] = [
-    "x-amz-checksum-crc64nvme",
-    "x-amz-checksum-crc32",
-    "x-amz-checksum-crc32c",
-    "x-amz-checksum-sha1",
-    "x-amz-checksum-sha256",
-];
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Comparison {
@@ -79,7 +72,7 @@ pub async fn verify(options: &Options, with_settings: bool, report: &Report) -> 
                     let (page, is_last) = notes.page()?;
                     merge.copied.add(page, is_last);
                 }
-                Step::Key(key, _) if options.exclude.iter().any(|exclude| pattern::fits(exclude, &key)) => {}
+                Step::Key(key, _) if options.excludes(&key) => {}
                 Step::Key(key, known) => chunk.push((key, known)),
                 Step::End => {
                     has_ended = true;
@@ -138,16 +131,27 @@ pub(super) async fn contents(source: &Bucket, target: &Bucket, key: &str) -> Res
 }
 
 /// The ETag, if it is the MD5 of the content: the object was written in one piece, and not with a KMS key.
-fn md5(answer: &Answer) -> Option<String> {
-    let is_plain = answer.header("x-amz-server-side-encryption").is_none_or(|kind| kind == "AES256");
-    answer.header("etag").filter(|etag| is_plain && !etag.contains('-')).map(str::to_owned)
+fn md5(head: &HeadObjectOutput) -> Option<&str> {
+    let is_plain = head.server_side_encryption().is_none_or(|kind| *kind == ServerSideEncryption::Aes256);
+    head.e_tag().filter(|etag| is_plain && !etag.contains('-'))
 }
 
-fn checksums(one: Option<&Answer>, other: Option<&Answer>) -> Verdict {
-    let (Some(one), Some(other)) = (one, other) else { return Verdict::Differs("deleted meanwhile") };
+/// By algorithm. S3 keeps one of them for each object that was written since the end of 2024.
+fn whole_checksums(head: &HeadObjectOutput) -> [Option<&str>; 5] {
+    let all = [
+        head.checksum_crc64_nvme(),
+        head.checksum_crc32(),
+        head.checksum_crc32_c(),
+        head.checksum_sha1(),
+        head.checksum_sha256(),
+    ];
     // A checksum of checksums, with the number of parts behind a hyphen, depends on the parts.
-    let of = |answer: &Answer, name| answer.header(name).filter(|sum| !sum.contains('-')).map(str::to_owned);
-    let both = CHECKSUMS.iter().find_map(|name| Some((of(one, name)?, of(other, name)?)));
+    all.map(|sum| sum.filter(|sum| !sum.contains('-')))
+}
+
+fn checksums(one: Option<&HeadObjectOutput>, other: Option<&HeadObjectOutput>) -> Verdict {
+    let (Some(one), Some(other)) = (one, other) else { return Verdict::Differs("deleted meanwhile") };
+    let both = whole_checksums(one).into_iter().zip(whole_checksums(other)).find_map(|(one, other)| one.zip(other));
     match both.or_else(|| md5(one).zip(md5(other))) {
         Some((one, other)) if one == other => Verdict::Equal,
         Some(_) => Verdict::Differs("another content"),

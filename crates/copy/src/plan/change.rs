@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
-use super::item::are_equal;
+use super::item::Item;
 
 /// An item as it was at some moment; None: there was none.
-pub type Image = Option<Value>;
+pub type Image = Option<Item>;
 
 /// One record of a stream that has old and new images.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    pub key: Value,
+    pub key: Item,
     pub before: Image,
     pub after: Image,
 }
@@ -20,7 +18,7 @@ pub struct Record {
 /// All that one batch of records says of one item.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    pub key: Value,
+    pub key: Item,
     /// The source's item before the first record, then after each. There are at least two.
     images: Vec<Image>,
 }
@@ -53,21 +51,17 @@ pub fn merge(records: Vec<Record>) -> Vec<Change> {
 
 impl Change {
     /// What the target should hold before the change, if it has followed so far.
-    pub fn before(&self) -> Option<&Value> {
+    pub fn before(&self) -> Option<&Item> {
         self.images.first().and_then(Option::as_ref)
     }
 
-    pub fn after(&self) -> Option<&Value> {
+    pub fn after(&self) -> Option<&Item> {
         self.images.last().and_then(Option::as_ref)
     }
 
     /// An item that the target lacks was not scanned yet, or went before its time: it is written as it is now.
-    pub fn next(&self, held: Option<&Value>) -> Next {
-        let is_held = |image: &Image| match (image, held) {
-            (Some(image), Some(held)) => are_equal(image, held),
-            (None, None) => true,
-            (Some(_), None) | (None, Some(_)) => false,
-        };
+    pub fn next(&self, held: Option<&Item>) -> Next {
+        let is_held = |image: &Image| image.as_ref() == held;
         if self.images.last().is_some_and(is_held) {
             return Next::Done;
         }
@@ -80,16 +74,15 @@ impl Change {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::plan::item::item;
 
     fn image(version: u32) -> Image {
-        (version > 0).then(|| json!({"pk": {"S": "a"}, "v": {"N": version.to_string()}}))
+        (version > 0).then(|| item!({"pk": {"S": "a"}, "v": {"N": version.to_string()}}))
     }
 
     fn record(before: u32, after: u32) -> Record {
-        Record { key: json!({"pk": {"S": "a"}}), before: image(before), after: image(after) }
+        Record { key: item!({"pk": {"S": "a"}}), before: image(before), after: image(after) }
     }
 
     fn only(records: Vec<Record>) -> Change {
@@ -118,7 +111,7 @@ mod tests {
 
     #[test]
     fn items_keep_apart_and_each_is_named_once() {
-        let other = Record { key: json!({"pk": {"S": "b"}}), before: None, after: image(1) };
+        let other = Record { key: item!({"pk": {"S": "b"}}), before: None, after: image(1) };
         let changes = merge(vec![record(1, 2), other, record(2, 0)]);
         let keys: Vec<_> = changes.iter().map(|change| change.key.to_string()).collect();
         assert_eq!(keys, [r#"{"pk":{"S":"a"}}"#, r#"{"pk":{"S":"b"}}"#]);

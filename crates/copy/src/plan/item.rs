@@ -1,113 +1,147 @@
-//! Items of DynamoDB as JSON has them, in one notation for equal ones: attributes and sets have no order there.
+//! Items of DynamoDB. Unlike the SDK's types, they keep attributes and sets sorted, so equal items compare equal and
+//! have the same text. That text is DynamoDB's JSON, in which keys are shown and saved.
 
-use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use aws_smithy_types::base64;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// DynamoDB allows 32 levels; a deeper item cannot come from DynamoDB.
-const DEPTH_MAX: usize = 40;
+/// The punctuation and the type of one value in JSON.
+const OVERHEAD_BYTES: usize = 10;
 
 pub type Digest = [u8; 16];
 
-/// The item's content, the same bytes for equal items.
-pub fn canonical(item: &Value) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(256);
-    if let Value::Object(attributes) = item {
-        write_attributes(&mut bytes, attributes, DEPTH_MAX);
-    }
-    bytes
+/// An item, or the key of one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Item(pub BTreeMap<String, Attribute>);
+
+/// Numbers stay text: they have up to 38 digits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Attribute {
+    S(String),
+    N(String),
+    B(Binary),
+    Bool(bool),
+    Null(bool),
+    Ss(BTreeSet<String>),
+    Ns(BTreeSet<String>),
+    Bs(BTreeSet<Binary>),
+    L(Vec<Attribute>),
+    M(Item),
 }
+
+/// In JSON it is Base64.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Binary(pub Vec<u8>);
 
 pub fn digest(bytes: &[u8]) -> Digest {
     let whole: [u8; 32] = Sha256::digest(bytes).into();
     whole.first_chunk().copied().unwrap_or_default()
 }
 
-pub fn are_equal(one: &Value, other: &Value) -> bool {
-    one == other || canonical(one) == canonical(other)
-}
+impl Item {
+    /// The attributes with these names.
+    pub fn key(&self, names: &[String]) -> Self {
+        Self(names.iter().filter_map(|name| Some((name.clone(), self.0.get(name)?.clone()))).collect())
+    }
 
-/// The key alone, of an item or of a key: the attributes with these names.
-pub fn key_of(item: &Value, names: &[String]) -> Value {
-    let found = names.iter().filter_map(|name| Some((name.clone(), item.get(name)?.clone())));
-    Value::Object(found.collect())
-}
+    pub fn digest(&self) -> Digest {
+        digest(self.to_string().as_bytes())
+    }
 
-fn write_attributes(out: &mut Vec<u8>, attributes: &Map<String, Value>, depth: usize) {
-    let mut sorted: Vec<(&String, &Value)> = attributes.iter().collect();
-    sorted.sort_by_key(|(name, _)| *name);
-    write_length(out, sorted.len());
-    for (name, value) in sorted {
-        write_text(out, name);
-        write_value(out, value, depth);
+    /// An estimate, somewhat above what DynamoDB counts.
+    pub fn bytes(&self) -> usize {
+        self.0.iter().map(|(name, value)| name.len() + value.bytes()).sum()
     }
 }
 
-/// `{"S": "text"}` and the other attribute types.
-fn write_value(out: &mut Vec<u8>, value: &Value, depth: usize) {
-    let Some(depth) = depth.checked_sub(1) else { return };
-    let Value::Object(tagged) = value else { return write_text(out, &value.to_string()) };
-    for (kind, content) in tagged {
-        write_text(out, kind);
-        match (kind.as_str(), content) {
-            ("M", Value::Object(attributes)) => write_attributes(out, attributes, depth),
-            ("L", Value::Array(items)) => {
-                write_length(out, items.len());
-                items.iter().for_each(|item| write_value(out, item, depth));
-            }
-            ("SS" | "NS" | "BS", Value::Array(members)) => {
-                let mut members: Vec<&str> = members.iter().filter_map(Value::as_str).collect();
-                members.sort_unstable();
-                write_length(out, members.len());
-                members.into_iter().for_each(|member| write_text(out, member));
-            }
-            (_, Value::String(text)) => write_text(out, text),
-            (_, other) => write_text(out, &other.to_string()),
-        }
+impl Attribute {
+    fn bytes(&self) -> usize {
+        let content = match self {
+            Self::S(text) | Self::N(text) => text.len(),
+            Self::B(binary) => binary.0.len(),
+            Self::Bool(_) | Self::Null(_) => 1,
+            Self::Ss(set) | Self::Ns(set) => set.iter().map(|text| OVERHEAD_BYTES + text.len()).sum(),
+            Self::Bs(set) => set.iter().map(|binary| OVERHEAD_BYTES + binary.0.len()).sum(),
+            Self::L(list) => list.iter().map(Self::bytes).sum(),
+            Self::M(map) => map.bytes(),
+        };
+        OVERHEAD_BYTES + content
     }
 }
 
-/// With its length, so that no two sequences of texts are alike.
-fn write_text(out: &mut Vec<u8>, text: &str) {
-    write_length(out, text.len());
-    out.extend_from_slice(text.as_bytes());
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&serde_json::to_string(self).map_err(|_| fmt::Error)?)
+    }
 }
 
-fn write_length(out: &mut Vec<u8>, length: usize) {
-    out.extend_from_slice(&(length as u64).to_le_bytes());
+impl From<Binary> for String {
+    fn from(binary: Binary) -> Self {
+        base64::encode(binary.0)
+    }
 }
+
+impl TryFrom<String> for Binary {
+    type Error = base64::DecodeError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        base64::decode(text).map(Self)
+    }
+}
+
+/// An item from a literal in DynamoDB's JSON.
+#[cfg(test)]
+macro_rules! item {
+    ($($json:tt)+) => {
+        serde_json::from_value::<$crate::plan::item::Item>(serde_json::json!($($json)+)).expect("an item")
+    };
+}
+#[cfg(test)]
+pub(crate) use item;
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn the_order_of_attributes_and_of_sets_means_nothing_and_that_of_lists_does() {
-        let one = json!({"a": {"SS": ["x", "y"]}, "b": {"M": {"c": {"N": "1"}, "d": {"BOOL": true}}}});
-        let same = json!({"b": {"M": {"d": {"BOOL": true}, "c": {"N": "1"}}}, "a": {"SS": ["y", "x"]}});
-        assert!(are_equal(&one, &same));
-        let (list, turned) =
-            (json!({"a": {"L": [{"S": "x"}, {"S": "y"}]}}), json!({"a": {"L": [{"S": "y"}, {"S": "x"}]}}));
-        assert!(!are_equal(&list, &turned));
+        let one = item!({"a": {"SS": ["x", "y"]}, "b": {"M": {"c": {"N": "1"}, "d": {"BOOL": true}}}});
+        let same = item!({"b": {"M": {"d": {"BOOL": true}, "c": {"N": "1"}}}, "a": {"SS": ["y", "x"]}});
+        assert_eq!((&one, one.digest()), (&same, same.digest()));
+        assert_ne!(item!({"a": {"L": [{"S": "x"}, {"S": "y"}]}}), item!({"a": {"L": [{"S": "y"}, {"S": "x"}]}}));
     }
 
     #[test]
     fn values_that_look_alike_are_told_apart() {
         let alike = [
-            json!({"a": {"S": "1"}}),
-            json!({"a": {"N": "1"}}),
-            json!({"a": {"SS": ["1"]}}),
-            json!({"a": {"L": [{"S": "1"}]}}),
-            json!({"a": {"M": {"S": {"S": "1"}}}}),
-            json!({"a": {"S": "1"}, "b": {"NULL": true}}),
-            json!({"ab": {"S": "1"}}),
+            item!({"a": {"S": "1"}}),
+            item!({"a": {"N": "1"}}),
+            item!({"a": {"SS": ["1"]}}),
+            item!({"a": {"L": [{"S": "1"}]}}),
+            item!({"a": {"M": {"S": {"S": "1"}}}}),
+            item!({"a": {"S": "1"}, "b": {"NULL": true}}),
+            item!({"ab": {"S": "1"}}),
         ];
         for (at, one) in alike.iter().enumerate() {
             for other in alike.iter().skip(at + 1) {
-                assert!(!are_equal(one, other), "{one} and {other}");
-                assert_ne!(digest(&canonical(one)), digest(&canonical(other)));
+                assert_ne!(one, other);
+                assert_ne!(one.digest(), other.digest());
             }
         }
+    }
+
+    /// Saved progress identifies an item by this text.
+    #[test]
+    fn the_text_of_a_key_is_dynamodbs_json_sorted_by_name() {
+        let key = Item(BTreeMap::from([
+            ("pk".to_owned(), Attribute::B(Binary(vec![0, 255]))),
+            ("at".to_owned(), Attribute::N("1.5".to_owned())),
+        ]));
+        assert_eq!(key.to_string(), r#"{"at":{"N":"1.5"},"pk":{"B":"AP8="}}"#);
     }
 }

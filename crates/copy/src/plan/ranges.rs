@@ -28,7 +28,7 @@ impl Default for Ranges {
 }
 
 impl Range {
-    /// `key` is canonical.
+    /// `key` is the text of the key.
     pub fn for_key(key: &[u8]) -> Self {
         let [first, second, ..] = digest(key);
         Self(u16::from_be_bytes([first, second]) >> 4)

@@ -1,7 +1,6 @@
 //! The check before deletions are copied: has the source lost more items than it still has?
 
 use super::{Run, lock};
-use crate::aws::dynamodb::{Page, read};
 use crate::aws::streams::Batch;
 use crate::error::CopyError;
 use crate::plan::deletions::{is_emptied, shrinkage};
@@ -42,9 +41,8 @@ impl Run<'_> {
             let wanted = (enough - items).min(PAGE_ITEMS);
             let claimed = Units::of_table(number(wanted * self.item_bytes) / UNIT_BYTES);
             self.reads.claim(&claimed, Urgency::Change).await;
-            let answer = self.source.scan((0, 1), after.as_ref(), wanted).await?;
-            let page: Page<'_> = read("dynamodb:Scan", &answer)?;
-            self.reads.correct(&claimed, &page.consumed.units(), Urgency::Change);
+            let page = self.source.scan((0, 1), after.as_ref(), wanted).await?;
+            self.reads.correct(&claimed, &page.consumed, Urgency::Change);
             items += u64::try_from(page.items.len()).unwrap_or_default();
             after = page.last;
             if after.is_none() {

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use serde_json::Value;
 use tokio::time::sleep;
 
 use super::insert::cost;
 use super::{Run, check_kept, lock};
 use crate::aws::CallError;
+use crate::aws::dynamodb::Written;
 use crate::aws::streams::{Batch, Stream};
 use crate::error::CopyError;
 use crate::plan::change::{Change, Next, Record, merge};
 use crate::plan::condition::{Condition, Expected, condition};
-use crate::plan::item::are_equal;
+use crate::plan::item::Item;
 use crate::plan::pace::{Units, Urgency};
 use crate::plan::shards::{Answer, Position};
 use crate::plan::speed::number;
@@ -154,16 +154,15 @@ impl Run<'_> {
         let key = change.key.to_string();
         let mut over = condition(&self.key, change.before().map_or(Expected::Nothing, Expected::NothingOr));
         for _ in 0..ATTEMPTS_MAX {
-            let found = match self.write(&change.key, change.after(), Some(&over)).await {
-                Err(CallError::Refused { code, found, .. }) if code == "ConditionalCheckFailedException" => found,
-                written => {
-                    written?;
+            let found = match self.write(&change.key, change.after(), Some(&over)).await? {
+                Written::Rejected(found) => found,
+                Written::Applied(_) => {
                     self.count(change.after().is_some());
                     self.state().doubts.settle(&key);
                     return Ok(());
                 }
             };
-            match change.next(found.as_deref()) {
+            match change.next(found.as_ref()) {
                 Next::Done => {
                     self.state().doubts.settle(&key);
                     return Ok(());
@@ -182,7 +181,7 @@ impl Run<'_> {
 
     /// The same where records have keys only: the item as it is now. The expected state of the target is unknown in
     /// that case.
-    async fn refresh(&self, key: &Value) -> Result<(), CopyError> {
+    async fn refresh(&self, key: &Item) -> Result<(), CopyError> {
         let claimed = Units::of_table(number(self.item_bytes.div_ceil(READ_UNIT_BYTES)));
         self.reads.claim(&claimed, Urgency::Change).await;
         let item = self.source.get(key).await?;
@@ -191,15 +190,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn write(&self, key: &Value, item: Option<&Value>, over: Option<&Condition>) -> Result<(), CallError> {
-        let claimed = Units::of_table(item.map_or(1.0, |item| cost(item.to_string().len())));
+    async fn write(&self, key: &Item, item: Option<&Item>, over: Option<&Condition>) -> Result<Written, CallError> {
+        let claimed = Units::of_table(item.map_or(1.0, |item| cost(item.bytes())));
         self.writes.claim(&claimed, Urgency::Change).await;
-        let used = match item {
+        let written = match item {
             Some(item) => self.target.put(item, over).await?,
             None => self.target.delete(key, over).await?,
         };
-        self.writes.correct(&claimed, &used, Urgency::Change);
-        Ok(())
+        if let Written::Applied(used) = &written {
+            self.writes.correct(&claimed, used, Urgency::Change);
+        }
+        Ok(written)
     }
 
     fn count(&self, is_there: bool) {
@@ -229,9 +230,12 @@ impl Run<'_> {
             let (wanted, held) = tokio::try_join!(self.source.get(&key), self.target.get(&key))?;
             match (wanted, held) {
                 (Some(wanted), None) => {
-                    self.write(&key, Some(&wanted), Some(&condition(&self.key, Expected::Nothing))).await?;
+                    let absent = condition(&self.key, Expected::Nothing);
+                    if let Written::Rejected(_) = self.write(&key, Some(&wanted), Some(&absent)).await? {
+                        open.push(key);
+                    }
                 }
-                (Some(wanted), Some(held)) if are_equal(&wanted, &held) => {}
+                (Some(wanted), Some(held)) if wanted == held => {}
                 (None, None) => {}
                 (_, Some(_)) => open.push(key),
             }
@@ -239,7 +243,7 @@ impl Run<'_> {
         if open.is_empty() {
             return Ok(());
         }
-        let named: Vec<String> = open.iter().map(Value::to_string).collect();
+        let named: Vec<String> = open.iter().map(Item::to_string).collect();
         self.state().foreign = open;
         self.save()?;
         Err(self.foreign(&named))

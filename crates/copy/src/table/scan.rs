@@ -4,8 +4,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::insert::cost;
 use super::{Run, lock};
-use crate::aws::dynamodb::{Page, read};
 use crate::error::CopyError;
+use crate::plan::item::Item;
 use crate::plan::pace::{Units, Urgency};
 use crate::plan::speed::number;
 
@@ -38,15 +38,14 @@ impl Run<'_> {
             let claimed = Units::of_table(number(items * item_bytes) / UNIT_BYTES);
             self.reads.claim(&claimed, Urgency::Scan).await;
             let in_flight = lock(&self.flight).begin();
-            let answer = self.source.scan(part, known.after.as_ref(), items).await?;
-            let page: Page<'_> = read("dynamodb:Scan", &answer)?;
-            self.reads.correct(&claimed, &page.consumed.units(), Urgency::Scan);
+            let page = self.source.scan(part, known.after.as_ref(), items).await?;
+            self.reads.correct(&claimed, &page.consumed, Urgency::Scan);
             let copied = self.insert(&page.items).await?;
             lock(&self.flight).land(&in_flight);
             self.landed.notify_waiters();
             let count = u64::try_from(page.items.len()).unwrap_or(u64::MAX);
-            item_bytes =
-                u64::try_from(answer.len()).unwrap_or(u64::MAX).checked_div(count).unwrap_or(item_bytes).max(1);
+            let bytes: usize = page.items.iter().map(Item::bytes).sum();
+            item_bytes = u64::try_from(bytes).unwrap_or(u64::MAX).checked_div(count).unwrap_or(item_bytes).max(1);
             let mut state = self.state();
             state.copied += copied;
             if let Some(segment) = state.segments.get_mut(at) {

@@ -2,13 +2,13 @@
 
 use mesh_core::ids::RegionId;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::Changes;
 use crate::aws::dynamodb::{Description, Table};
 use crate::aws::streams::Stream;
 use crate::error::CopyError;
 use crate::plan::doubts::Doubts;
+use crate::plan::item::Item;
 use crate::plan::shards::{KEPT_MS, Shards};
 use crate::report::Progress;
 
@@ -49,7 +49,7 @@ pub(super) struct State {
     pub doubts: Doubts,
     /// Keys of items that somebody else wrote in the target.
     #[serde(default)]
-    pub foreign: Vec<Value>,
+    pub foreign: Vec<Item>,
     /// The last run did not end cleanly, so its requests may still be in flight.
     pub is_running: bool,
 }
@@ -58,14 +58,14 @@ pub(super) struct State {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Segment {
     /// Everything up to this key is in the target.
-    pub after: Option<Value>,
+    pub after: Option<Item>,
     pub has_ended: bool,
     pub items: u64,
 }
 
 impl Side {
     pub fn from_table(table: &Table, described: &Description) -> Self {
-        Self { region: table.region().clone(), table: table.name.clone(), id: described.table_id.clone() }
+        Self { region: table.region().clone(), table: table.name.clone(), id: described.id().to_owned() }
     }
 }
 
@@ -77,7 +77,7 @@ impl State {
         changes: Changes,
         described: &Description,
     ) -> Self {
-        let segments = (described.table_size_bytes / SEGMENT_BYTES).clamp(SEGMENTS_MIN, SEGMENTS_MAX);
+        let segments = (described.size_bytes() / SEGMENT_BYTES).clamp(SEGMENTS_MIN, SEGMENTS_MAX);
         let segment = Segment { has_ended: changes == Changes::Only, ..Segment::default() };
         Self {
             format: FORMAT,

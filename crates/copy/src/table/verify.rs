@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
-use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{Options, lock};
 use crate::aws::Aws;
-use crate::aws::dynamodb::{Description, Page, Table, read};
+use crate::aws::dynamodb::{Description, Table};
 use crate::error::CopyError;
 use crate::pacer::Pacer;
-use crate::plan::item::{Digest, are_equal, canonical, digest, key_of};
+use crate::plan::item::{Digest, Item};
 use crate::plan::pace::{Units, Urgency};
 use crate::plan::ranges::{Range, Ranges};
 use crate::plan::settings::{Difference, differences};
@@ -42,7 +41,7 @@ pub struct Comparison {
     /// Parts of the keys, by their hash, whose items differ.
     pub ranges: Vec<Differing>,
     /// Items that differ: the first hundred.
-    pub items: Vec<Item>,
+    pub items: Vec<DifferingItem>,
     /// Settings that differ. `None`: they were not compared.
     pub settings: Option<Vec<Difference>>,
 }
@@ -55,8 +54,8 @@ pub struct Differing {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Item {
-    pub key: Value,
+pub struct DifferingItem {
+    pub key: Item,
     pub in_source: bool,
     pub in_target: bool,
 }
@@ -75,7 +74,7 @@ pub async fn verify(options: &Options, with_settings: bool, report: &Report) -> 
     let source = Table::new(&aws, &options.from, &options.name);
     let target = Table::new(&aws, &options.to, options.to_name.as_ref().unwrap_or(&options.name));
     let (described, _) = source.describe().await?;
-    let about = Some(described.item_count).filter(|count| *count > 0);
+    let about = Some(described.item_count()).filter(|count| *count > 0);
     let source = Side::new(source, &described, options.share);
     let target = Side::new(target.clone(), &target.describe().await?.0, options.share);
     let mut comparison = compare_items(&source, &target, about, report).await?;
@@ -121,15 +120,10 @@ async fn compare_items(
         }
     }
     let (in_source, in_target) = tokio::try_join!(source.items(&wanted), target.items(&wanted))?;
-    let differs = |key: &&Vec<u8>| {
-        let of = |items: &Items| items.get(*key).map(|(_, digest)| *digest);
-        of(&in_source) != of(&in_target)
-    };
-    let keys: BTreeSet<&Vec<u8>> = in_source.keys().chain(in_target.keys()).filter(differs).collect();
-    let find = |key: &Vec<u8>| in_source.get(key).or_else(|| in_target.get(key)).map(|(key, _)| key.as_bytes());
-    let named = keys.iter().take(NAMED_MAX).filter_map(|key| find(key));
-    let named: Vec<Value> = named.map(|key| read("dynamodb:Scan", key)).collect::<Result<_, _>>()?;
-    comparison.items = still_differing(source, target, named).await?;
+    let differs = |key: &&String| in_source.get(*key) != in_target.get(*key);
+    let keys: BTreeSet<&String> = in_source.keys().chain(in_target.keys()).filter(differs).collect();
+    let named = keys.iter().take(NAMED_MAX).map(|key| serde_json::from_str(key).expect("it is the text of an `Item`"));
+    comparison.items = still_differing(source, target, named.collect()).await?;
     // A range is equal after all if its items were only on their way.
     let is_explained = keys.len() <= NAMED_MAX && comparison.items.is_empty();
     let is_equal = |range: &Range| is_explained && wanted.contains(range);
@@ -144,8 +138,8 @@ async fn compare_items(
     Ok(comparison)
 }
 
-/// By canonical key: the key as JSON text, and the digest of the item. As a `Value`, each key would take two nodes of a tree.
-type Items = BTreeMap<Vec<u8>, (String, Digest)>;
+/// The digest of each item, by the text of its key. As an `Item`, each key would take a node of a tree.
+type Items = BTreeMap<String, Digest>;
 
 impl Side {
     fn new(table: Table, described: &Description, share: f64) -> Self {
@@ -155,9 +149,9 @@ impl Side {
 
     async fn sums(&self, count: impl Fn(u64)) -> Result<Ranges, CopyError> {
         let sums = Mutex::new(Ranges::default());
-        let add = |item: &Value| {
-            let range = Range::for_key(&canonical(&key_of(item, &self.key)));
-            lock(&sums).add(range, digest(&canonical(item)));
+        let add = |item: &Item| {
+            let range = Range::for_key(item.key(&self.key).to_string().as_bytes());
+            lock(&sums).add(range, item.digest());
         };
         self.each(&add, &count).await?;
         let sums = lock(&sums).clone();
@@ -166,11 +160,10 @@ impl Side {
 
     async fn items(&self, wanted: &BTreeSet<Range>) -> Result<Items, CopyError> {
         let items = Mutex::new(Items::new());
-        let keep = |item: &Value| {
-            let key = key_of(item, &self.key);
-            let name = canonical(&key);
-            if wanted.contains(&Range::for_key(&name)) {
-                lock(&items).insert(name, (key.to_string(), digest(&canonical(item))));
+        let keep = |item: &Item| {
+            let key = item.key(&self.key).to_string();
+            if wanted.contains(&Range::for_key(key.as_bytes())) {
+                lock(&items).insert(key, item.digest());
             }
         };
         self.each(&keep, &|_| ()).await?;
@@ -179,23 +172,20 @@ impl Side {
     }
 
     /// Shows each item once; `count` gets the size of each page.
-    async fn each(&self, see: &impl Fn(&Value), count: &impl Fn(u64)) -> Result<(), CopyError> {
+    async fn each(&self, see: &impl Fn(&Item), count: &impl Fn(u64)) -> Result<(), CopyError> {
         let parts = stream::iter(0..SEGMENTS).map(|part| self.segment(part, see, count)).buffer_unordered(READERS);
         parts.try_collect::<Vec<()>>().await.map(drop)
     }
 
-    async fn segment(&self, part: u32, see: &impl Fn(&Value), count: &impl Fn(u64)) -> Result<(), CopyError> {
+    async fn segment(&self, part: u32, see: &impl Fn(&Item), count: &impl Fn(u64)) -> Result<(), CopyError> {
         let items = (PAGE_BYTES / self.item_bytes.max(1)).clamp(1, 2000);
         let claimed = Units::of_table(number(items * self.item_bytes) / UNIT_BYTES);
         let mut after = None;
         loop {
             self.pacer.claim(&claimed, Urgency::Scan).await;
-            let answer = self.table.scan((part, SEGMENTS), after.as_ref(), items).await?;
-            let page: Page<'_> = read("dynamodb:Scan", &answer)?;
-            self.pacer.correct(&claimed, &page.consumed.units(), Urgency::Scan);
-            for item in &page.items {
-                see(&read("dynamodb:Scan", item.get().as_bytes())?);
-            }
+            let page = self.table.scan((part, SEGMENTS), after.as_ref(), items).await?;
+            self.pacer.correct(&claimed, &page.consumed, Urgency::Scan);
+            page.items.iter().for_each(see);
             count(u64::try_from(page.items.len()).unwrap_or(u64::MAX));
             after = page.last;
             if after.is_none() {
@@ -206,22 +196,18 @@ impl Side {
 }
 
 /// Checks each item again, because an item that is written during the comparison differs for a moment.
-async fn still_differing(source: &Side, target: &Side, keys: Vec<Value>) -> Result<Vec<Item>, CopyError> {
-    let mut open: Vec<Item> = keys.into_iter().map(|key| Item { key, in_source: false, in_target: false }).collect();
+async fn still_differing(source: &Side, target: &Side, keys: Vec<Item>) -> Result<Vec<DifferingItem>, CopyError> {
+    let mut open: Vec<DifferingItem> =
+        keys.into_iter().map(|key| DifferingItem { key, in_source: false, in_target: false }).collect();
     for look in 0..LOOKS {
         if look > 0 && !open.is_empty() {
             sleep(LOOK_EVERY).await;
         }
         let mut differing = Vec::new();
-        for Item { key, .. } in open {
+        for DifferingItem { key, .. } in open {
             let (one, other) = tokio::try_join!(source.table.get(&key), target.table.get(&key))?;
-            let is_equal = match (&one, &other) {
-                (Some(one), Some(other)) => are_equal(one, other),
-                (None, None) => true,
-                (Some(_), None) | (None, Some(_)) => false,
-            };
-            if !is_equal {
-                differing.push(Item { key, in_source: one.is_some(), in_target: other.is_some() });
+            if one != other {
+                differing.push(DifferingItem { key, in_source: one.is_some(), in_target: other.is_some() });
             }
         }
         open = differing;

@@ -150,6 +150,23 @@ async fn what_somebody_else_has_written_to_the_target_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_keeps_its_key_metadata_and_tags_also_in_parts_unless_it_is_excluded() {
+    let site = Site::raise(None, &json!({})).await;
+    let put = |key: &str, bytes: usize| {
+        let input = Node::map().with("Bucket", FROM).with("Key", key).with("Body", Node::Blob(vec![7; bytes].into()));
+        let input = input.with("content-type", "text/csv").with("expires", "0").with("x-amz-meta-owner", "ann, bob");
+        site.call(Service::S3, EAST, "PutObject", input.with("x-amz-tagging", "a%20b=c%2Bd&e="));
+    };
+    for key in ["a+b c/é\n", "/leading//double/", "../up/./here", "50%25?x=1&y#z", "a/b.tmp", "a/b.tmp.gz", "a/c", "ac"]
+    {
+        put(key, 1);
+    }
+    put("large +é?", PART_BYTES + 1);
+    site.run(&with(&COPY_BUCKET, &["--exclude", "*.tmp", "--exclude", "a?c"])).await.expect(0);
+    assert_eq!(site.differing(), ["a/b.tmp", "a/c"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_be_copied_is_named_and_nobody_waits_for_it() {
     let site = Site::raise(None, &json!({})).await;
     site.fill(0, 10);

@@ -3,6 +3,7 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants")]
 
 mod automatic;
+mod aws_settings;
 mod bare_host;
 mod check;
 mod coordinators;

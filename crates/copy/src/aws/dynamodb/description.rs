@@ -1,162 +1,206 @@
-//! How a table is configured.
+//! The configuration, size and capacity of a table.
 
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
-use serde_json::json;
+use aws_sdk_dynamodb::types::{
+    BillingMode, GlobalSecondaryIndexDescription, IndexStatus, KeySchemaElement, Projection, TableDescription,
+};
+use mesh_core::ids::RegionId;
 
-use super::{CallError, KeyPart, Table, read};
-use crate::plan::settings;
+use crate::plan::pace::Units;
+use crate::plan::settings::Settings;
+use crate::plan::speed::number;
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Settings {
-    pub table_status: String,
-    pub key_schema: Vec<KeyPart>,
-    pub attribute_definitions: Vec<Attribute>,
-    /// Absent: provisioned, and never anything else.
-    billing_mode_summary: Option<Billing>,
-    #[serde(default)]
-    global_secondary_indexes: Vec<Index>,
-    #[serde(default)]
-    local_secondary_indexes: Vec<Index>,
-}
+/// What a new on-demand table takes in a second (Developer Guide, "Warm throughput").
+const ON_DEMAND_READS: u64 = 12_000;
+const ON_DEMAND_WRITES: u64 = 4_000;
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Index {
-    index_name: String,
-    #[serde(default)]
-    key_schema: Vec<KeyPart>,
-    #[serde(default)]
-    projection: Projection,
-    index_status: Option<String>,
-}
+#[derive(Clone, Debug)]
+pub(crate) struct Description(pub(super) TableDescription);
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Projection {
-    projection_type: String,
-    non_key_attributes: BTreeSet<String>,
-}
+impl Description {
+    pub fn status(&self) -> &str {
+        self.0.table_status().map_or("of unknown status", |status| status.as_str())
+    }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct TimeToLive {
-    time_to_live_status: String,
-    attribute_name: Option<String>,
-}
+    /// Changes if the table is deleted and recreated.
+    pub fn id(&self) -> &str {
+        self.0.table_id().unwrap_or_default()
+    }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Attribute {
-    pub attribute_name: String,
-    pub attribute_type: String,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Billing {
-    billing_mode: Option<String>,
-}
-
-impl Settings {
+    /// A table without a billing mode is provisioned, and has never been anything else.
     pub fn is_on_demand(&self) -> bool {
-        let mode = self.billing_mode_summary.as_ref().and_then(|billing| billing.billing_mode.as_deref());
-        mode == Some("PAY_PER_REQUEST")
+        self.0.billing_mode_summary().and_then(|billing| billing.billing_mode()) == Some(&BillingMode::PayPerRequest)
+    }
+
+    pub fn is_replicated_to(&self, region: &RegionId) -> bool {
+        self.0.replicas().iter().any(|replica| replica.region_name() == Some(region.as_str()))
+    }
+
+    pub fn has_stream(&self) -> bool {
+        self.0.stream_specification().is_some_and(|stream| stream.stream_enabled)
+    }
+
+    pub fn stream_arn(&self) -> Option<&str> {
+        self.0.latest_stream_arn()
+    }
+
+    pub fn stream_view(&self) -> Option<&str> {
+        Some(self.0.stream_specification()?.stream_view_type()?.as_str())
+    }
+
+    pub fn key_schema(&self) -> &[KeySchemaElement] {
+        self.0.key_schema()
+    }
+
+    pub fn key_names(&self) -> Vec<String> {
+        self.key_schema().iter().map(|part| part.attribute_name.clone()).collect()
+    }
+
+    /// `S`, `N` or `B`, for an attribute of a key.
+    pub fn attribute_type(&self, name: &str) -> Option<&str> {
+        let defined = self.0.attribute_definitions().iter().find(|defined| defined.attribute_name == name)?;
+        Some(defined.attribute_type.as_str())
+    }
+
+    /// As of some hours ago, like the size.
+    pub fn item_count(&self) -> u64 {
+        positive(self.0.item_count).unwrap_or_default()
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        positive(self.0.table_size_bytes).unwrap_or_default()
+    }
+
+    /// A guess where the table has not been counted yet.
+    pub fn item_bytes(&self) -> u64 {
+        const UNKNOWN: u64 = 1024;
+        self.size_bytes().checked_div(self.item_count()).filter(|bytes| *bytes > 0).unwrap_or(UNKNOWN)
+    }
+
+    /// Units a second.
+    pub fn reads(&self) -> Units {
+        Units::of_table(capacity(
+            self.0.provisioned_throughput().and_then(|provisioned| provisioned.read_capacity_units),
+            positive(self.0.warm_throughput().and_then(|warm| warm.read_units_per_second)).unwrap_or(ON_DEMAND_READS),
+            self.0.on_demand_throughput().and_then(|limit| limit.max_read_request_units),
+        ))
+    }
+
+    pub fn writes(&self) -> Units {
+        let table = capacity(
+            self.0.provisioned_throughput().and_then(|provisioned| provisioned.write_capacity_units),
+            positive(self.0.warm_throughput().and_then(|warm| warm.write_units_per_second)).unwrap_or(ON_DEMAND_WRITES),
+            self.0.on_demand_throughput().and_then(|limit| limit.max_write_request_units),
+        );
+        let of_index = |index: &GlobalSecondaryIndexDescription| {
+            let units = capacity(
+                index.provisioned_throughput().and_then(|provisioned| provisioned.write_capacity_units),
+                positive(index.warm_throughput().and_then(|warm| warm.write_units_per_second))
+                    .unwrap_or(ON_DEMAND_WRITES),
+                index.on_demand_throughput().and_then(|limit| limit.max_write_request_units),
+            );
+            Some((index.index_name.clone()?, units))
+        };
+        Units { table, indexes: self.0.global_secondary_indexes().iter().filter_map(of_index).collect() }
     }
 
     /// The keys and the indexes.
-    fn schema(&self) -> settings::Settings {
-        let global = self.global_secondary_indexes.iter().map(|index| ("global", index));
-        let indexes = global.chain(self.local_secondary_indexes.iter().map(|index| ("local", index)));
-        let indexes = indexes.map(|(kind, index)| {
-            let Projection { projection_type, non_key_attributes } = &index.projection;
-            let attributes: String = non_key_attributes.iter().map(|name| format!(" {name}")).collect();
+    pub(super) fn schema(&self) -> Settings {
+        let mut schema = Settings::from([("key".to_owned(), self.keys(self.key_schema()))]);
+        for index in self.0.global_secondary_indexes() {
             // An index answers queries while it is updated, but not while it is built or deleted.
             let unusable =
-                index.index_status.as_ref().filter(|status| !["ACTIVE", "UPDATING"].contains(&status.as_str()));
+                index.index_status().filter(|status| !matches!(status, IndexStatus::Active | IndexStatus::Updating));
             let status = unusable.map(|status| format!(", {status}")).unwrap_or_default();
-            let keys = self.keys(&index.key_schema);
-            (
-                format!("{kind} index {}", index.index_name),
-                format!("{keys}, projects {projection_type}{attributes}{status}"),
-            )
-        });
-        indexes.chain([("key".to_owned(), self.keys(&self.key_schema))]).collect()
+            let name = format!("global index {}", index.index_name().unwrap_or_default());
+            schema.insert(name, self.index(index.key_schema(), index.projection()) + &status);
+        }
+        for index in self.0.local_secondary_indexes() {
+            let name = format!("local index {}", index.index_name().unwrap_or_default());
+            schema.insert(name, self.index(index.key_schema(), index.projection()));
+        }
+        schema
+    }
+
+    fn index(&self, keys: &[KeySchemaElement], projection: Option<&Projection>) -> String {
+        let kind = projection.and_then(Projection::projection_type).map_or("", |kind| kind.as_str());
+        let attributes: BTreeSet<&String> = projection.into_iter().flat_map(Projection::non_key_attributes).collect();
+        let attributes: String = attributes.iter().map(|name| format!(" {name}")).collect();
+        format!("{}, projects {kind}{attributes}", self.keys(keys))
     }
 
     /// `pk S HASH, at N RANGE`
-    fn keys(&self, parts: &[KeyPart]) -> String {
-        let part = |part: &KeyPart| {
-            let defined = self.attribute_definitions.iter().find(|one| one.attribute_name == part.attribute_name);
-            let kind = defined.map_or("?", |defined| defined.attribute_type.as_str());
-            format!("{} {kind} {}", part.attribute_name, part.key_type)
+    fn keys(&self, parts: &[KeySchemaElement]) -> String {
+        let part = |part: &KeySchemaElement| {
+            let name = &part.attribute_name;
+            format!("{name} {} {}", self.attribute_type(name).unwrap_or("?"), part.key_type)
         };
         parts.iter().map(part).collect::<Vec<_>>().join(", ")
     }
 }
 
-impl Table {
-    /// The settings that must be equal on both sides of a copy.
-    pub async fn compared_settings(&self) -> Result<settings::Settings, CallError> {
-        #[derive(Deserialize)]
-        struct Described {
-            #[serde(rename = "TimeToLiveDescription")]
-            ttl: TimeToLive,
-        }
-        let mut compared = self.settings().await?.schema();
-        let action = "dynamodb:DescribeTimeToLive";
-        let answer = self.call(action, &json!({ "TableName": self.name })).await?;
-        let Described { ttl } = read(action, &answer.body)?;
-        let expires =
-            ttl.attribute_name.filter(|_| ["ENABLED", "ENABLING"].contains(&ttl.time_to_live_status.as_str()));
-        compared.extend(expires.map(|attribute| ("time to live".to_owned(), format!("attribute {attribute}"))));
-        Ok(compared)
-    }
+/// Provisioned capacity is 0 for a table on demand, which takes its warm throughput up to its limit.
+fn capacity(provisioned: Option<i64>, warm: u64, limit: Option<i64>) -> f64 {
+    number(positive(provisioned).unwrap_or_else(|| warm.min(positive(limit).unwrap_or(warm))))
+}
 
-    pub async fn settings(&self) -> Result<Settings, CallError> {
-        #[derive(Deserialize)]
-        struct Described {
-            #[serde(rename = "Table")]
-            table: Settings,
-        }
-        let action = "dynamodb:DescribeTable";
-        let answer = self.call(action, &json!({ "TableName": self.name })).await?;
-        read::<Described>(action, &answer.body).map(|described| described.table)
-    }
+/// DynamoDB reports a figure that is not set as 0 or -1.
+fn positive(figure: Option<i64>) -> Option<u64> {
+    u64::try_from(figure?).ok().filter(|figure| *figure > 0)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::aws::dynamodb::Table;
+    use crate::aws::fake::{Fake, region, response};
+    use crate::plan::settings::differences;
 
-    fn schema(kind: &str, indexes: &Value) -> settings::Settings {
-        let table = json!({
-            "TableStatus": "ACTIVE",
-            "KeySchema": [{ "AttributeName": "pk", "KeyType": "HASH" }],
-            "AttributeDefinitions": [{ "AttributeName": "pk", "AttributeType": kind }, { "AttributeName": "user", "AttributeType": "S" }],
-            "GlobalSecondaryIndexes": indexes,
+    async fn described(more: Value) -> Description {
+        let mut table = json!({
+            "TableStatus": "ACTIVE", "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+            "ProvisionedThroughput": {"ReadCapacityUnits": 0, "WriteCapacityUnits": 0},
         });
-        serde_json::from_value::<Settings>(table).expect("a description").schema()
+        table.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
+        let fake = Fake::new([response(200, &[], &json!({"Table": table}).to_string())]);
+        Table::new(&fake.aws(), &region(), "orders").describe().await.expect("a description").0
     }
 
-    #[test]
-    fn an_index_that_is_missing_unfinished_or_narrower_and_another_type_of_key_are_differences() {
+    #[tokio::test]
+    async fn the_capacity_is_what_was_bought_or_what_the_table_is_warm_for() {
+        let capacity = async |more| {
+            let table = described(more).await;
+            (table.reads().table, table.writes().table)
+        };
+        let bought = json!({"ProvisionedThroughput": {"ReadCapacityUnits": 10, "WriteCapacityUnits": 5}});
+        assert_eq!(capacity(bought).await, (10.0, 5.0));
+        assert_eq!(capacity(json!({})).await, (12_000.0, 4000.0));
+        let mut warm = json!({"WarmThroughput": {"ReadUnitsPerSecond": 90_000, "WriteUnitsPerSecond": 30_000}});
+        assert_eq!(capacity(warm.clone()).await, (90_000.0, 30_000.0));
+        warm["OnDemandThroughput"] = json!({"MaxReadRequestUnits": -1, "MaxWriteRequestUnits": 100});
+        assert_eq!(capacity(warm).await, (90_000.0, 100.0));
+    }
+
+    #[tokio::test]
+    async fn an_index_that_is_missing_unfinished_or_narrower_and_another_type_of_key_are_differences() {
+        let schema = async |kind: &str, indexes: Value| {
+            let attributes = json!([{ "AttributeName": "pk", "AttributeType": kind }, { "AttributeName": "user", "AttributeType": "S" }]);
+            described(json!({ "AttributeDefinitions": attributes, "GlobalSecondaryIndexes": indexes })).await.schema()
+        };
         let index = |projection: &str, status: &str| {
             json!([{
                 "IndexName": "by-user", "KeySchema": [{ "AttributeName": "user", "KeyType": "HASH" }],
                 "Projection": { "ProjectionType": projection }, "IndexStatus": status,
             }])
         };
-        let source = schema("S", &index("ALL", "ACTIVE"));
-        let named =
-            |target| settings::differences(&source, &target).into_iter().map(|one| one.setting).collect::<Vec<_>>();
+        let source = schema("S", index("ALL", "ACTIVE")).await;
+        let named = |target| differences(&source, &target).into_iter().map(|one| one.setting).collect::<Vec<_>>();
         for indexes in [json!([]), index("ALL", "CREATING"), index("KEYS_ONLY", "ACTIVE")] {
-            assert_eq!(named(schema("S", &indexes)), ["global index by-user"], "{indexes}");
+            assert_eq!(named(schema("S", indexes.clone()).await), ["global index by-user"], "{indexes}");
         }
-        assert_eq!(named(schema("N", &index("ALL", "UPDATING"))), ["key"]);
+        assert_eq!(named(schema("N", index("ALL", "UPDATING")).await), ["key"]);
     }
 }

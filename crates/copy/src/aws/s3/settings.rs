@@ -1,74 +1,194 @@
-//! How a bucket is configured, and single objects of a test.
+//! The configuration of a bucket.
 
-use super::{Answer, Bucket, CallError, Element, Headers, Outgoing, request, xml};
+use std::fmt::Display;
+
+use aws_sdk_s3::operation::get_bucket_versioning::GetBucketVersioningOutput;
+use aws_sdk_s3::types::{
+    CorsRule, DefaultRetention, LifecycleRule, LifecycleRuleFilter, PublicAccessBlockConfiguration, ReplicationRule,
+    Tag,
+};
+
+use super::{Bucket, CallError};
 use crate::plan::settings::Settings;
 
-const VERSION: &str = "x-amz-version-id";
-/// The settings that must be equal on both sides of a copy: permission, part, and the error code for "none".
-const COMPARED: [(&str, &str, Option<&str>); 6] = [
-    ("s3:GetBucketVersioning", "versioning", None),
-    ("s3:GetLifecycleConfiguration", "lifecycle", Some("NoSuchLifecycleConfiguration")),
-    ("s3:GetEncryptionConfiguration", "encryption", Some("ServerSideEncryptionConfigurationNotFoundError")),
-    ("s3:GetBucketPublicAccessBlock", "publicAccessBlock", Some("NoSuchPublicAccessBlockConfiguration")),
-    ("s3:GetBucketCORS", "cors", Some("NoSuchCORSConfiguration")),
-    ("s3:GetBucketObjectLockConfiguration", "object-lock", Some("ObjectLockConfigurationNotFoundError")),
-];
-/// Elements that are not compared: names of rules, a key that belongs to one region, and defaults of AWS that depend on
-/// a bucket's age.
-const IGNORED: [&str; 4] = ["ID", "KMSMasterKeyID", "BucketKeyEnabled", "BlockedEncryptionTypes"];
-
-/// The content of an element, whatever the order of its children: `Rule(Expiration(Days(30)) Status(Enabled))`.
-fn content(element: &Element) -> String {
-    let compared = element.children.iter().filter(|child| !IGNORED.contains(&child.name.as_str()));
-    let mut parts: Vec<String> = compared.map(|child| format!("{}({})", child.name, content(child))).collect();
-    parts.sort();
-    if element.children.is_empty() { element.text.trim().to_owned() } else { parts.join(" ") }
-}
+/// A setting as text, whatever the order of its parts: `Rule(Expiration(Days(30)) Status(Enabled))`.
+#[derive(Default)]
+struct Text(Vec<String>);
 
 impl Bucket {
+    /// The settings that must be equal on both sides of a copy. Not compared are the names of rules, a key that belongs
+    /// to one region, and defaults of AWS that depend on a bucket's age.
     pub async fn compared_settings(&self) -> Result<Settings, CallError> {
-        let mut compared = Settings::new();
-        for (action, part, missing) in COMPARED {
-            let found = self.setting(action, part, missing).await?.as_ref().map(content);
-            compared.extend(found.filter(|found| !found.is_empty()).map(|found| (part.to_owned(), found)));
-        }
-        Ok(compared)
+        let versioning = self.versioning().await?;
+        let compared = [
+            ("versioning", Text::default().with("Status", versioning.status).with("MfaDelete", versioning.mfa_delete)),
+            ("lifecycle", Text::default().with("Rule", self.lifecycle().await?.iter().map(lifecycle_rule))),
+            ("encryption", Text::default().with("SSEAlgorithm", self.encryption().await?)),
+            ("publicAccessBlock", self.public_access_block().await?.as_ref().map(public_access).unwrap_or_default()),
+            ("cors", Text::default().with("CORSRule", self.cors().await?.iter().map(cors_rule))),
+            ("object-lock", self.object_lock().await?),
+        ];
+        let present = compared.into_iter().filter(|(_, text)| !text.0.is_empty());
+        Ok(present.map(|(name, text)| (name.to_owned(), text.to_string())).collect())
     }
 
-    /// A part of the configuration, such as `versioning`. None: it has none, which S3 says with the code `missing`, if at all.
-    pub async fn setting(
-        &self,
-        action: &'static str,
-        part: &str,
-        missing: Option<&str>,
-    ) -> Result<Option<Element>, CallError> {
-        let path = if self.path.is_empty() { "/" } else { &self.path };
-        match self.service.call(&request(action, "GET", format!("{path}?{part}="), Headers::new())).await {
-            Err(error) if missing.is_some_and(|missing| error.is(missing)) => Ok(None),
-            Err(error) => Err(error),
-            Ok(Answer { body, .. }) => {
-                let unreadable = || CallError::Unreadable { action, reason: format!("{part} cannot be read") };
-                xml::parse(&body).ok_or_else(unreadable).map(Some)
-            }
-        }
+    pub async fn versioning(&self) -> Result<GetBucketVersioningOutput, CallError> {
+        self.call("s3:GetBucketVersioning", || self.client.get_bucket_versioning().bucket(&self.name).send()).await
     }
 
-    /// Returns its version, if the bucket has versions.
-    pub async fn put(&self, key: &str, content: &'static str) -> Result<Option<String>, CallError> {
-        let outgoing = Outgoing {
-            body: bytes::Bytes::from_static(content.as_bytes()),
-            ..request("s3:PutObject", "PUT", self.target(key), Headers::new())
+    pub async fn public_access_block(&self) -> Result<Option<PublicAccessBlockConfiguration>, CallError> {
+        let send = || self.client.get_public_access_block().bucket(&self.name).send();
+        let output =
+            self.call_unless("s3:GetBucketPublicAccessBlock", "NoSuchPublicAccessBlockConfiguration", send).await?;
+        Ok(output.and_then(|output| output.public_access_block_configuration))
+    }
+
+    /// The algorithm with which new objects are encrypted by default.
+    pub async fn encryption(&self) -> Result<Option<String>, CallError> {
+        let send = || self.client.get_bucket_encryption().bucket(&self.name).send();
+        let missing = "ServerSideEncryptionConfigurationNotFoundError";
+        let output = self.call_unless("s3:GetEncryptionConfiguration", missing, send).await?;
+        let rules = output.and_then(|output| output.server_side_encryption_configuration).map(|found| found.rules);
+        let default = rules.into_iter().flatten().find_map(|rule| rule.apply_server_side_encryption_by_default);
+        Ok(default.map(|default| default.sse_algorithm.to_string()))
+    }
+
+    pub async fn replication(&self) -> Result<Vec<ReplicationRule>, CallError> {
+        let send = || self.client.get_bucket_replication().bucket(&self.name).send();
+        let output =
+            self.call_unless("s3:GetReplicationConfiguration", "ReplicationConfigurationNotFoundError", send).await?;
+        Ok(output.and_then(|output| output.replication_configuration).map(|found| found.rules).unwrap_or_default())
+    }
+
+    async fn lifecycle(&self) -> Result<Vec<LifecycleRule>, CallError> {
+        let send = || self.client.get_bucket_lifecycle_configuration().bucket(&self.name).send();
+        let output = self.call_unless("s3:GetLifecycleConfiguration", "NoSuchLifecycleConfiguration", send).await?;
+        Ok(output.and_then(|output| output.rules).unwrap_or_default())
+    }
+
+    async fn cors(&self) -> Result<Vec<CorsRule>, CallError> {
+        let send = || self.client.get_bucket_cors().bucket(&self.name).send();
+        let output = self.call_unless("s3:GetBucketCORS", "NoSuchCORSConfiguration", send).await?;
+        Ok(output.and_then(|output| output.cors_rules).unwrap_or_default())
+    }
+
+    async fn object_lock(&self) -> Result<Text, CallError> {
+        let send = || self.client.get_object_lock_configuration().bucket(&self.name).send();
+        let missing = "ObjectLockConfigurationNotFoundError";
+        let output = self.call_unless("s3:GetBucketObjectLockConfiguration", missing, send).await?;
+        let Some(lock) = output.and_then(|output| output.object_lock_configuration) else { return Ok(Text::default()) };
+        let default = lock.rule().and_then(|rule| rule.default_retention()).map(retention);
+        Ok(Text::default().with("ObjectLockEnabled", lock.object_lock_enabled()).with("DefaultRetention", default))
+    }
+}
+
+impl Text {
+    fn with(mut self, name: &str, values: impl IntoIterator<Item = impl Display>) -> Self {
+        self.0.extend(values.into_iter().map(|value| format!("{name}({value})")));
+        self.0.sort();
+        self
+    }
+}
+
+impl Display for Text {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0.join(" "))
+    }
+}
+
+fn lifecycle_rule(rule: &LifecycleRule) -> Text {
+    let expiration = rule.expiration().map(|expiration| {
+        let text = Text::default().with("Date", expiration.date).with("Days", expiration.days);
+        text.with("ExpiredObjectDeleteMarker", expiration.expired_object_delete_marker)
+    });
+    let transitions = rule.transitions().iter().map(|transition| {
+        let text = Text::default().with("Date", transition.date).with("Days", transition.days);
+        text.with("StorageClass", transition.storage_class())
+    });
+    let noncurrent = |days, newer| Text::default().with("NoncurrentDays", days).with("NewerNoncurrentVersions", newer);
+    let noncurrent_expiration = rule
+        .noncurrent_version_expiration()
+        .map(|expiration| noncurrent(expiration.noncurrent_days, expiration.newer_noncurrent_versions));
+    let noncurrent_transitions = rule.noncurrent_version_transitions().iter().map(|transition| {
+        noncurrent(transition.noncurrent_days, transition.newer_noncurrent_versions)
+            .with("StorageClass", transition.storage_class())
+    });
+    let abort = rule.abort_incomplete_multipart_upload().and_then(|abort| abort.days_after_initiation);
+    #[allow(deprecated, reason = "older rules have their prefix there")]
+    let prefix = rule.prefix();
+    Text::default()
+        .with("Status", [rule.status()])
+        .with("Prefix", prefix)
+        .with("Filter", rule.filter().map(lifecycle_filter))
+        .with("Expiration", expiration)
+        .with("Transition", transitions)
+        .with("NoncurrentVersionExpiration", noncurrent_expiration)
+        .with("NoncurrentVersionTransition", noncurrent_transitions)
+        .with("AbortIncompleteMultipartUpload", abort)
+}
+
+fn lifecycle_filter(filter: &LifecycleRuleFilter) -> Text {
+    let tag = |tag: &Tag| Text::default().with("Key", [tag.key()]).with("Value", [tag.value()]);
+    let and = filter.and().map(|and| {
+        Text::default()
+            .with("Prefix", and.prefix())
+            .with("Tag", and.tags().iter().map(tag))
+            .with("ObjectSizeGreaterThan", and.object_size_greater_than)
+            .with("ObjectSizeLessThan", and.object_size_less_than)
+    });
+    Text::default()
+        .with("Prefix", filter.prefix())
+        .with("Tag", filter.tag().map(tag))
+        .with("ObjectSizeGreaterThan", filter.object_size_greater_than)
+        .with("ObjectSizeLessThan", filter.object_size_less_than)
+        .with("And", and)
+}
+
+fn public_access(block: &PublicAccessBlockConfiguration) -> Text {
+    Text::default()
+        .with("BlockPublicAcls", block.block_public_acls)
+        .with("IgnorePublicAcls", block.ignore_public_acls)
+        .with("BlockPublicPolicy", block.block_public_policy)
+        .with("RestrictPublicBuckets", block.restrict_public_buckets)
+}
+
+fn cors_rule(rule: &CorsRule) -> Text {
+    Text::default()
+        .with("AllowedHeader", rule.allowed_headers())
+        .with("AllowedMethod", rule.allowed_methods())
+        .with("AllowedOrigin", rule.allowed_origins())
+        .with("ExposeHeader", rule.expose_headers())
+        .with("MaxAgeSeconds", rule.max_age_seconds)
+}
+
+fn retention(retention: &DefaultRetention) -> Text {
+    let period = |days, years| Text::default().with("Days", days).with("Years", years);
+    let hold = retention.default_event_hold().map(|hold| period(hold.days, hold.years));
+    period(retention.days, retention.years).with("Mode", retention.mode()).with("DefaultEventHold", hold)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::aws::fake::{Fake, response};
+    use crate::aws::s3::tests::bucket;
+
+    async fn lifecycle(rules: &str) -> String {
+        let body = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
+        let rules = bucket(&Fake::new([response(200, &[], &body)])).lifecycle().await.expect("readable");
+        Text::default().with("Rule", rules.iter().map(lifecycle_rule)).to_string()
+    }
+
+    #[tokio::test]
+    async fn the_names_and_the_order_of_lifecycle_rules_are_not_compared_but_their_filters_are() {
+        let rule = |id: &str, prefix: &str| {
+            let filter = format!("<Filter><And><Prefix>{prefix}</Prefix></And></Filter>");
+            format!(
+                "<Rule><ID>{id}</ID>{filter}<Status>Enabled</Status><Expiration><Days>30</Days></Expiration></Rule>"
+            )
         };
-        Ok(self.service.call(&outgoing).await?.header(VERSION).map(str::to_owned))
-    }
-
-    /// With its version, nothing is left of it.
-    pub async fn remove(&self, key: &str, version: Option<&str>) -> Result<(), CallError> {
-        let (action, query) = match version {
-            Some(version) => ("s3:DeleteObjectVersion", format!("?versionId={version}")),
-            None => ("s3:DeleteObject", String::new()),
-        };
-        let target = format!("{}{query}", self.target(key));
-        self.service.call(&request(action, "DELETE", target, Headers::new())).await.map(drop)
+        let source = lifecycle(&(rule("1", "a/") + &rule("2", "b/"))).await;
+        assert_eq!(source, lifecycle(&(rule("3", "b/") + &rule("4", "a/"))).await);
+        assert_ne!(source, lifecycle(&(rule("1", "a/") + &rule("2", "c/"))).await);
     }
 }

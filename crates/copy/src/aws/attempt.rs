@@ -1,0 +1,91 @@
+//! One attempt of a call, with two facts that the SDK's result lacks: whether the request was sent, and the date of the
+//! response.
+
+use std::cell::Cell;
+use std::error::Error;
+use std::time::Duration;
+
+use aws_smithy_runtime_api::box_error::BoxError;
+use aws_smithy_runtime_api::client::interceptors::Intercept;
+use aws_smithy_runtime_api::client::interceptors::context::{
+    BeforeDeserializationInterceptorContextMut, BeforeTransmitInterceptorContextRef,
+};
+use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
+use aws_smithy_runtime_api::client::result::SdkError;
+use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
+use aws_smithy_runtime_api::http::NonUtf8HeaderHandling;
+use aws_smithy_types::DateTime;
+use aws_smithy_types::body::SdkBody;
+use aws_smithy_types::config_bag::ConfigBag;
+use aws_smithy_types::date_time::Format;
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+use http_body_util::Limited;
+use tokio::time::timeout;
+
+use super::{CallError, unix_ms};
+
+/// DynamoDB responds with 16 MB at most.
+pub(super) const BODY_MAX: usize = 32 * 1024 * 1024;
+
+tokio::task_local! {
+    static OBSERVED: Cell<Observed>;
+}
+
+#[derive(Clone, Copy, Default)]
+struct Observed {
+    is_sent: bool,
+    date_ms: Option<u64>,
+}
+
+/// Reports to the [`run`] that polls the request, and limits the size of the response.
+#[derive(Debug)]
+pub(crate) struct Observer;
+
+/// Also returns the date of the response.
+pub(super) async fn run<T, E: ProvideErrorMetadata + Error + 'static>(
+    action: &'static str,
+    within: Duration,
+    request: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
+) -> (Result<T, CallError>, Option<u64>) {
+    let observing = async { (timeout(within, request).await, OBSERVED.with(Cell::get)) };
+    let (ended, Observed { is_sent, date_ms }) = OBSERVED.scope(Cell::default(), observing).await;
+    let timed_out = || format!("timed out after {} s", within.as_secs());
+    let result = match ended {
+        Ok(result) => result.map_err(|error| CallError::from_sdk(action, &error, is_sent)),
+        Err(_) if is_sent => Err(CallError::Unanswered { action, reason: timed_out() }),
+        // Before it sends, the SDK waits only for credentials.
+        Err(_) => Err(CallError::Credentials(timed_out())),
+    };
+    (result, date_ms)
+}
+
+impl Intercept for Observer {
+    fn name(&self) -> &'static str {
+        "Observer"
+    }
+
+    fn read_before_transmit(
+        &self,
+        _: &BeforeTransmitInterceptorContextRef<'_>,
+        _: &RuntimeComponents,
+        _: &mut ConfigBag,
+    ) -> Result<(), BoxError> {
+        Ok(OBSERVED.try_with(|observed| observed.set(Observed { is_sent: true, date_ms: None }))?)
+    }
+
+    fn modify_before_deserialization(
+        &self,
+        context: &mut BeforeDeserializationInterceptorContextMut<'_>,
+        _: &RuntimeComponents,
+        config: &mut ConfigBag,
+    ) -> Result<(), BoxError> {
+        // One object with a file name in Latin-1 must not end the copy of its bucket.
+        config.interceptor_state().store_put(NonUtf8HeaderHandling::Skip);
+        let response = context.response_mut();
+        let body = response.take_body();
+        *response.body_mut() = SdkBody::from_body_1_x(Limited::new(body, BODY_MAX));
+        let date = response.headers().get("date").and_then(|date| DateTime::from_str(date, Format::HttpDate).ok());
+        let date_ms = date.as_ref().and_then(unix_ms);
+        Ok(OBSERVED.try_with(|observed| observed.set(Observed { is_sent: true, date_ms }))?)
+    }
+}
