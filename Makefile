@@ -2,10 +2,11 @@
 CARGO ?= cargo
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 
-.PHONY: help build demo test lint fmt docs bench soak simulate fuzz
+.PHONY: help build demo check test lint fmt docs bench soak simulate fuzz
 
 help:
 	@echo "make demo    build, then play an incident: a region dies, its service moves, the region comes back"
+	@echo "make check   the quick check: format, clippy, the unit tests of the core, some seeds"
 	@echo "make test    all tests (installs boto3 and pytest into a Python venv under the target directory)"
 	@echo "make lint    formatting, clippy, dependency rules"
 	@echo "make docs    writes the tables of docs/manifest.md anew, from the keys that the manifest has"
@@ -22,6 +23,9 @@ demo:
 	MALLOC_CONF=thp:always AWS_LC_SYS_NO_JITTER_ENTROPY=1 \
 	  $(CARGO) build --locked --profile demo $(addprefix -p ,mesh-demo meshctl mesh-coordinator mesh-agent mesh-double)
 	$(CARGO_TARGET_DIR)/demo/mesh-demo --scenario incident
+
+check:
+	./tests/check.sh
 
 test:
 	./tests/run.sh

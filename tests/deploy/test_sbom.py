@@ -29,7 +29,7 @@ def test_every_crate_has_its_checksum_and_leads_to_a_program(sbom):
     assert {"mesh-agent", "mesh-coordinator", "meshctl", "openraft", "rustls", "sled"} <= names
     assert not names & {"stateright", "libfuzzer-sys", "allocation-counter", "mesh-double"}, "only tests need them"
     for component in components.values():
-        ours = component["name"].startswith("mesh") or component["name"] == "base2histogram"
+        ours = component["name"].startswith("mesh")
         assert ours != ("hashes" in component), component["name"]
     needs = {one["ref"]: one["dependsOn"] for one in listed["dependencies"]}
     reached, left = set(), ["mesh"]
