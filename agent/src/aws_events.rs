@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub use mesh_core::aws_event::intake::ALONE_AFTER;
 use mesh_core::aws_event::intake::{ABANDONED_AFTER, Act, Ages, FILL_EVERY, Heard, Intake, Memory};
-use mesh_core::aws_event::{self, AwsFacts};
+use mesh_core::aws_event::{self, AwsFacts, SentBy};
 use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::ids::{AgentId, RegionId};
 use mesh_core::notice;
@@ -132,8 +132,8 @@ impl Drop for Forget<'_> {
 pub struct Alone {
     /// Events that this agent is notifying people of itself. If a channel hangs, this can last until the redelivery.
     notifying: BTreeSet<String>,
-    /// Events that this agent has notified people of itself: see [`aws_event::sent_by`].
-    sent: BTreeMap<String, String>,
+    /// Events that this agent has notified people of itself.
+    sent: BTreeMap<String, SentBy>,
     /// Events that another agent has claimed, and when this agent found that out.
     claimed: BTreeMap<String, Instant>,
     /// Events that the mesh committed while the table did not answer. The value is true once the table has the event.
@@ -146,11 +146,11 @@ impl Alone {
         Memory { sent_by: self.sent.get(id).cloned(), claimed, is_committed: self.committed.contains_key(id) }
     }
 
-    fn note_sent(&mut self, id: &str, sent_by: &str) {
+    fn note_sent(&mut self, id: &str, sent_by: &SentBy) {
         if self.sent.len() >= REMEMBERED_MAX {
             self.sent.clear();
         }
-        self.sent.insert(id.to_owned(), sent_by.to_owned());
+        self.sent.insert(id.to_owned(), sent_by.clone());
     }
 
     fn note_entry(&mut self, id: &str, is_entered: bool) {
@@ -304,8 +304,9 @@ impl Events {
         }
     }
 
-    async fn report(&self, id: &str, facts: &AwsFacts, sent_by: Option<String>, deadline: Instant) -> Heard {
-        let report = v1::AwsEventReport { id: id.to_owned(), facts: Some(facts.into()), sent_by };
+    async fn report(&self, id: &str, facts: &AwsFacts, sent_by: Option<SentBy>, deadline: Instant) -> Heard {
+        let report =
+            v1::AwsEventReport { id: id.to_owned(), facts: Some(facts.into()), sent_by: sent_by.map(Into::into) };
         match timeout_at(deadline, self.reports.commit(report)).await {
             Ok(None) => Heard::Replaced,
             Ok(Some(Answer::Outdated)) => Heard::Outdated,
@@ -321,8 +322,8 @@ impl Events {
         }
     }
 
-    /// Returns [`aws_event::sent_by`] if a notice was sent, or may have been.
-    async fn notify_alone(&self, id: &str, facts: &AwsFacts, repeated: bool) -> Option<String> {
+    /// `None` if the notice certainly reached nobody.
+    async fn notify_alone(&self, id: &str, facts: &AwsFacts, repeated: bool) -> Option<SentBy> {
         let jobs = self.jobs(id, facts, repeated);
         tracing::warn!(event = id, channels = jobs.len(), repeated, "no quorum: this agent notifies people itself");
         self.alone().notifying.insert(id.to_owned());

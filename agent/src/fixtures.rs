@@ -45,7 +45,7 @@ pub fn notice(generation: u64, seq: u64) -> Job {
         run: mesh_core::notice::run_name(&job.service).expect("a name"),
         step: StepId::new("sns-notify-oncall").expect("a name"),
         key: format!("maip/blocked/sns-notify-oncall/{seq}"),
-        action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text },
+        action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text, possible_repeat: false },
         ..job
     }
 }

@@ -597,16 +597,8 @@ pub struct Signing {
 
 /// `90s`, `30m`, `2h`, `1d`.
 pub(crate) fn lasting(given: &str) -> Result<Duration, String> {
-    let (number, unit) = given.split_at_checked(given.len().saturating_sub(1)).unwrap_or(("", given));
-    let seconds = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 24 * 3600,
-        _ => 0u64,
-    };
-    let lasting = number.parse::<u64>().ok().and_then(|number| number.checked_mul(seconds)).filter(|all| *all > 0);
-    lasting.map(Duration::from_secs).ok_or_else(|| "a whole number with s, m, h or d, for instance 2h".to_owned())
+    let duration = mesh_core::time::parse_duration(given).filter(|duration| duration.as_secs() > 0);
+    duration.ok_or_else(|| "a duration from 1s to 366d, for instance 90s, 2h or 1h30m".to_owned())
 }
 
 #[cfg(test)]
@@ -617,7 +609,8 @@ mod tests {
     fn a_time_has_a_number_and_a_unit() {
         let seconds = |given| lasting(given).map(|lasting| lasting.as_secs()).ok();
         assert_eq!((seconds("90s"), seconds("30m"), seconds("2h")), (Some(90), Some(1800), Some(7200)));
-        for bad in ["", "h", "2", "0h", "-1h", "2 h", "2é", "99999999999999999999d"] {
+        assert_eq!(seconds("1h30m"), Some(5400));
+        for bad in ["", "h", "2", "0h", "500ms", "-1h", "2 h", "2é", "99999999999999999999d"] {
             assert_eq!(seconds(bad), None, "{bad:?}");
         }
     }

@@ -112,14 +112,14 @@ impl Report {
         let in_the_way = || self.all().filter(|finding| finding.level.stands_in_the_way() && !finding.mend.is_empty());
         // A wrong name comes first, because clients are reaching the closed region now; a standby matters only for the
         // next failover.
-        let first = in_the_way().find(|finding| finding.is_astray()).or_else(|| in_the_way().next());
+        let first = in_the_way().find(|finding| finding.is_dns_drift).or_else(|| in_the_way().next());
         let next = first.map(|finding| format!("\nFirst, {}: {}", finding.subject, finding.mend)).unwrap_or_default();
         format!("{}.{next}", counts.join(", "))
     }
 }
 
 pub fn as_json(finding: &Finding) -> Value {
-    let Finding { level, subject, text, mend } = finding;
+    let Finding { level, subject, text, mend, .. } = finding;
     json!({ "level": level.as_str(), "subject": subject, "text": text, "mend": mend })
 }
 
@@ -171,6 +171,7 @@ mod tests {
             subject: "it".to_owned(),
             text: "is so".to_owned(),
             mend: "mend it".to_owned(),
+            is_dns_drift: false,
         };
         Report { parts: vec![Part::new("Part", levels.iter().map(finding).collect())] }
     }
@@ -198,6 +199,7 @@ mod tests {
     fn clients_that_reach_the_closed_region_come_before_everything_else() {
         let mut report = report(&[Level::Problem]);
         let strays = Finding::problem("route53 api", "answers the old region", "meshctl traffic repair maip");
+        let strays = Finding { is_dns_drift: true, ..strays };
         report.parts.push(Part::new("Service", vec![strays]));
         assert!(report.summary().ends_with("First, route53 api: meshctl traffic repair maip"), "{}", report.summary());
     }

@@ -56,7 +56,7 @@ impl Signer {
     /// Makes a key pair and writes `path` (mode 0600) and `path.pub`. Existing files are not replaced.
     pub fn generate(key: KeyId, owner: &str, path: &Path) -> Result<PublicKeyFile, Failure> {
         let pair = approval::generate().map_err(|error| Failure::failed(error.to_string()))?;
-        let public_key = hex(&pair.public_key);
+        let public_key = hex::encode(&pair.public_key);
         let private = PrivateFile {
             key: key.clone(),
             owner: owner.to_owned(),
@@ -72,7 +72,7 @@ impl Signer {
     pub fn load(path: &Path) -> Result<Self, Failure> {
         let file: PrivateFile = decode(path)?;
         match approval::public_key(&file.private_key) {
-            Ok(public) if hex(&public) == file.public_key => {
+            Ok(public) if hex::encode(&public) == file.public_key => {
                 Ok(Self { key: file.key, owner: file.owner, key_pem: file.private_key })
             }
             Ok(_) | Err(_) => Err(not_a_key(path)),
@@ -96,7 +96,10 @@ pub fn public_path(private: &Path) -> PathBuf {
 
 pub fn load_public(path: &Path) -> Result<(PublicKeyFile, Vec<u8>), Failure> {
     let file: PublicKeyFile = decode(path)?;
-    let bytes = unhex(&file.public_key).filter(|bytes| bytes.len() == PUBLIC_KEY_LEN).ok_or_else(|| not_a_key(path))?;
+    let bytes = hex::decode(&file.public_key)
+        .ok()
+        .filter(|bytes| bytes.len() == PUBLIC_KEY_LEN)
+        .ok_or_else(|| not_a_key(path))?;
     Ok((file, bytes))
 }
 
@@ -105,14 +108,15 @@ pub fn save_approval(approval: &Approval, path: &Path) -> Result<(), Failure> {
         key: approval.key.clone(),
         subject: approval.subject.clone(),
         expires_at_ms: approval.expires_at.as_millis(),
-        signature: hex(&approval.signature),
+        signature: hex::encode(&approval.signature),
     };
     write_new(path, &encode(&file)?, 0o644)
 }
 
 pub fn load_approval(path: &Path) -> Result<Approval, Failure> {
     let file: ApprovalFile = decode(path)?;
-    let signature = unhex(&file.signature)
+    let signature = hex::decode(&file.signature)
+        .ok()
         .filter(|bytes| bytes.len() == SIGNATURE_LEN)
         .ok_or_else(|| Failure::usage(format!("{}: the signature is not 128 hex digits", path.display())))?;
     let expires_at = Timestamp::from_millis(file.expires_at_ms);
@@ -140,17 +144,6 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let refuse = |error: std::io::Error| Failure::file(path, "write", &error);
     let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(refuse)?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(refuse)
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    if !text.is_ascii() || !text.len().is_multiple_of(2) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
 
 #[cfg(test)]

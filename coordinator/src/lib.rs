@@ -13,7 +13,6 @@ pub mod denials;
 pub mod driver;
 pub mod evidence;
 pub mod flights;
-mod hex;
 pub mod judgements;
 pub mod node;
 pub mod operator;

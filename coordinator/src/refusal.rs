@@ -7,7 +7,6 @@ use tracing::{Instrument, info_span};
 
 use crate::ahead;
 use crate::consensus::ConsensusError;
-use crate::hex::hex;
 use crate::node::Node;
 
 /// Metadata of a refusal for lack of approvals. It holds the subject that has to be signed.
@@ -53,7 +52,7 @@ pub async fn commit(node: &Node, command: Command) -> Result<Reply, Status> {
 /// The subject that two people would have to sign for this command.
 fn subject(command: &Command) -> Option<String> {
     match command {
-        Command::EnrollKey { key, owner, public_key, .. } => Some(enroll_subject(key, owner, &hex(public_key))),
+        Command::EnrollKey { key, owner, public_key, .. } => Some(enroll_subject(key, owner, &hex::encode(public_key))),
         Command::RevokeKey { key, .. } => Some(revoke_subject(key)),
         Command::NoteMembership { text, .. } => Some(membership_subject(text)),
         Command::Erase { records, .. } => Some(erase_subject(records)),

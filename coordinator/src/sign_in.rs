@@ -13,8 +13,6 @@ use mesh_proto::v1;
 use sha2::{Digest, Sha256};
 use tonic::Status;
 
-use crate::hex::hex;
-
 /// Long enough to open a link on a phone.
 const LINK_FOR: Duration = Duration::from_secs(5 * 60);
 /// Long enough for a night shift. A wall screen uses a client certificate instead.
@@ -121,7 +119,7 @@ fn issue(
 ) -> Result<String, Status> {
     let mut secret = [0; SECRET_BYTES];
     rand::fill(&mut secret).map_err(|_| Status::internal("no randomness"))?;
-    let secret = hex(&secret);
+    let secret = hex::encode(secret);
     let now = Instant::now();
     let mut passes = locked(passes);
     passes.retain(|_, pass| pass.until > now);

@@ -151,5 +151,5 @@ def test_without_a_quorum_the_agents_notify_people_once(stand, chat):
     time.sleep(15)
     send(stand, OLD, "dark")
     wait_for("the notices", lambda: keys(chat) == ["dark", "earlier"])
-    assert wait_for("the table names the agent", lambda: noted(stand, OLD)["dark"].get("sentBy"))["S"].startswith(OLD)
+    assert json.loads(wait_for("the table names the agent", lambda: noted(stand, OLD)["dark"].get("sentBy"))["S"])["agent"].startswith(OLD)
     assert {body["key"].rsplit("/", 1)[-1]: MARK in body["message"] for body in chat.taken()} == {"dark": False, "earlier": True}

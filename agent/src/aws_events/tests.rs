@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use mesh_core::aws_event::intake::Known;
-use mesh_core::aws_event::is_marked_as_repeat;
+use mesh_core::aws_event::{MissedChannel, REPEAT_WARNING};
 use mesh_core::ids::ServiceId;
 use mesh_core::manifest::{
     Channel, Manifest, Notice, Objectives, Outlet, Payload, Policy, RegionRole, Severity, WriterMode,
@@ -67,8 +67,8 @@ impl Inbox for Table {
         self.add(id, Known::Claimed)
     }
 
-    async fn confirm(&self, id: &str, agent: &str) -> Result<(), String> {
-        self.entries()?.insert(id.to_owned(), Known::Sent(agent.to_owned()));
+    async fn confirm(&self, id: &str, sent_by: &SentBy) -> Result<(), String> {
+        self.entries()?.insert(id.to_owned(), Known::Sent(sent_by.clone()));
         Ok(())
     }
 
@@ -200,9 +200,11 @@ async fn answer(events: &Events) -> v1::AwsEventReport {
 #[tokio::test]
 async fn an_event_counts_as_sent_only_if_people_may_have_heard_of_it() {
     let text = || "its answer".to_owned();
+    let chat = MissedChannel { service: "maip".parse().expect("a name"), step: "notify-chat".parse().expect("a name") };
+    let sent = |missed| Some(SentBy { missed, ..SentBy::complete("use1-a") });
     for (knows_channels, result, sent_by) in [
-        (true, CallResult::Accepted { reference: text() }, Some("use1-a")),
-        (true, CallResult::Unknown { reason: text() }, Some("use1-a; not to maip/notify-chat")),
+        (true, CallResult::Accepted { reference: text() }, sent(Vec::new())),
+        (true, CallResult::Unknown { reason: text() }, sent(vec![chat])),
         (true, CallResult::Rejected { reason: text() }, None),
         (false, CallResult::Accepted { reference: text() }, None),
     ] {
@@ -211,7 +213,7 @@ async fn an_event_counts_as_sent_only_if_people_may_have_heard_of_it() {
         let events = events(&table, watched, result.clone());
         events.take(message("first")).await;
         let case = format!("{result:?}, knows channels: {knows_channels}");
-        let wanted = sent_by.map_or(Known::Nobody, |sent_by| Known::Sent(sent_by.to_owned()));
+        let wanted = sent_by.clone().map_or(Known::Nobody, Known::Sent);
         assert_eq!(table.known("c-1").await, Ok(wanted), "{case}");
         assert_eq!(table.claim("c-1", "use1-b").await, Ok(sent_by.is_none()), "{case}: another agent notifies people");
     }
@@ -226,7 +228,7 @@ async fn with_neither_quorum_nor_table_each_region_notifies_people_once_and_says
         (agent("use1-a", "us-east-1", &table, &heard), agent("euc1-a", "eu-central-1", &table, &heard));
     tokio::join!(east.take(message("east-1")), central.take(message("central-1")));
     assert_eq!(said().len(), 2, "{:?}", said());
-    assert!(said().iter().all(|message| is_marked_as_repeat(message)), "{:?}", said());
+    assert!(said().iter().all(|message| message.contains(REPEAT_WARNING)), "{:?}", said());
     assert_eq!(table.deleted(), [""; 0], "the mesh and the table have to hear of it");
     east.take(message("east-2")).await;
     assert_eq!(said().len(), 2, "an agent does not repeat itself");
@@ -240,7 +242,7 @@ async fn with_neither_quorum_nor_table_each_region_notifies_people_once_and_says
 
     // The quorum is back: it hears that people know of the event.
     let report = answered(&neighbour, "east-5").await;
-    assert_eq!(report.sent_by.as_deref(), Some("use1-a"));
+    assert_eq!(report.sent_by, Some(SentBy::complete("use1-a").into()));
     assert_eq!((table.deleted(), said().len()), (vec!["east-5".to_owned()], 2));
 }
 
@@ -295,7 +297,7 @@ async fn without_a_quorum_the_first_in_the_table_notifies_people_and_nobody_else
     let agents = [agent("use1-a", "us-east-1", &table, &heard), agent("euc1-a", "eu-central-1", &table, &heard)];
     tokio::join!(take_without_leader(&agents[0], 0), take_without_leader(&agents[1], 0));
     let said = heard.lock().expect("no test panics while it holds this").clone();
-    assert!(matches!(&said[..], [message] if !is_marked_as_repeat(message)), "{said:?}");
+    assert!(matches!(&said[..], [message] if !message.contains(REPEAT_WARNING)), "{said:?}");
 }
 
 #[tokio::test]
@@ -303,7 +305,7 @@ async fn an_event_from_before_the_loss_of_the_quorum_is_marked_though_the_table_
     let (table, heard) = (Arc::new(Table::default()), Said::default());
     take_without_leader(&agent("use1-a", "us-east-1", &table, &heard), 120).await;
     let said = heard.lock().expect("no test panics while it holds this").clone();
-    assert!(matches!(&said[..], [message] if is_marked_as_repeat(message)), "{said:?}");
+    assert!(matches!(&said[..], [message] if message.contains(REPEAT_WARNING)), "{said:?}");
 }
 
 #[tokio::test]
@@ -314,7 +316,7 @@ async fn without_the_table_an_event_is_marked_only_if_an_agent_may_have_sent_it(
         let agent = agent("use1-a", "us-east-1", &table, &heard);
         let message = Received { age: Some(Duration::from_secs(age)), ..message("first") };
         let ((), report) = tokio::join!(agent.take(message), answer(&agent));
-        assert_eq!(report.facts.is_some_and(|facts| is_marked_as_repeat(&facts.text)), marked, "{age} s old");
+        assert_eq!(report.facts.is_some_and(|facts| facts.possible_repeat), marked, "{age} s old");
     }
 }
 
@@ -324,12 +326,12 @@ async fn an_event_that_another_agent_sent_while_it_waited_for_a_leader_is_report
     let agent = agent("use1-a", "us-east-1", &table, &heard);
     let mesh = async {
         assert_eq!(agent.reports.all().len(), 1);
-        table.confirm("c-1", "euc1-a").await.expect("it answers");
+        table.confirm("c-1", &SentBy::complete("euc1-a")).await.expect("it answers");
         agent.reports.begin_session();
         answer(&agent).await
     };
     let ((), report) = tokio::join!(agent.take(message("first")), mesh);
-    assert_eq!(report.sent_by.as_deref(), Some("euc1-a"));
+    assert_eq!(report.sent_by, Some(SentBy::complete("euc1-a").into()));
 }
 
 #[tokio::test]

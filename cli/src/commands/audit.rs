@@ -66,7 +66,7 @@ async fn export(context: &Context, path: &Path, from: u64) -> Outcome {
     while let Some(record) = stream.next().await? {
         file.write_all(&record.encode_length_delimited_to_vec()).map_err(refuse)?;
         records = records.saturating_add(1);
-        head = Some((record.index, crate::signing::hex(&record.hash)));
+        head = Some((record.index, hex::encode(&record.hash)));
     }
     file.into_inner().map_err(|error| refuse(error.into_error())).and_then(|file| file.sync_all().map_err(refuse))?;
     let (index, hash) = head.unwrap_or((0, GENESIS.to_string()));

@@ -56,7 +56,7 @@ async fn list(context: &Context) -> Outcome {
         .iter()
         .map(|(name, key)| {
             json!({
-                "key": name, "owner": key.owner, "public_key": signing::hex(&key.public_key),
+                "key": name, "owner": key.owner, "public_key": hex::encode(&key.public_key),
                 "enrolled_by": key.enrolled_by, "enrolled_at": key.enrolled_at,
             })
         })
@@ -69,7 +69,7 @@ async fn list(context: &Context) -> Outcome {
                 key.owner.clone(),
                 text::time(key.enrolled_at),
                 text::person(&key.enrolled_by),
-                signing::hex(&key.public_key),
+                hex::encode(&key.public_key),
             ]);
         }
         if table.is_empty() {

@@ -2,7 +2,7 @@
 //! then acknowledged.
 
 use mesh_core::apply::report_of_aws_event;
-use mesh_core::aws_event::AwsFacts;
+use mesh_core::aws_event::{AwsFacts, SentBy};
 use mesh_core::fleet::{RefusalCode, Reply};
 use mesh_core::time::duration_millis;
 use mesh_proto::v1;
@@ -23,6 +23,7 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
     let v1::AwsEventReport { id, facts, sent_by } = report;
     let invalid = |error: String| Status::invalid_argument(format!("AWS event: {error}"));
     let facts = AwsFacts::try_from(facts.unwrap_or_default()).map_err(|error| invalid(error.to_string()))?;
+    let sent_by = sent_by.map(SentBy::try_from).transpose().map_err(|error| invalid(error.to_string()))?;
     let region = session.region.clone();
     // A leader's state holds only committed events, so check it first. Proposing each repeat would add a refusal to the
     // audit.
@@ -31,7 +32,7 @@ pub async fn note(node: &Node, session: &Session, report: v1::AwsEventReport) ->
         let known = fleet.events.get(&id);
         (
             known.is_some(),
-            known.is_some_and(|known| !known.is_news(&region, sent_by.as_deref())),
+            known.is_some_and(|known| !known.is_news(&region, sent_by.as_ref())),
             fleet.events.has_room(now),
         )
     });

@@ -1,9 +1,9 @@
 //! Handles an agent's report of how an intent ended. The outcome is committed first and acknowledged afterwards.
 
+use mesh_core::findings::Findings;
 use mesh_core::fleet::{Command, Fleet, Reply};
 use mesh_core::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
-use mesh_core::manifest::{Notice, Outlet};
-use mesh_core::notice::{self, Delivery, Telling};
+use mesh_core::notice::{self, Telling};
 use mesh_core::run::{Direction, Outcome, OutcomeResult};
 use mesh_proto::v1;
 use tonic::Status;
@@ -12,8 +12,10 @@ use tracing::{info, warn};
 use crate::node::Node;
 use crate::{ahead, refusal};
 
-/// Maximum length kept of the list of refused recipients of a mail.
-const REFUSED_LEN_MAX: usize = 1_000;
+/// The most rejected recipients of a mail that are recorded.
+const REJECTED_MAX: usize = 16;
+/// The longest address that SMTP allows (RFC 5321, 4.5.3.1.3).
+const ADDRESS_LEN_MAX: usize = 254;
 
 /// A report, decoded.
 #[derive(Clone, Debug)]
@@ -92,14 +94,13 @@ fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
         let reason = format!("it may have been published: {}", report.outcome.detail);
         let state = fleet.services.get(&service)?;
         let in_doubt = notice::in_doubt(state, &report.step, &reason);
-        let outlet = notice::sent_as(&state.manifest, &report.step).and_then(Notice::outlet);
-        let is_mail = matches!(outlet, Some(Outlet::Email { .. }));
-        let topic = if is_mail { with_refused(topic, &report.outcome.read_back) } else { topic };
         Some((service, topic, in_doubt))
     });
     if let Some((service, topic, in_doubt)) = notice {
         let outcome = match report.outcome.result {
-            OutcomeResult::Done => Telling::Published { agent: agent.clone(), topic },
+            OutcomeResult::Done => {
+                Telling::Published { agent: agent.clone(), topic, rejected: rejected(&report.outcome.read_back) }
+            }
             OutcomeResult::Refused { .. } => Telling::Refused { reason: report.outcome.detail.clone() },
             OutcomeResult::Unknown => in_doubt,
         };
@@ -114,14 +115,9 @@ fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
     }
 }
 
-/// Appends the refused recipients to the topic. A mail server can accept a mail but refuse some recipients; `read_back`
-/// holds its answer.
-fn with_refused(topic: String, read_back: &str) -> String {
-    let read_back = serde_json::from_str::<serde_json::Value>(read_back).unwrap_or_default();
-    let answer = read_back.get("answer").and_then(serde_json::Value::as_str).unwrap_or_default();
-    let Some(refused) = Delivery::read(answer).missed else { return topic };
-    let refused = refused.get(..refused.floor_char_boundary(REFUSED_LEN_MAX)).unwrap_or_default();
-    Delivery { text: &topic, missed: Some(refused) }.write()
+fn rejected(read_back: &str) -> Vec<String> {
+    let recipients = Findings::read(read_back).rejected_recipients;
+    recipients.into_iter().filter(|address| address.len() <= ADDRESS_LEN_MAX).take(REJECTED_MAX).collect()
 }
 
 /// The service, the responsible agent and the topic of the reported notice.
@@ -173,10 +169,10 @@ mod tests {
 
     #[test]
     fn the_receivers_that_a_mail_server_refused_are_kept() {
-        let label = || "mail (email)".to_owned();
-        let some = r#"{"answer":"250 taken; not to bob@example.com, eve@example.com"}"#;
-        assert_eq!(with_refused(label(), some), "mail (email); not to bob@example.com, eve@example.com");
-        assert_eq!(with_refused(label(), r#"{"answer":"250 taken"}"#), label());
-        assert_eq!(with_refused(label(), ""), label());
+        let some = r#"{"answer":"250 taken","rejected_recipients":["bob@example.com","eve@example.com"]}"#;
+        assert_eq!(rejected(some), ["bob@example.com", "eve@example.com"]);
+        assert_eq!(rejected(r#"{"answer":"250 taken; not to bob@example.com"}"#), [""; 0]);
+        let many = serde_json::json!({ "rejected_recipients": vec!["bob@example.com"; 100] });
+        assert_eq!(rejected(&many.to_string()).len(), REJECTED_MAX);
     }
 }

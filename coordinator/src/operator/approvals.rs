@@ -15,7 +15,6 @@ use mesh_runtime::pki::approval::{PUBLIC_KEY_LEN, verify};
 use tonic::Status;
 
 use super::reads;
-use crate::hex::hex;
 use crate::node::Node;
 use crate::refusal;
 
@@ -118,7 +117,7 @@ pub async fn enroll_key(
     // An owner must be nameable by a certificate, or no one could ever approve with the key.
     let owner = mesh_core::ids::RegionId::new(request.owner.as_str());
     let owner = owner.map_err(|error| Status::invalid_argument(format!("owner: {}", error.rule)))?.to_string();
-    let subject = enroll_subject(&key, &owner, &hex(&request.public_key));
+    let subject = enroll_subject(&key, &owner, &hex::encode(&request.public_key));
     let approvals = check_all(node, request.approvals, &subject)?;
     let by = caller.to_string();
     refusal::commit(node, Command::EnrollKey { key, owner, public_key: request.public_key, approvals, by }).await?;

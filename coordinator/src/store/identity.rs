@@ -41,7 +41,7 @@ impl TryFrom<&[u8]> for GroupId {
 
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -50,8 +50,7 @@ impl FromStr for GroupId {
 
     fn from_str(text: &str) -> Result<Self, StoreError> {
         let wrong = || StoreError::Identity(format!("{text:?} is not the identity of a group"));
-        let digits = text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
-        let bytes: Vec<u8> = digits.collect::<Option<_>>().ok_or_else(wrong)?;
+        let bytes = hex::decode(text).map_err(|_| wrong())?;
         Self::try_from(bytes.as_slice()).map_err(|_| wrong())
     }
 }

@@ -28,7 +28,6 @@ use super::forms::{self, Forms, Shown};
 use super::pages::Refused;
 use super::read::{Reader, is_lost, unreadable};
 use super::{BrowserKeys, Viewer};
-use crate::hex::{hex, unhex};
 use crate::node::Node;
 use crate::operator::route::{self, Route, pass_on};
 use crate::operator::why::freeze;
@@ -230,7 +229,7 @@ async fn signer(node: &Node, person: &Identity) -> Result<Signer, Status> {
     let answer = at_leader!(node, person, list_keys, reads::list_keys, v1::ListKeysRequest {}).map_err(no_quorum)?;
     let own = |named: v1::NamedKey| {
         let key = named.key.filter(|key| key.owner == person.name)?;
-        Some((named.name, hex(&key.public_key)))
+        Some((named.name, hex::encode(&key.public_key)))
     };
     Ok(Signer { owner: person.name.clone(), keys: answer.keys.into_iter().filter_map(own).collect() })
 }
@@ -271,7 +270,7 @@ async fn carry_out(node: &Node, person: &Identity, deed: &Deed, filled: Filled) 
 
 /// The subject and the expiry are those of the form, so a signature over any other text does not verify.
 fn approval(filled: Filled) -> Result<v1::Approval, Status> {
-    let signature = unhex(&filled.signature).ok_or_else(|| Status::invalid_argument("the signature is not hex"))?;
+    let signature = hex::decode(&filled.signature).map_err(|_| Status::invalid_argument("the signature is not hex"))?;
     let expires_at = act::expiry(&filled.subject, Timestamp::from_millis(filled.shown_at)).as_millis();
     Ok(v1::Approval { key: filled.key, subject: filled.subject, expires_at, signature, ..Default::default() })
 }

@@ -12,8 +12,6 @@ use axum::http::{HeaderMap, header};
 use mesh_core::access::Identity;
 use mesh_core::time::Timestamp;
 
-use crate::hex::hex;
-
 /// Long enough to read a form and ask a colleague.
 pub const FORM_FOR: Duration = Duration::from_secs(5 * 60);
 
@@ -44,7 +42,7 @@ impl Forms {
     pub fn token(&self, shown: Shown<'_>) -> String {
         let Shown { person, session, path, subject, at } = shown;
         let message = serde_json::json!([person.to_string(), session, path, subject, at.as_millis()]);
-        hex(hmac::sign(&self.key, message.to_string().as_bytes()).as_ref())
+        hex::encode(hmac::sign(&self.key, message.to_string().as_bytes()).as_ref())
     }
 
     pub fn is_genuine(&self, shown: Shown<'_>, token: &str) -> bool {

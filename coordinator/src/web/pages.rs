@@ -19,7 +19,6 @@ use tonic::Status;
 
 use super::read::{Reader, Seen};
 use super::{Viewer, Visitor, api};
-use crate::hex::hex;
 use crate::node::Node;
 use crate::operator::reads::{no_service, run_id, service_id};
 use crate::sign_in;
@@ -93,7 +92,7 @@ impl Asked {
         if !self.headers.contains_key(PART) {
             return Html(page::whole(&around, title, tab, &main)).into_response();
         }
-        let mark = format!("\"{}\"", hex(&Sha256::digest(main.as_bytes())));
+        let mark = format!("\"{}\"", hex::encode(Sha256::digest(main.as_bytes())));
         let is_known = self.headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == mark.as_bytes());
         let headers = [(header::ETAG, mark), (NOW, page::clock(now, now))];
         if is_known {

@@ -222,7 +222,7 @@ impl Fleet {
             Command::NoteReplicas { differing, unclear } => self.note_replicas(differing, *unclear),
             Command::NoteCertificate { until, programs } => self.note_certificate(*until, programs),
             Command::NoteAwsEvent { id, region, facts, sent_by, asks } => {
-                self.note_aws_event(id, region, facts, sent_by.as_deref(), asks)
+                self.note_aws_event(id, region, facts, sent_by.as_ref(), asks)
             }
             Command::AskNotice { service, kind, event, step, at, topic, agent } => {
                 self.ask_notice(service, (*kind, event.as_deref(), step), *at, topic, agent)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::episode::{self, Delivery, Episode, Kind, Telling};
+use crate::episode::{self, Episode, Kind, Telling};
 use crate::execute::Job;
 use crate::ids::{AgentId, Generation, IntentSeq, RegionId, ServiceId, StepId, Token};
 use crate::manifest::{Channel, Manifest, Notice};
@@ -28,11 +28,10 @@ pub const WORD_LEN_MAX: usize = 256;
 /// Longest description that is kept.
 pub const TEXT_LEN_MAX: usize = 2_000;
 /// The first line of a notice that another agent may have sent, too.
-const REPEATED: &str = "You may get this twice: the mesh could not check whether another agent has already \
+pub const REPEAT_WARNING: &str = "You may get this twice: the mesh could not check whether another agent has already \
                         notified you.";
-/// Longest list of channels in [`sent_by`], in bytes. A longer one is replaced by [`ALL_MISSED`].
-const MISSED_LEN_MAX: usize = 2_000;
-const ALL_MISSED: &str = "all channels";
+/// The most channels in [`SentBy::missed`].
+pub const MISSED_MAX: usize = 64;
 /// How long an event is remembered. SQS keeps a message for four days by default, so none is redelivered after this.
 pub const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The most events that are remembered; others wait in the queues. Events that people were notified of are dropped
@@ -50,10 +49,39 @@ pub struct AwsEvent {
     /// The regions whose agents reported it.
     pub heard_in: BTreeSet<RegionId>,
     pub facts: AwsFacts,
-    /// An agent notified people itself, while there was no quorum: see [`sent_by`].
-    pub sent_by: Option<String>,
+    /// An agent notified people itself, while there was no quorum.
+    pub sent_by: Option<SentBy>,
     /// Keyed by the service whose channels carry the event.
     pub notes: BTreeMap<ServiceId, Episode>,
+}
+
+/// What the table and the mesh record of an agent that notified people itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SentBy {
+    pub agent: String,
+    /// The channels that did not confirm the notice. The mesh sends to those when it has a quorum again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed: Vec<MissedChannel>,
+    /// More than [`MISSED_MAX`] channels did not confirm it, so the mesh sends to all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missed_all: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissedChannel {
+    pub service: ServiceId,
+    pub step: StepId,
+}
+
+impl SentBy {
+    /// Every channel confirmed the notice.
+    pub fn complete(agent: &str) -> Self {
+        Self { agent: agent.to_owned(), ..Self::default() }
+    }
+
+    pub(crate) fn has_missed(&self, service: &ServiceId, step: &StepId) -> bool {
+        self.missed_all || self.missed.iter().any(|channel| channel.service == *service && channel.step == *step)
+    }
 }
 
 /// Who may send one notice of a new event. It is committed with the event, so that the notice needs no commit of its own.
@@ -81,6 +109,9 @@ pub struct AwsFacts {
     pub text: String,
     /// AWS reports one event several times, each time under another `communicationId` and with this ARN.
     pub arn: String,
+    /// Another agent may have notified people already. Every notice then says so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub possible_repeat: bool,
 }
 
 impl AwsFacts {
@@ -97,21 +128,13 @@ impl AwsFacts {
     }
 
     pub fn message(&self) -> String {
-        format!("{}\n{}\nCheck your services:\n  meshctl status", self.code, self.text)
+        let warning = if self.possible_repeat { format!("{REPEAT_WARNING}\n") } else { String::new() };
+        format!("{}\n{warning}{}\nCheck your services:\n  meshctl status", self.code, self.text)
     }
 
     /// These facts, marked as a possible repeat.
     pub fn repeated(&self) -> Self {
-        if self.is_repeated() {
-            return self.clone();
-        }
-        let text = format!("{REPEATED}\n{}", self.text);
-        let text = text.get(..text.floor_char_boundary(TEXT_LEN_MAX)).unwrap_or_default().to_owned();
-        Self { text, ..self.clone() }
-    }
-
-    pub fn is_repeated(&self) -> bool {
-        self.text.starts_with(REPEATED)
+        Self { possible_repeat: true, ..self.clone() }
     }
 
     /// Does it concern a region that the service uses?
@@ -120,24 +143,19 @@ impl AwsFacts {
     }
 }
 
-/// Whether a notice's message was made from [`AwsFacts::repeated`].
-pub fn is_marked_as_repeat(message: &str) -> bool {
-    message.contains(REPEATED)
-}
-
 impl AwsEvent {
     /// Whether a further report of the event contains anything new.
-    pub fn is_news(&self, region: &RegionId, sent_by: Option<&str>) -> bool {
+    pub fn is_news(&self, region: &RegionId, sent_by: Option<&SentBy>) -> bool {
         !self.heard_in.contains(region) || (self.sent_by.is_none() && sent_by.is_some())
     }
 
     /// The first report did not know that an agent had notified people. What that agent delivered is not sent any more, unless
     /// another agent is sending it already.
-    pub(crate) fn record_sent_by(&mut self, sent_by: &str) {
-        self.sent_by = Some(sent_by.to_owned());
+    pub(crate) fn record_sent_by(&mut self, sent_by: &SentBy) {
+        self.sent_by = Some(sent_by.clone());
         for (service, episode) in &mut self.notes {
             let waits = |telling: &Telling| matches!(telling, Telling::Due | Telling::Refused { .. });
-            episode.told.retain(|step, telling| !waits(telling) || has_missed(sent_by, service, step));
+            episode.told.retain(|step, telling| !waits(telling) || sent_by.has_missed(service, step));
         }
     }
 
@@ -162,39 +180,32 @@ pub fn alone<'m>(
     repeated: bool,
 ) -> Vec<Job> {
     let facts = if repeated { facts.repeated() } else { facts.clone() };
-    let (subject, message) = (facts.subject(), facts.message());
     let channels = episode::channels(manifests, Kind::Health).into_iter();
-    channels.filter_map(|(manifest, notice)| job(manifest, notice, region, id, &subject, &message)).collect()
+    channels.filter_map(|(manifest, notice)| job(manifest, notice, region, id, &facts)).collect()
 }
 
-/// What table and mesh record of an agent that notified people itself: its name, and the channels that did not confirm the
-/// notice. The mesh sends to those when it has a quorum again. `accepted`: the jobs of [`alone`] that were confirmed.
-pub fn sent_by<'m>(agent: &str, manifests: impl Iterator<Item = &'m Manifest>, accepted: &[Job]) -> String {
+/// `accepted`: the jobs of [`alone`] that were confirmed.
+pub fn sent_by<'m>(agent: &str, manifests: impl Iterator<Item = &'m Manifest>, accepted: &[Job]) -> SentBy {
     let channels = episode::channels(manifests, Kind::Health).into_iter();
     let channels = channels.filter_map(|(manifest, notice)| Some((&manifest.service, notice.step()?)));
     let missed =
         channels.filter(|(service, step)| !accepted.iter().any(|job| job.service == **service && job.step == *step));
-    let missed = missed.map(|(service, step)| format!("{service}/{step}")).collect::<Vec<_>>().join(", ");
-    let missed = match missed.len() {
-        0 => None,
-        1..=MISSED_LEN_MAX => Some(missed.as_str()),
-        _ => Some(ALL_MISSED),
-    };
-    Delivery { text: agent, missed }.write()
+    let missed: Vec<_> = missed.map(|(service, step)| MissedChannel { service: service.clone(), step }).collect();
+    match missed.len() > MISSED_MAX {
+        true => SentBy { missed_all: true, ..SentBy::complete(agent) },
+        false => SentBy { missed, ..SentBy::complete(agent) },
+    }
 }
 
-/// Does [`sent_by`] name this channel as one that did not confirm the notice?
-pub(crate) fn has_missed(sent_by: &str, service: &ServiceId, step: &StepId) -> bool {
-    let channel = format!("{service}/{step}");
-    Delivery::read(sent_by)
-        .missed
-        .is_some_and(|missed| missed.split(", ").any(|one| one == channel || one == ALL_MISSED))
-}
-
-fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, subject: &str, message: &str) -> Option<Job> {
-    let (service, subject, message) = (manifest.service.clone(), subject.to_owned(), message.to_owned());
+fn job(manifest: &Manifest, notice: &Notice, region: &RegionId, id: &str, facts: &AwsFacts) -> Option<Job> {
+    let (service, subject, message) = (manifest.service.clone(), facts.subject(), facts.message());
     let action = match &notice.channel {
-        Channel::Sns(topics) => Action::SnsNotify { topic_arn: topics.get(region)?.clone(), subject, message },
+        Channel::Sns(topics) => Action::SnsNotify {
+            topic_arn: topics.get(region)?.clone(),
+            subject,
+            message,
+            possible_repeat: facts.possible_repeat,
+        },
         Channel::Outlet(outlet) => Action::Notify {
             outlet: outlet.clone(),
             alert: Alert {

@@ -27,36 +27,6 @@ pub(crate) const ROUND: Duration = Duration::from_secs(300);
 const SAME_WITHIN: Duration = Duration::from_secs(60);
 /// The most reminders of one notice. If this many go unanswered, nobody reads the channel.
 const REMINDERS_MAX: u64 = 100;
-/// Ends the entry of [`Episode::refused`] for a notice that is repeated with a mark.
-pub(crate) const IN_DOUBT: char = '?';
-/// Separates the two parts of a [`Delivery`].
-const NOT_TO: &str = "; not to ";
-
-/// A notice that may have missed some receivers. It is stored as one text: in a mail server's answer, in the `topic` of
-/// [`Telling::Published`], and in [`crate::aws_event::sent_by`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Delivery<'a> {
-    /// The answer, the topic or the sender.
-    pub text: &'a str,
-    /// The receivers that did not get the notice.
-    pub missed: Option<&'a str>,
-}
-
-impl<'a> Delivery<'a> {
-    pub fn write(self) -> String {
-        match self.missed {
-            Some(missed) => format!("{}{NOT_TO}{missed}", self.text),
-            None => self.text.to_owned(),
-        }
-    }
-
-    pub fn read(written: &'a str) -> Self {
-        match written.rsplit_once(NOT_TO) {
-            Some((text, missed)) => Self { text, missed: Some(missed) },
-            None => Self { text: written, missed: None },
-        }
-    }
-}
 
 /// In the order of urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -289,15 +259,27 @@ pub struct Episode {
     pub text: String,
     /// The notification, for each notice of the manifest, as steps of a run would be named.
     pub told: BTreeMap<StepId, Telling>,
-    /// Topics that refused it, and agents that could not send it, each with the number of the round. Also the notices that may
-    /// have arrived, and are sent again with a mark.
-    pub refused: BTreeSet<String>,
+    /// The attempts of the latest round that were refused.
+    pub refused: BTreeSet<RefusedAttempt>,
+    /// The notices that may have arrived, and are sent again with a mark.
+    pub in_doubt: BTreeSet<StepId>,
     pub ended: Option<Timestamp>,
     /// The person who acknowledged the episode, which stops the reminders.
     pub acknowledged: Option<String>,
     /// It is a page although its kind needs no person: the mesh has acted automatically.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pages: bool,
+}
+
+/// An agent could not send a notice.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RefusedAttempt {
+    /// Counts from 0, at [`Episode::at`].
+    pub round: u64,
+    pub step: StepId,
+    pub agent: AgentId,
+    /// The SNS topic that refused it. Another topic is then tried; for any other receiver, another agent.
+    pub topic: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -316,6 +298,9 @@ pub enum Telling {
     Published {
         agent: AgentId,
         topic: String,
+        /// The recipients of a mail that the server rejected.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        rejected: Vec<String>,
     },
     /// Certainly not published. The topic of another region is tried, if one is left.
     Refused {
@@ -348,6 +333,7 @@ impl Episode {
             text,
             told,
             refused: BTreeSet::new(),
+            in_doubt: BTreeSet::new(),
             ended: None,
             acknowledged: None,
             pages: false,
@@ -396,7 +382,7 @@ impl Episode {
         manifest: &Manifest,
         now: Timestamp,
     ) -> Option<&mut Telling> {
-        if self.was_refused(topic, now) || self.was_refused(&attempt(step, agent), now) {
+        if self.was_refused_by(topic, now) || self.failed_agents(step, now).any(|failed| failed == agent) {
             return None;
         }
         if self.reminders_due(kind, manifest, now).any(|due| due == *step) {
@@ -463,25 +449,36 @@ impl Episode {
 
     /// Was anything refused in this round?
     pub(crate) fn is_in_round(&self, now: Timestamp) -> bool {
-        let round = format!("#{}", self.round(now));
-        self.refused.iter().any(|place| place.ends_with(&round))
+        self.refused_in_round(now).next().is_some()
     }
 
-    /// This topic, or this attempt of an agent, was refused.
-    pub(crate) fn note_refusal(&mut self, place: &str, now: Timestamp) {
-        let round = format!("#{}", self.round(now));
-        self.refused.retain(|known| known.ends_with(&round) || known.ends_with(IN_DOUBT));
-        self.refused.insert(format!("{place}{round}"));
+    fn refused_in_round(&self, now: Timestamp) -> impl Iterator<Item = &RefusedAttempt> {
+        let round = self.round(now);
+        self.refused.iter().filter(move |attempt| attempt.round == round)
+    }
+
+    /// Also forgets the attempts of earlier rounds.
+    pub(crate) fn note_refusal(&mut self, step: &StepId, agent: AgentId, topic: Option<String>, now: Timestamp) {
+        let round = self.round(now);
+        self.refused.retain(|attempt| attempt.round == round);
+        self.refused.insert(RefusedAttempt { round, step: step.clone(), agent, topic });
     }
 
     /// Nobody knows whether this notice arrived. True if it is sent again, with a mark: to a FIFO topic always, since that drops
     /// early repeats; elsewhere once, since a receiver that always answers late would show every attempt.
     pub(crate) fn repeat_with_mark(&mut self, step: &StepId, topic: &str) -> bool {
-        self.refused.insert(format!("{step}{IN_DOUBT}")) || is_fifo(topic)
+        self.in_doubt.insert(step.clone()) || is_fifo(topic)
     }
 
-    pub(crate) fn was_refused(&self, place: &str, now: Timestamp) -> bool {
-        self.refused.contains(&format!("{place}#{}", self.round(now)))
+    pub(crate) fn was_refused_by(&self, topic: &str, now: Timestamp) -> bool {
+        self.refused_in_round(now).any(|attempt| attempt.topic.as_deref() == Some(topic))
+    }
+
+    /// The agents that could not send this notice in this round, if its receiver is not a topic.
+    pub(crate) fn failed_agents(&self, step: &StepId, now: Timestamp) -> impl Iterator<Item = &AgentId> {
+        let attempts =
+            self.refused_in_round(now).filter(move |attempt| attempt.topic.is_none() && attempt.step == *step);
+        attempts.map(|attempt| &attempt.agent)
     }
 
     /// The alerts of this episode that are still open at their receivers although it has ended.
@@ -528,7 +525,12 @@ impl Episode {
         let one = |(step, telling): (&StepId, &Telling)| match telling {
             Telling::Due => format!("{step} is due"),
             Telling::Asked { agent, topic, .. } => format!("{agent} publishes it to {topic}"),
-            Telling::Published { agent, topic } => format!("{agent} has published it to {topic}"),
+            Telling::Published { agent, topic, rejected } if rejected.is_empty() => {
+                format!("{agent} has published it to {topic}")
+            }
+            Telling::Published { agent, topic, rejected } => {
+                format!("{agent} has published it to {topic}, except to {}", rejected.join(", "))
+            }
             Telling::Refused { reason } | Telling::Failed { reason } => format!("{step} failed: {reason}"),
         };
         let mut notices = self.told.iter().filter(|(step, _)| closes(step).is_none()).peekable();
@@ -624,11 +626,6 @@ pub(crate) fn may_go_to(notice: &Notice, topic: &str) -> bool {
         Some(topics) => topics.values().any(|known| known == topic),
         None => notice.label() == topic,
     }
-}
-
-/// For [`Episode::note_refusal`]: this agent could not send this notice.
-pub(crate) fn attempt(step: &StepId, agent: &AgentId) -> String {
-    format!("{step} {agent}")
 }
 
 /// Whether the receiver detects a repeat of this notice by its key.

@@ -64,18 +64,6 @@ pub const WARNINGS: &str = "warnings";
 /// Key in the read-back of a PostgreSQL fence. Its value lists the clients whose sessions the fence ended, each with
 /// `application`, `address` and `sessions`.
 pub const ENDED_CLIENTS: &str = "ended_clients";
-/// Prefix of the reason of an attempt that timed out.
-const OUT_OF_TIME: &str = "out of time: ";
-
-/// The reason of an attempt that timed out while it waited for `cause`.
-fn timed_out(cause: &str) -> String {
-    format!("{OUT_OF_TIME}{cause}")
-}
-
-/// The cause that [`timed_out`] was given; `None` for any other reason.
-pub(crate) fn cause_of_timeout(reason: &str) -> Option<&str> {
-    reason.strip_prefix(OUT_OF_TIME)
-}
 
 /// The state of a job's resource, as the provider shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -310,6 +298,10 @@ fn program_failed(progress: &Progress, reason: &str) -> Next {
 /// How long to wait before repeating a call. PostgreSQL needs less: it shows changes at once and refuses duplicates.
 fn settle(job: &Job) -> Duration {
     if job.action.is_postgres() { SETTLE_POSTGRES } else { SETTLE }
+}
+
+fn timed_out(cause: &str) -> String {
+    format!("out of time: {cause}")
 }
 
 fn not_done(job: &Job, progress: &Progress, reason: &str, retry: bool) -> Next {

@@ -6,7 +6,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
+use serde_json::{Map, Value};
 
 use crate::time::{Timestamp, duration_millis};
 
@@ -57,6 +59,9 @@ pub struct Findings {
     /// From a promotion without a fence: the last published lags, each with its time.
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "write_lags")]
     pub replica_lag: Vec<(Timestamp, Duration)>,
+    /// From a mail: the recipients that the server rejected, although it accepted the mail for others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rejected_recipients: Vec<String>,
 }
 
 /// A position in PostgreSQL's log. It is written `16/B374D848`: two hexadecimal halves of 32 bits.
@@ -66,28 +71,31 @@ pub struct Lsn(pub u64);
 impl Findings {
     /// Only keys of the outermost object count. A key whose value has another type is absent.
     pub fn read(read_back: &str) -> Self {
-        let members = members(read_back);
-        let value = |key: &str| members.iter().find(|(name, _)| *name == key).map(|(_, value)| *value);
-        let number = |key: &str| value(key)?.parse::<u64>().ok();
-        let timeline = |key: &str| u32::try_from(number(key)?).ok();
-        let text = |key: &str| unquoted(value(key)?);
+        let object: Map<String, Value> = serde_json::from_str(read_back).unwrap_or_default();
+        let text = |key| member(&object, key).map(printable);
+        let texts = |key| member::<Vec<String>>(&object, key).into_iter().flatten().map(printable).collect();
         Self {
-            standalone: value("standalone") == Some("true"),
+            standalone: member(&object, "standalone").unwrap_or_default(),
             replication_broken: text("replication_broken"),
-            unfenced_writers: value("unfenced_writers") == Some("true"),
-            kept_directories: value("kept_directories").map(texts).unwrap_or_default(),
+            unfenced_writers: member(&object, "unfenced_writers").unwrap_or_default(),
+            kept_directories: texts("kept_directories"),
             snapshot: text("snapshot"),
-            timeline: timeline("timeline"),
-            last_lsn: number("last_lsn"),
-            from_timeline: timeline("from_timeline"),
+            timeline: member(&object, "timeline"),
+            last_lsn: member(&object, "last_lsn"),
+            from_timeline: member(&object, "from_timeline"),
             left_at: text("left_at").and_then(|text| Lsn::read(&text)),
-            measured_loss_ms: number("measured_loss_ms"),
-            measured_loss_bytes: number("measured_loss_bytes"),
-            lost_bytes_at_least: number("lost_bytes_at_least"),
-            replicated_through_ms: number("replicated_through_ms").map(Timestamp::from_millis),
+            measured_loss_ms: member(&object, "measured_loss_ms"),
+            measured_loss_bytes: member(&object, "measured_loss_bytes"),
+            lost_bytes_at_least: member(&object, "lost_bytes_at_least"),
+            replicated_through_ms: member(&object, "replicated_through_ms"),
             replica_lag: text("replica_lag").unwrap_or_default().split_whitespace().filter_map(read_lag).collect(),
+            rejected_recipients: texts("rejected_recipients"),
         }
     }
+}
+
+fn member<T: DeserializeOwned>(object: &Map<String, Value>, key: &str) -> Option<T> {
+    T::deserialize(object.get(key)?).ok()
 }
 
 impl Lsn {
@@ -122,63 +130,9 @@ fn read_lag(point: &str) -> Option<(Timestamp, Duration)> {
     Some((Timestamp::from_millis(at.parse().ok()?), Duration::from_millis(lag.parse().ok()?)))
 }
 
-/// The keys of a JSON object, each with its value as it is written. The core depends on no JSON library.
-fn members(json: &str) -> Vec<(&str, &str)> {
-    let Some(inner) = json.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else { return Vec::new() };
-    parts(inner).into_iter().filter_map(member).collect()
-}
-
-fn member(part: &str) -> Option<(&str, &str)> {
-    let (key, rest) = part.strip_prefix('"')?.split_once('"')?;
-    Some((key, rest.trim_start().strip_prefix(':')?.trim_start()))
-}
-
-/// The strings of a JSON array.
-fn texts(json: &str) -> Vec<String> {
-    let inner = json.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or_default();
-    parts(inner).into_iter().filter_map(unquoted).collect()
-}
-
-/// Splits the content of an object or an array at its own commas.
-fn parts(inner: &str) -> Vec<&str> {
-    let (mut depth, mut in_text, mut escaped) = (0usize, false, false);
-    let mut ends = Vec::new();
-    for (at, byte) in inner.bytes().enumerate() {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = true,
-            b'"' => in_text = !in_text,
-            _ if in_text => {}
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth = depth.saturating_sub(1),
-            b',' if depth == 0 => ends.push(at),
-            _ => {}
-        }
-    }
-    ends.push(inner.len());
-    let starts = [0].into_iter().chain(ends.iter().map(|end| end + 1));
-    starts.zip(&ends).filter_map(|(start, end)| Some(inner.get(start..*end)?.trim())).collect()
-}
-
-/// The text of a JSON string. Escaped control characters become spaces.
-fn unquoted(value: &str) -> Option<String> {
-    let mut chars = value.strip_prefix('"')?.strip_suffix('"')?.chars();
-    let mut text = String::new();
-    while let Some(next) = chars.next() {
-        if next != '\\' {
-            text.push(next);
-            continue;
-        }
-        text.push(match chars.next()? {
-            plain @ ('"' | '\\' | '/') => plain,
-            'u' => {
-                let code = u32::from_str_radix(&chars.by_ref().take(4).collect::<String>(), 16).ok()?;
-                char::from_u32(code).filter(|it| !it.is_control()).unwrap_or(' ')
-            }
-            _ => ' ',
-        });
-    }
-    Some(text)
+/// Control characters become spaces, since the text is shown on terminals.
+fn printable(text: String) -> String {
+    text.replace(char::is_control, " ")
 }
 
 #[cfg(test)]

@@ -236,7 +236,7 @@ pub fn job(generation: u64, seq: u64) -> Job {
         token: Token { generation: Generation(generation), intent: IntentSeq(seq) },
         key: format!("maip-g{generation}/sns-notify-oncall"),
         region: region(EAST),
-        action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text },
+        action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text, possible_repeat: false },
         time_left: Duration::from_secs(300),
         retry: Retry { attempts_max: 3, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
         maybe_sent_since: None,

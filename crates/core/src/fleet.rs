@@ -13,7 +13,7 @@ use self::rollout::Rollout;
 use self::spent::SpentApprovals;
 use crate::access::denied::{Denied, Holder};
 use crate::audit::AuditNote;
-use crate::aws_event::{Ask, AwsFacts, Events};
+use crate::aws_event::{Ask, AwsFacts, Events, SentBy};
 pub use crate::episode::Episodes;
 use crate::episode::{DriftPhase, Kind, Telling};
 use crate::fitness;
@@ -664,7 +664,7 @@ pub enum Command {
         region: RegionId,
         facts: AwsFacts,
         /// The agent that notified people of it already, while there was no quorum.
-        sent_by: Option<String>,
+        sent_by: Option<SentBy>,
         /// Notices to assign to agents. One that cannot be assigned when the command is applied is skipped and stays
         /// due.
         asks: Vec<Ask>,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::attention::{self, Item};
 use crate::aws_event::{self, Ask, AwsEvent};
 use crate::engine::{AgentPresence, View};
-use crate::episode::{DriftPhase, HANDED_ON_AFTER, IN_DOUBT, Kind, ROUND, closes, is_settled, reminds, times_passed};
+use crate::episode::{DriftPhase, HANDED_ON_AFTER, Kind, ROUND, closes, is_settled, reminds, times_passed};
 use crate::execute::Job;
 use crate::fleet::{Command, Fleet, Service};
 use crate::ids::{AgentId, IntentSeq, RegionId, ServiceId, StepId, Token};
@@ -26,7 +26,7 @@ use crate::run::Direction;
 use crate::time::Timestamp;
 use crate::wording::words;
 
-pub use crate::episode::{Delivery, Episode, Episodes, Telling, drops_repeats, is_end, run_name, sent_as};
+pub use crate::episode::{Episode, Episodes, RefusedAttempt, Telling, drops_repeats, is_end, run_name, sent_as};
 
 /// After this time without success another agent, or the topic of another region, is tried.
 const TIME: Duration = Duration::from_secs(60);
@@ -219,7 +219,12 @@ impl Noted<'_> {
         let message = format!("{}{}", self.message(step), self.repetition(notice));
         // A manifest that was applied meanwhile may name another channel under this name, or none.
         let Some(outlet) = notice.and_then(Notice::outlet) else {
-            return Action::SnsNotify { topic_arn: topic.to_owned(), subject, message };
+            return Action::SnsNotify {
+                topic_arn: topic.to_owned(),
+                subject,
+                message,
+                possible_repeat: self.is_marked(step),
+            };
         };
         let of = closes(step).map_or(self.episode.at, |(of, _)| of);
         let key = match self.event {
@@ -252,8 +257,7 @@ impl Noted<'_> {
 
     /// Does this notice say that it may be a repeat?
     pub fn is_marked(&self, step: &StepId) -> bool {
-        let is_in_doubt = || self.episode.refused.contains(&format!("{step}{IN_DOUBT}"));
-        self.event.is_some_and(|(_, event)| event.facts.is_repeated() || is_in_doubt())
+        self.event.is_some_and(|(_, event)| event.facts.possible_repeat || self.episode.in_doubt.contains(step))
     }
 
     fn message(&self, step: &StepId) -> String {
@@ -499,7 +503,7 @@ fn by_topic(
     view: &View,
     in_hand: &InHand,
 ) -> Option<(String, AgentId)> {
-    let left = topics.iter().filter(|(_, topic)| !episode.was_refused(topic, view.now));
+    let left = topics.iter().filter(|(_, topic)| !episode.was_refused_by(topic, view.now));
     let mut regions: Vec<&RegionId> = left.map(|(region, _)| region).collect();
     regions.sort_by_key(|region| (**region == service.active && **region != episode.to, **region != episode.to));
     // If none of them has room the notice waits: another region may be the one that is being left.
@@ -541,18 +545,16 @@ fn by_any_region(
     view: &View,
     in_hand: &InHand,
 ) -> Option<AgentId> {
-    let round = format!("#{}", episode.round(view.now));
-    let attempts = episode.refused.iter().filter_map(|one| one.strip_prefix(step.as_str())?.strip_prefix(' '));
-    let tried: Vec<&str> = attempts.filter_map(|attempt| attempt.strip_suffix(round.as_str())).collect();
+    let tried: Vec<&AgentId> = episode.failed_agents(step, view.now).collect();
     if tried.len() >= AGENTS_MAX {
         return None;
     }
     let regions: BTreeSet<&RegionId> =
-        view.agents.iter().filter(|(agent, _)| tried.contains(&agent.as_str())).map(|(_, seen)| &seen.region).collect();
+        view.agents.iter().filter(|(agent, _)| tried.contains(agent)).map(|(_, seen)| &seen.region).collect();
     let channel = channel(Some(notice), "");
     let present = view.agents.iter().filter(|(agent, seen)| {
         let is_present = view.now.since(seen.last_heard) < view.agent_silence;
-        is_present && !tried.contains(&agent.as_str()) && in_hand.has_room(agent, &channel)
+        is_present && !tried.contains(agent) && in_hand.has_room(agent, &channel)
     });
     let order = |(agent, seen): &(&AgentId, &AgentPresence)| {
         let left = seen.region == service.active && seen.region != episode.to;

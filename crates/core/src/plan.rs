@@ -205,7 +205,14 @@ pub enum Action {
     /// GET `url` through the public name until it passes `consecutive` times in a row.
     HttpVerify { url: String, expect_status: u16, body_contains: Option<String>, consecutive: u32 },
     /// Publish to an SNS topic; on a FIFO topic the intent's key is the deduplication id.
-    SnsNotify { topic_arn: String, subject: String, message: String },
+    SnsNotify {
+        topic_arn: String,
+        subject: String,
+        message: String,
+        /// The message says that it may be a repeat, so it is sent even if an earlier attempt may have arrived.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        possible_repeat: bool,
+    },
     /// Waits until the requests to the load balancers of `from` have dropped by `percent`.
     ClientsLeave { from: RegionId, balancers: BTreeSet<String>, percent: u32 },
     /// Waits until the resolvers of the step's region answer each name with one of these record sets, for each of their types.

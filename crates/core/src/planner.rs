@@ -353,6 +353,7 @@ impl Builder<'_> {
                 topic_arn,
                 subject: format!("{service} now runs in {}", self.to),
                 message: format!("{service} was moved from {} to {}. {}", self.from, self.to, self.moved_now()),
+                possible_repeat: false,
             };
             self.push(
                 step_id(action.name(), &notice.name)?,

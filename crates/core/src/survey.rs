@@ -33,8 +33,6 @@ pub const SETS_MAX: usize = 16;
 pub const FINDINGS_MAX: usize = 256;
 /// One text of a finding.
 pub const FINDING_TEXT_MAX: usize = 1024;
-/// The command that points a name at the active region again.
-const REPAIR: &str = "meshctl traffic repair";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -88,6 +86,8 @@ pub struct Finding {
     pub text: String,
     /// The command or advice that fixes the problem; empty if there is nothing to do.
     pub mend: String,
+    /// A DNS name leads clients to a region that is not the active one.
+    pub is_dns_drift: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -125,29 +125,44 @@ impl Level {
 
 impl Finding {
     pub fn ok(subject: impl Into<String>, text: impl Into<String>) -> Self {
-        Self { level: Level::Ok, subject: subject.into(), text: text.into(), mend: String::new() }
+        Self { level: Level::Ok, subject: subject.into(), text: text.into(), mend: String::new(), is_dns_drift: false }
     }
 
     pub fn warning(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { level: Level::Warning, subject: subject.into(), text: text.into(), mend: mend.into() }
+        Self {
+            level: Level::Warning,
+            subject: subject.into(),
+            text: text.into(),
+            mend: mend.into(),
+            is_dns_drift: false,
+        }
     }
 
     pub fn problem(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { level: Level::Problem, subject: subject.into(), text: text.into(), mend: mend.into() }
+        Self {
+            level: Level::Problem,
+            subject: subject.into(),
+            text: text.into(),
+            mend: mend.into(),
+            is_dns_drift: false,
+        }
     }
 
     pub fn unknown(subject: impl Into<String>, text: impl Into<String>, mend: impl Into<String>) -> Self {
-        Self { level: Level::Unknown, subject: subject.into(), text: text.into(), mend: mend.into() }
+        Self {
+            level: Level::Unknown,
+            subject: subject.into(),
+            text: text.into(),
+            mend: mend.into(),
+            is_dns_drift: false,
+        }
     }
 
     /// The problem that a name leads clients to `other`, which is not the active region.
     pub fn astray(subject: impl Into<String>, service: &str, other: &RegionId, active: &RegionId) -> Self {
         let text = format!("points at what the manifest says for {other}, and {active} is the active region");
-        Self::problem(subject, text, format!("point it at {active} again: {REPAIR} {service}"))
-    }
-
-    pub fn is_astray(&self) -> bool {
-        self.mend.contains(REPAIR)
+        let mend = format!("point it at {active} again: meshctl traffic repair {service}");
+        Self { is_dns_drift: true, ..Self::problem(subject, text, mend) }
     }
 }
 

@@ -71,6 +71,33 @@ pub fn countdown(left: Duration) -> String {
     }
 }
 
+/// Units from the largest: a duration names each at most once, in this order.
+const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+
+/// What [`parse_duration`] accepts, as a pattern of JSON Schema.
+pub const DURATION_PATTERN: &str = "^(?=[0-9])([0-9]+d)?([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?$";
+
+/// The one syntax of manifests, safety rules and command lines: `500ms`, `30s`, `15m`, `1h30m`, `2d`; at most 366 days.
+///
+/// It is stricter than the `humantime` crate, which reads `5M` as five months and `5m5m` as ten minutes.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let mut rest = text;
+    let mut units = UNITS.iter();
+    let mut millis: u64 = 0;
+    while !rest.is_empty() {
+        let digits = rest.find(|c: char| !c.is_ascii_digit()).filter(|end| *end > 0)?;
+        let number: u64 = rest.get(..digits)?.parse().ok()?;
+        rest = rest.get(digits..)?;
+        let letters = rest.find(|c: char| !c.is_ascii_lowercase()).unwrap_or(rest.len());
+        let unit = rest.get(..letters)?;
+        let (_, factor) = units.find(|(name, _)| *name == unit)?;
+        millis = millis.checked_add(number.checked_mul(*factor)?)?;
+        rest = rest.get(letters..)?;
+    }
+    let duration = Duration::from_millis(millis);
+    (!text.is_empty() && duration <= Duration::from_secs(366 * 86_400)).then_some(duration)
+}
+
 /// Whole milliseconds of a duration, saturating at `u64::MAX`.
 pub fn duration_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -87,6 +114,15 @@ mod tests {
         assert_eq!(said(951_825_599_999), "2000-02-29 11:59:59Z");
         assert_eq!(said(1_700_000_000_123), "2023-11-14 22:13:20Z");
         assert_eq!(said(u64::MAX), format!("{}ms", u64::MAX));
+    }
+
+    #[test]
+    fn a_duration_names_each_unit_once_and_in_order() {
+        let millis = |text| parse_duration(text).map(duration_millis);
+        assert_eq!([millis("500ms"), millis("1h30m"), millis("2d")], [500, 5_400_000, 172_800_000].map(Some));
+        for bad in ["", "h", "2", "5M", "5m5m", "30s5m", "1.5h", "-1h", "2 h", "2é", "367d", "99999999999999999999d"] {
+            assert_eq!(millis(bad), None, "{bad:?}");
+        }
     }
 
     #[test]

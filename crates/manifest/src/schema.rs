@@ -1,9 +1,9 @@
 //! The JSON Schema of a manifest, for editors. Made from the same table as the reader.
 
+use mesh_core::time::DURATION_PATTERN;
 use serde_json::{Map, Value, json};
 
 use crate::fields::{Field, Kind, MANIFEST, Presence, Record};
-use crate::scalar::DURATION_PATTERN;
 
 /// By the rules of [`mesh_core::ids`].
 const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";

@@ -11,29 +11,10 @@ pub(crate) fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>)
     let allowed = |word: &str| 1.max(word.chars().count().min(wanted.chars().count()) / 3);
     known
         .into_iter()
-        .map(|word| (distance(&wanted, &plain(word)), word))
+        .map(|word| (strsim::levenshtein(&wanted, &plain(word)), word))
         .filter(|(away, word)| *away <= allowed(word))
         .min_by_key(|(away, _)| *away)
         .map(|(_, word)| word)
-}
-
-/// Levenshtein's.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        for (cell, y) in row.iter_mut().skip(1).zip(&b) {
-            let value = (diagonal + usize::from(x != *y)).min(left + 1).min(*cell + 1);
-            diagonal = std::mem::replace(cell, value);
-            left = value;
-        }
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-    }
-    row.last().copied().unwrap_or(0)
 }
 
 #[cfg(test)]

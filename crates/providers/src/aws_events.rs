@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use aws_smithy_types::date_time::{DateTime, Format};
 use mesh_core::aws_event::intake::{ABANDONED_AFTER, Known};
-use mesh_core::aws_event::{AwsFacts, TEXT_LEN_MAX, WORD_LEN_MAX};
+use mesh_core::aws_event::{AwsFacts, MISSED_MAX, SentBy, TEXT_LEN_MAX, WORD_LEN_MAX};
 use mesh_core::ids::RegionId;
 use mesh_core::time::Timestamp;
 use serde::Deserialize;
@@ -67,7 +67,7 @@ pub trait Inbox: Send + Sync {
     /// there.
     async fn claim(&self, id: &str, agent: &str) -> Result<bool, String>;
     /// Records that the agent has notified people.
-    async fn confirm(&self, id: &str, agent: &str) -> Result<(), String>;
+    async fn confirm(&self, id: &str, sent_by: &SentBy) -> Result<(), String>;
     /// Removes the agent's claim, because it could not notify anybody.
     async fn take_back(&self, id: &str, agent: &str) -> Result<(), String>;
     fn has_table(&self) -> bool;
@@ -158,8 +158,9 @@ impl Inbox for AwsInbox {
         self.put(id, Some((CLAIMED_BY, agent)), true).await
     }
 
-    async fn confirm(&self, id: &str, agent: &str) -> Result<(), String> {
-        self.put(id, Some((SENT_BY, agent)), false).await.map(drop)
+    async fn confirm(&self, id: &str, sent_by: &SentBy) -> Result<(), String> {
+        let json = serde_json::to_string(sent_by).map_err(|error| error.to_string())?;
+        self.put(id, Some((SENT_BY, &json)), false).await.map(drop)
     }
 
     async fn take_back(&self, id: &str, agent: &str) -> Result<(), String> {
@@ -174,11 +175,18 @@ impl Inbox for AwsInbox {
 
 fn known(entry: [Option<String>; 3], since_1970: Duration) -> Known {
     match entry {
-        [Some(sent_by), _, _] => Known::Sent(sent_by),
+        [Some(sent_by), _, _] => Known::Sent(read_sent_by(&sent_by)),
         [None, Some(_), Some(at)] if at <= written(since_1970.saturating_sub(ABANDONED_AFTER)) => Known::Abandoned,
         [None, Some(_), _] => Known::Claimed,
         [None, None, _] => Known::Nobody,
     }
+}
+
+/// Other programs write to the table, too. An entry that cannot be read proves no delivery, so every channel is notified.
+fn read_sent_by(json: &str) -> SentBy {
+    let is_bounded = |sent_by: &SentBy| sent_by.agent.len() <= WORD_LEN_MAX && sent_by.missed.len() <= MISSED_MAX;
+    let unreadable = || SentBy { missed_all: true, ..SentBy::complete("an unknown agent") };
+    serde_json::from_str(json).ok().filter(is_bounded).unwrap_or_else(unreadable)
 }
 
 /// `time` is when AWS Health gave the event to EventBridge, in whole seconds.
@@ -221,6 +229,7 @@ fn read(body: &str) -> Result<(String, AwsFacts), String> {
             status: word("statusCode"),
             text: clip(&text, TEXT_LEN_MAX, |c| c == '\n' || !c.is_control()),
             arn: word("eventArn"),
+            possible_repeat: false,
         },
     ))
 }
@@ -288,6 +297,12 @@ mod tests {
         let claim = || [None, Some("use1-a".to_owned()), Some(written(at))];
         assert_eq!(known(claim(), at + ABANDONED_AFTER - Duration::from_secs(1)), Known::Claimed);
         assert_eq!(known(claim(), at + ABANDONED_AFTER), Known::Abandoned);
+    }
+
+    #[test]
+    fn an_entry_that_cannot_be_read_proves_no_delivery() {
+        assert_eq!(read_sent_by(r#"{"agent":"use1-a"}"#), SentBy::complete("use1-a"));
+        assert!(read_sent_by("use1-a").missed_all);
     }
 
     #[test]

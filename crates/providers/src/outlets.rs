@@ -59,7 +59,11 @@ impl Outlets {
             return Observation::Blocked { reason: format!("{} is not a notice", job.action.name()) };
         };
         if let Some(answer) = accepted {
-            return Observation::Satisfied { read_back: json!({ "answer": answer }).to_string() };
+            let read_back = match outlet {
+                Outlet::Email { .. } => answer.to_owned(),
+                Outlet::Webhook { .. } => json!({ "answer": answer }).to_string(),
+            };
+            return Observation::Satisfied { read_back };
         }
         if !outlet.knows_keys() && job.maybe_sent_since.is_some() {
             let reason = format!("it may have been sent, and {} would show it twice", outlet.name());

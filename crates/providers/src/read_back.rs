@@ -39,6 +39,7 @@ mod tests {
             lost_bytes_at_least: Some(4),
             replicated_through_ms: Some(at(5)),
             replica_lag: vec![(at(6), Duration::from_millis(7)), (at(8), Duration::ZERO)],
+            rejected_recipients: vec!["bob@example.com".to_owned()],
         };
         for findings in [all, Findings::default()] {
             let rest = json!({ "a": "snapshot", "b": { "standalone": true }, "note": "\"timeline\":9," });

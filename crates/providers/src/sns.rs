@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use mesh_core::aws_event::is_marked_as_repeat;
 use mesh_core::execute::{CallResult, Job, NOTICE_LOSS, Observation, repeat};
 use mesh_core::ids::RegionId;
 use mesh_core::notice;
@@ -56,7 +55,7 @@ impl Notices {
     }
 
     pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>, now: Timestamp) -> Observation {
-        let Action::SnsNotify { topic_arn, message, .. } = &job.action else {
+        let Action::SnsNotify { topic_arn, possible_repeat, .. } = &job.action else {
             return Observation::Blocked { reason: format!("{} is not a notice", job.action.name()) };
         };
         if let Some(message_id) = accepted {
@@ -66,7 +65,7 @@ impl Notices {
             return Observation::Blocked { reason };
         }
         // A notice that is marked as a possible repeat is sent regardless of this process's earlier intents.
-        let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !is_marked_as_repeat(message));
+        let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !possible_repeat);
         match may_publish(is_fifo(topic_arn), job, sent_ago, now) {
             Ok(repeat) => match self.check_topic(job, topic_arn).await {
                 Ok(()) => Observation::Ready { before: json!({ "repeat": repeat }).to_string() },
@@ -77,7 +76,7 @@ impl Notices {
     }
 
     pub(crate) async fn call(&self, job: &Job) -> CallResult {
-        let Action::SnsNotify { topic_arn, subject, message } = &job.action else {
+        let Action::SnsNotify { topic_arn, subject, message, .. } = &job.action else {
             return CallResult::Rejected { reason: format!("{} is not a notice", job.action.name()) };
         };
         let Some(first) = lock(&self.sent).remember(&job.key) else {
@@ -201,6 +200,7 @@ mod tests {
             topic_arn: "arn:aws:sns:us-west-2:1:oncall.fifo".to_owned(),
             subject: String::new(),
             message: String::new(),
+            possible_repeat: false,
         };
         crate::test_jobs::job("notify", action)
     }

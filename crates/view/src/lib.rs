@@ -45,7 +45,3 @@ where
 {
     messages.into_iter().map(|message| C::try_from(message).map_err(Unreadable::new)).collect()
 }
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

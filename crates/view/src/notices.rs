@@ -3,7 +3,7 @@
 use mesh_core::attention::Kind;
 use mesh_core::fleet::Service;
 use mesh_core::ids::{ServiceId, StepId};
-use mesh_core::notice::{self, Delivery, Noted, Telling};
+use mesh_core::notice::{self, Noted, Telling};
 use mesh_core::time::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -106,10 +106,10 @@ fn result(telling: &Telling) -> (State, String) {
     match telling {
         Telling::Due => (State::Waiting, "no agent has it yet".to_owned()),
         Telling::Asked { agent, .. } => (State::Waiting, format!("{agent} sends it")),
-        Telling::Published { agent, topic } => match Delivery::read(topic).missed {
-            Some(refused) => (State::Partly, format!("by {agent}; the mail server refused {refused}")),
-            None => (State::Sent, format!("by {agent}")),
-        },
+        Telling::Published { agent, rejected, .. } if rejected.is_empty() => (State::Sent, format!("by {agent}")),
+        Telling::Published { agent, rejected, .. } => {
+            (State::Partly, format!("by {agent}; the mail server refused {}", rejected.join(", ")))
+        }
         Telling::Refused { reason } => (State::NotSent, reason.clone()),
         Telling::Failed { reason } => (State::Unknown, reason.clone()),
     }
@@ -131,10 +131,10 @@ fn of_aws<'v>(view: &'v View, wanted: &'v dyn Fn(&ServiceId) -> bool) -> impl It
 fn without_mesh(view: &View) -> impl Iterator<Item = Line> + '_ {
     let service = view.services.keys().next();
     view.aws_events.iter().filter_map(move |(_, event)| {
-        let (sent_by, service) = (event.sent_by.as_deref()?, service?.clone());
+        let (sent_by, service) = (event.sent_by.as_ref()?, service?.clone());
         // The channels that it missed have lines of their own.
-        let Delivery { text: agent, missed } = Delivery::read(sent_by);
-        let channel = if missed.is_some() { "others" } else { "all" };
+        let channel = if sent_by.missed.is_empty() && !sent_by.missed_all { "all" } else { "others" };
+        let agent = &sent_by.agent;
         let detail = format!("by {agent} itself, while there was no quorum; its log has each channel's result");
         let (at, subject, channel) = (event.at, event.facts.subject(), channel.to_owned());
         Some(Line { at, service, kind: Kind::Health, subject, channel, state: State::Sent, detail, marked: false })
@@ -147,12 +147,12 @@ mod tests {
 
     #[test]
     fn a_mail_that_one_receiver_did_not_get_is_not_shown_as_sent() {
-        let sent = |topic: &str| {
+        let sent = |rejected: Vec<String>| {
             let agent = "west-a".parse().expect("a name");
-            result(&Telling::Published { agent, topic: topic.to_owned() })
+            result(&Telling::Published { agent, topic: "mail (email)".to_owned(), rejected })
         };
-        assert_eq!(sent("mail (email)"), (State::Sent, "by west-a".to_owned()));
-        let (state, detail) = sent("mail (email); not to bob@example.com");
+        assert_eq!(sent(Vec::new()), (State::Sent, "by west-a".to_owned()));
+        let (state, detail) = sent(vec!["bob@example.com".to_owned()]);
         assert_eq!(state, State::Partly);
         assert!(detail.contains("refused bob@example.com"), "{detail}");
     }

@@ -94,7 +94,7 @@ impl View {
             stale: status.stale,
             answered_by: status.answered_by,
             applied_index: status.applied_index,
-            state_hash: crate::hex(&status.state_hash),
+            state_hash: hex::encode(&status.state_hash),
             services,
             agents: status.agents,
             membership: status.membership.unwrap_or_default(),

@@ -127,8 +127,8 @@ impl From<&Action> for v1::Action {
             Action::Notify { outlet, alert } => {
                 Wire::Notify(v1::Notify { outlet: Some((&outlet).into()), alert: Some((&alert).into()) })
             }
-            Action::SnsNotify { topic_arn, subject, message } => {
-                Wire::SnsNotify(v1::SnsNotify { topic_arn, subject, message })
+            Action::SnsNotify { topic_arn, subject, message, possible_repeat } => {
+                Wire::SnsNotify(v1::SnsNotify { topic_arn, subject, message, possible_repeat })
             }
         };
         Self { action: Some(action) }
@@ -302,12 +302,13 @@ impl TryFrom<v1::Action> for Action {
                 const F: Fields = Fields("Notify");
                 Ok(Self::Notify { outlet: F.message("outlet", outlet)?, alert: F.message("alert", alert)? })
             }
-            Wire::SnsNotify(v1::SnsNotify { topic_arn, subject, message }) => {
+            Wire::SnsNotify(v1::SnsNotify { topic_arn, subject, message, possible_repeat }) => {
                 const F: Fields = Fields("SnsNotify");
                 Ok(Self::SnsNotify {
                     topic_arn: F.text("topic_arn", topic_arn)?,
                     subject: F.text_max("subject", subject, COMPOSED_BYTES_MAX)?,
                     message: F.text_max("message", message, COMPOSED_BYTES_MAX)?,
+                    possible_repeat,
                 })
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::attention::Kind;
-use mesh_core::aws_event::{Ask, AwsEvent, AwsFacts};
+use mesh_core::aws_event::{Ask, AwsEvent, AwsFacts, MISSED_MAX, MissedChannel, SentBy};
 use mesh_core::ids::ServiceId;
 use mesh_core::notice::Episode;
 
@@ -19,7 +19,9 @@ const NOTES: Custom<BTreeMap<ServiceId, Episode>, BTreeMap<String, v1::Episode>>
 };
 
 messages! {
-    AwsFacts => AwsFacts { region, service, code, category, status, text, arn };
+    AwsFacts => AwsFacts { region, service, code, category, status, text, arn, possible_repeat };
+    MissedChannel => MissedChannel { service, step };
+    SentBy => SentBy { agent, missed: PLAIN.entries(MISSED_MAX), missed_all };
     Ask => AwsEventAsk { service, step, topic, agent };
     AwsEvent => AwsEventEntity { at, heard_in, facts, sent_by, notes: NOTES };
 }

@@ -1,20 +1,22 @@
 //! What people were notified of.
 
 use mesh_core::attention::Kind;
-use mesh_core::notice::{Episode, Episodes, Telling};
+use mesh_core::notice::{Episode, Episodes, RefusedAttempt, Telling};
 
 use super::prelude::*;
 
 // The core keeps the kind beside the episode: use `episode` and `read_episode`.
 messages! {
-    Episode => Episode { at, subject, to, text: COMPOSED, told, refused, ended, acknowledged, pages } wire_only(kind);
+    Episode => Episode { at, subject, to, text: COMPOSED, told, refused, in_doubt, ended, acknowledged, pages }
+    wire_only(kind);
+    RefusedAttempt => RefusedAttempt { round, step, agent, topic };
 }
 
 oneofs! {
     Telling => notice_telling::Telling in NoticeTelling.telling {
         Due,
         Asked { agent, seq, topic, at, first_at } in NoticeAsked,
-        Published { agent, topic } in NoticePublished,
+        Published { agent, topic, rejected } in NoticePublished,
         Refused(reason),
         Failed(reason),
     };

@@ -43,7 +43,7 @@ oneofs! {
 messages! {
     Examination => Examination { manifest, active, depth, names, armed, probe };
     Measure => Measure { manifest, shares };
-    Finding => Finding { level, subject: FINDING, text: FINDING, mend: FINDING };
+    Finding => Finding { level, subject: FINDING, text: FINDING, mend: FINDING, is_dns_drift };
     Inventory => Inventory {
         account: FOUND,
         databases as databases & databases_gap: PLAIN.entries(DATABASES_MAX),

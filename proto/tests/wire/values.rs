@@ -8,7 +8,7 @@ use mesh_core::access::Role;
 use mesh_core::access::denied::{Denial, Holder};
 use mesh_core::attention::wait::Then;
 use mesh_core::attention::{Item, Kind, Remedy, Wait};
-use mesh_core::aws_event::{AwsEvent, AwsFacts};
+use mesh_core::aws_event::{AwsEvent, AwsFacts, MissedChannel, SentBy};
 use mesh_core::clients::{Clients, Moved};
 use mesh_core::decide::{Conclusion, JudgementRecord, RuleRecord, RuleState};
 use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
@@ -34,7 +34,7 @@ use mesh_core::manifest::{
     RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource, ResourceKind, Routing, RuleScope, SafetyRule,
     Severity, Standby, StandbyServes, Steer, Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
 };
-use mesh_core::notice::{Episode, Episodes, Telling};
+use mesh_core::notice::{Episode, Episodes, RefusedAttempt, Telling};
 use mesh_core::plan::{
     Action, Again, Alert, DnsStep, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program, RdsStep,
     Retry, Reversibility, SecurityGroupPurpose, StageStep, Step,
@@ -541,8 +541,12 @@ pub fn aws_event() -> AwsEvent {
             status: "open".to_owned(),
             text: "Some instances cannot be reached.".to_owned(),
             arn: "arn:aws:health:us-east-1::event/RDS/AWS_RDS_OPERATIONAL_ISSUE/X".to_owned(),
+            possible_repeat: true,
         },
-        sent_by: Some("use1-a".to_owned()),
+        sent_by: Some(SentBy {
+            missed: vec![MissedChannel { service: id("maip"), step: id("a") }],
+            ..SentBy::complete("use1-a")
+        }),
         notes: [(id("maip"), episodes().remove(&Kind::Health).expect("one of AWS"))].into(),
     }
 }
@@ -611,6 +615,7 @@ pub fn actions() -> Vec<Action> {
             topic_arn: "arn:aws:sns:us-west-2:1:oncall".to_owned(),
             subject: "maip moved".to_owned(),
             message: "to us-west-2".to_owned(),
+            possible_repeat: false,
         },
         Action::Rds(RdsStep::CheckReplica {
             instance: "maip-prod-postgres-replica".to_owned(),
@@ -960,7 +965,14 @@ pub fn episodes() -> Episodes {
                 first_at: Some(at(4_001)),
             },
         ),
-        ("c", Telling::Published { agent: id("usw2-b"), topic: topic.clone() }),
+        (
+            "c",
+            Telling::Published {
+                agent: id("usw2-b"),
+                topic: topic.clone(),
+                rejected: vec!["bob@example.com".to_owned()],
+            },
+        ),
         ("d", Telling::Refused { reason: "denied".to_owned() }),
         ("e", Telling::Failed { reason: "no answer".to_owned() }),
     ];
@@ -970,7 +982,8 @@ pub fn episodes() -> Episodes {
         to: region("us-west-2"),
         text: "it would move".to_owned(),
         told: told.into_iter().map(|(step, telling)| (id(step), telling)).collect(),
-        refused: set([topic]),
+        refused: set([RefusedAttempt { round: 2, step: id("d"), agent: id("usw2-b"), topic: Some(topic) }]),
+        in_doubt: set([id("e")]),
         ended: None,
         acknowledged: Some("ann".to_owned()),
         pages: false,
@@ -1555,7 +1568,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 id: "c-1".to_owned(),
                 region: region("us-west-2"),
                 facts: aws_event().facts,
-                sent_by: Some("usw2-a".to_owned()),
+                sent_by: Some(SentBy { missed_all: true, ..SentBy::complete("usw2-a") }),
                 asks: vec![mesh_core::aws_event::Ask {
                     service: id("maip"),
                     step: id("notify-chat"),
@@ -1672,6 +1685,7 @@ pub fn findings() -> Vec<Finding> {
         subject: format!("subject of {}", level.as_str()),
         text: "text".to_owned(),
         mend: "mend".to_owned(),
+        is_dns_drift: level == Level::Problem,
     };
     Level::ALL.into_iter().map(finding).collect()
 }

@@ -19,7 +19,7 @@ use mesh_core::fleet::{Command, Fleet};
 use mesh_core::guard::Health;
 use mesh_core::ids::{Hash32, ServiceId};
 use mesh_core::ledger::continuity::Continuity;
-use mesh_core::ledger::{self, Ledger};
+use mesh_core::ledger::Ledger;
 use mesh_core::notice::{self, Telling};
 use mesh_core::outage::Monitor;
 use mesh_core::plan::{Action, Plan};
@@ -82,7 +82,7 @@ impl Simulation {
         });
         due.extend(stall::due(&self.fleet, &self.stalls(|agent| self.is_connected(agent)), view.now));
         let leader = self.leader.as_ref().expect("it leads");
-        let mut leases = ledger::due::due(&self.fleet, &view, &leader.ledger, Duration::from_millis(self.world.now));
+        let mut leases = mesh_core::ledger::due::due(&self.fleet, &view, &leader.ledger, Duration::from_millis(self.world.now));
         last_look::check(&self.fleet, &evidence, &mut leases);
         due.extend(leases.commands);
         due.extend(leader.continuity.due(&self.fleet, leases::LIMITS, Duration::from_millis(self.world.now)));
@@ -147,7 +147,8 @@ impl Simulation {
             else {
                 continue;
             };
-            let (kind, outcome) = (noted.kind.name(), Telling::Published { agent, topic: topic.clone() });
+            let (kind, outcome) =
+                (noted.kind.name(), Telling::Published { agent, topic: topic.clone(), rejected: Vec::new() });
             if alert.closes {
                 self.notifications.iter_mut().for_each(|known| known.resolved |= known.key == alert.key);
             } else if self.bug != Some(Bug::PagesAreDropped) {

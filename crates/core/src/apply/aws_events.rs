@@ -6,7 +6,7 @@ use super::replicas::carriers;
 use super::{Change, Outcome, conflict, invalid, precondition};
 use crate::attention::Kind;
 use crate::aws_event::{
-    self, Ask, AwsEvent, AwsFacts, CARRIERS_MAX, EVENTS_MAX, ID_LEN_MAX, TEXT_LEN_MAX, WORD_LEN_MAX,
+    Ask, AwsEvent, AwsFacts, CARRIERS_MAX, EVENTS_MAX, ID_LEN_MAX, SentBy, TEXT_LEN_MAX, WORD_LEN_MAX,
 };
 use crate::engine::View;
 use crate::fleet::{Command, Entity, Fleet, Refusal, Reply};
@@ -20,11 +20,11 @@ pub fn report_of_aws_event(
     view: &View,
     region: RegionId,
     (id, facts): (String, AwsFacts),
-    sent_by: Option<String>,
+    sent_by: Option<SentBy>,
 ) -> Command {
     let asks = match fleet.events.contains_key(&id) {
         true => Vec::new(),
-        false => notice::first_asks(fleet, view, &notes(fleet, &id, sent_by.as_deref(), view.now)),
+        false => notice::first_asks(fleet, view, &notes(fleet, &id, sent_by.as_ref(), view.now)),
     };
     Command::NoteAwsEvent { id, region, facts, sent_by, asks }
 }
@@ -35,7 +35,7 @@ impl Fleet {
         id: &str,
         region: &RegionId,
         facts: &AwsFacts,
-        sent_by: Option<&str>,
+        sent_by: Option<&SentBy>,
         asks: &[Ask],
     ) -> Outcome {
         let now = self.now;
@@ -58,7 +58,7 @@ impl Fleet {
             at: now,
             heard_in: [region.clone()].into(),
             facts: facts.clone(),
-            sent_by: sent_by.map(str::to_owned),
+            sent_by: sent_by.cloned(),
             notes: notes(self, id, sent_by, now),
         };
         self.events.insert(id.to_owned(), event);
@@ -92,10 +92,10 @@ impl Fleet {
 }
 
 /// The notices of a new event. Every channel gets one, however many services share it.
-fn notes(fleet: &Fleet, id: &str, sent_by: Option<&str>, now: Timestamp) -> BTreeMap<ServiceId, Episode> {
+fn notes(fleet: &Fleet, id: &str, sent_by: Option<&SentBy>, now: Timestamp) -> BTreeMap<ServiceId, Episode> {
     let mut notes = BTreeMap::new();
     for (carrier, mut steps) in carriers(fleet, Kind::Health).into_iter().take(CARRIERS_MAX) {
-        steps.retain(|step| sent_by.is_none_or(|sent_by| aws_event::has_missed(sent_by, &carrier, step)));
+        steps.retain(|step| sent_by.is_none_or(|sent_by| sent_by.has_missed(&carrier, step)));
         let Some(service) = fleet.services.get(&carrier).filter(|_| !steps.is_empty()) else { continue };
         let mut episode = Episode::new(Kind::Health, now, id, &service.active, "", &service.manifest);
         episode.told.retain(|step, _| steps.contains(step));
@@ -105,7 +105,7 @@ fn notes(fleet: &Fleet, id: &str, sent_by: Option<&str>, now: Timestamp) -> BTre
 }
 
 fn check(id: &str, facts: &AwsFacts) -> Result<(), Refusal> {
-    let AwsFacts { region, service, code, category, status, text, arn } = facts;
+    let AwsFacts { region, service, code, category, status, text, arn, possible_repeat: _ } = facts;
     let is_word = |word: &str, max: usize| word.len() <= max && word.chars().all(|c| c.is_ascii_graphic() || c == ' ');
     if id.is_empty() || id.contains(' ') || !is_word(id, ID_LEN_MAX) {
         return Err(invalid("this is not a communicationId"));

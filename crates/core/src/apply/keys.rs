@@ -37,7 +37,7 @@ impl Fleet {
         if self.keys.len() >= KEYS_MAX {
             return Err(precondition(format!("a mesh keeps at most {KEYS_MAX} keys")));
         }
-        let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(public_key);
         self.require_two(&access::enroll_subject(id, owner, &hex), approvals)?;
         let key = EnrolledKey {
             owner: owner.to_owned(),

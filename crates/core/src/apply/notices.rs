@@ -222,7 +222,7 @@ impl Fleet {
             return Err(conflict(format!("no agent has a notice about {id} under number {number}")));
         };
         let text = match outcome {
-            Telling::Published { agent, topic } => format!("{agent} has published a notice about {id} to {topic}"),
+            Telling::Published { agent, topic, .. } => format!("{agent} has published a notice about {id} to {topic}"),
             Telling::Refused { reason } => format!("a notice about {id} was refused by {asked}: {reason}"),
             Telling::Failed { reason } => format!("a notice about {id} failed: {reason}"),
             Telling::Due | Telling::Asked { .. } => return Err(invalid("this is not a valid outcome of a notice")),
@@ -238,8 +238,7 @@ impl Fleet {
                 outcome.clone()
             };
             if matches!(outcome, Telling::Refused { .. }) {
-                let place = if by_topic { asked } else { episode::attempt(&step, &by) };
-                episode.note_refusal(&place, now);
+                episode.note_refusal(&step, by, by_topic.then_some(asked), now);
             }
             episode.told.insert(step, outcome);
         });

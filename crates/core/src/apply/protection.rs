@@ -76,6 +76,7 @@ fn note(service: &mut Service, kind: Kind, at: Timestamp, (to, cause): (&RegionI
     let mut episode = Episode::new(kind, at, cause.name(), to, text, &service.manifest);
     if let Some(known) = open(service, kind) {
         (episode.at, episode.told, episode.refused) = (known.at, known.told.clone(), known.refused.clone());
+        episode.in_doubt = known.in_doubt.clone();
         episode.acknowledged = known.acknowledged.clone();
     }
     notice::begin(service, kind, episode);

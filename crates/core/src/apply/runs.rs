@@ -4,7 +4,6 @@ use super::steps::calls_left_open;
 use super::{Change, ENDED_RUNS_KEPT, Outcome, conflict, invalid, not_found, precondition};
 use crate::access;
 use crate::decide::RuleRecord;
-use crate::execute::cause_of_timeout;
 use crate::fleet::{Entity, Fleet, Refusal, Reply};
 use crate::guard::writer::third_writer;
 use crate::ids::{Hash32, RegionId, RunId, StepId};
@@ -315,7 +314,7 @@ fn leave_out(run: &mut Run, now: Timestamp) {
         let Some(work) = run.steps.get_mut(&id).map(|step| &mut step.forward) else { continue };
         if let WorkState::Failed { reason } = &work.state {
             let reason = if role == Role::Clients {
-                format!("no longer waited for: {}", cause_of_timeout(reason).unwrap_or(reason))
+                format!("no longer waited for ({reason})")
             } else if role == Role::Notify {
                 format!("nobody may have been notified: {reason}")
             } else {

@@ -11,6 +11,8 @@
 
 use std::time::Duration;
 
+use crate::aws_event::SentBy;
+
 /// After this time without the mesh's answer people are notified without it. An election takes a few seconds.
 pub const ALONE_AFTER: Duration = Duration::from_secs(45);
 /// Longer than an agent takes to notify people without the mesh.
@@ -28,7 +30,7 @@ const LEADER_UNHEARD: Duration = Duration::from_secs(10);
 pub struct Intake {
     has_table: bool,
     /// Who notified people without the mesh, as far as this agent knows.
-    sent_by: Option<String>,
+    sent_by: Option<SentBy>,
     /// The agent that claimed the event was lost before it confirmed anything.
     is_abandoned: bool,
     /// The mesh has committed the event, as far as this agent knows.
@@ -51,8 +53,8 @@ pub struct Ages {
 /// What the agent remembers of the event from an earlier message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// It has notified people without the mesh: see [`super::sent_by`].
-    pub sent_by: Option<String>,
+    /// It has notified people without the mesh.
+    pub sent_by: Option<SentBy>,
     /// Another agent had claimed the event long enough ago to have confirmed it since.
     pub claimed: bool,
     /// The mesh has committed the event, and the table did not answer then.
@@ -67,7 +69,7 @@ pub enum Known {
     Claimed,
     /// The claim is older than [`ABANDONED_AFTER`].
     Abandoned,
-    Sent(String),
+    Sent(SentBy),
 }
 
 /// What the agent does next. Its result is a [`Heard`].
@@ -76,7 +78,7 @@ pub enum Act {
     /// Ask the table who notified people without the mesh.
     LookUp,
     /// Report the event to the mesh, and wait for its answer. `repeated`: people may know of it.
-    Report { sent_by: Option<String>, repeated: bool },
+    Report { sent_by: Option<SentBy>, repeated: bool },
     /// Enter the event into the table, for other programs.
     Enter,
     /// Enter it as the agent that is about to notify people.
@@ -84,7 +86,7 @@ pub enum Act {
     /// Notify people.
     Notify { repeated: bool },
     /// Enter it as notified by this agent.
-    Confirm { sent_by: String },
+    Confirm { sent_by: SentBy },
     /// Remove this agent's claim.
     TakeBack,
     /// The message is fully processed.
@@ -109,8 +111,8 @@ pub enum Heard {
     Entered(bool),
     /// Whether this agent was the first. None: the table did not answer.
     Claimed(Option<bool>),
-    /// See [`super::sent_by`]. `None` if the notice certainly reached nobody.
-    Notified(Option<String>),
+    /// `None` if the notice certainly reached nobody.
+    Notified(Option<SentBy>),
     /// The claim was confirmed or removed, or the table did not answer.
     Settled,
 }

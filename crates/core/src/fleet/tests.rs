@@ -140,7 +140,7 @@ fn enroll(fleet: &mut Fleet) {
         let approvals = if i < 2 {
             Vec::new()
         } else {
-            let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = hex::encode(&public_key);
             let subject = access::enroll_subject(&key, owner, &hex);
             vec![approval("k1", &subject, 9_999), approval("k2", &subject, 9_999)]
         };

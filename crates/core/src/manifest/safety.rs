@@ -43,14 +43,15 @@ pub enum Predicate {
 const TABLE_PART_MAX: usize = 63;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{given:?} is not a rule: write `regions-on >= N`, `KIND after KIND`, `lag(RESOURCE) < 5s`, `items-equal(TABLE)` or `items-equal(DATABASE, TABLE)`"
-)]
+#[error("{given:?} is not a rule: {hint}", hint = Predicate::HINT)]
 pub struct PredicateError {
     pub given: String,
 }
 
 impl Predicate {
+    pub const HINT: &str = "write `regions-on >= N`, `KIND after KIND`, `lag(RESOURCE) < 5s`, `items-equal(TABLE)` or \
+                            `items-equal(DATABASE, TABLE)`";
+
     /// Whether the rule needs measurements, which only the leader has.
     pub const fn is_about_data(&self) -> bool {
         match self {
@@ -118,7 +119,7 @@ fn parse(text: &str) -> Option<Predicate> {
     }
     if let Some(rest) = text.strip_prefix("lag(") {
         let (resource, rest) = rest.split_once(')')?;
-        let below = duration(rest.trim().strip_prefix('<')?.trim())?;
+        let below = crate::time::parse_duration(rest.trim().strip_prefix('<')?.trim())?;
         return Some(Predicate::Lag { resource: name(resource)?, below });
     }
     if let Some(rest) = text.strip_prefix("items-equal(").or_else(|| text.strip_prefix("items_equal(")) {
@@ -150,20 +151,6 @@ fn table_name(text: &str) -> Option<String> {
     (text.split('.').count() <= 2 && text.split('.').all(plain)).then(|| text.to_owned())
 }
 
-/// `500ms`, `5s`, `2m`, `1h`.
-fn duration(text: &str) -> Option<Duration> {
-    let unit = text.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = text.split_at_checked(unit)?;
-    let factor = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
-    };
-    Some(Duration::from_millis(number.parse::<u64>().ok()?.checked_mul(factor)?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -175,6 +162,7 @@ mod tests {
             ("regions-on>=1", "regions-on >= 1"),
             ("traffic after promotion", "traffic after promotion"),
             ("lag(database) < 5s", "lag(database) < 5000ms"),
+            ("lag(database) < 1m30s", "lag(database) < 90000ms"),
             ("lag( database )<250ms", "lag(database) < 250ms"),
             ("items_equal(sessions)", "items-equal(sessions)"),
             ("items-equal( database,public.orders )", "items-equal(database, public.orders)"),

@@ -26,12 +26,14 @@ pub struct Window {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is not a window: write DAYS HH:MM-HH:MM in UTC, like `mon-fri 08:00-18:00` or `daily 22:00-02:00`")]
+#[error("{given:?} is not a window: {hint}", hint = Window::HINT)]
 pub struct WindowError {
     pub given: String,
 }
 
 impl Window {
+    pub const HINT: &str = "write DAYS HH:MM-HH:MM in UTC, like `mon-fri 08:00-18:00` or `daily 22:00-02:00`";
+
     pub fn contains(&self, now: Timestamp) -> bool {
         self.closes_after(now).is_some()
     }

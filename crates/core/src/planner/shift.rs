@@ -116,6 +116,7 @@ impl Builder<'_> {
                 topic_arn,
                 subject: format!("{service}: traffic was shifted"),
                 message: format!("The traffic of {service} goes to {shares} now."),
+                possible_repeat: false,
             };
             self.push(
                 step_id(action.name(), &notice.name)?,

@@ -168,7 +168,7 @@ impl Rounds {
             self.fleet.apply(now, &ask);
         }
         for (agent, job) in notice::jobs(&self.fleet, now) {
-            let outcome = Telling::Published { agent, topic: "alerts".to_owned() };
+            let outcome = Telling::Published { agent, topic: "alerts".to_owned(), rejected: Vec::new() };
             self.fleet.apply(now, &Command::CloseNotice { service: job.service, seq: job.token.intent, outcome });
         }
         kinds

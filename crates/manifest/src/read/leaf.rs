@@ -1,14 +1,14 @@
 //! Scalars by kind, and the words for what is wrong with them.
 
-use std::fmt::Display;
 use std::str::FromStr;
 
 use mesh_core::ids::StepId;
 use mesh_core::manifest::{Predicate, Window};
+use mesh_core::time::parse_duration;
 
 use super::Value;
 use crate::fields::{Kind, Words};
-use crate::scalar::{Type, duration, type_of};
+use crate::scalar::{Type, type_of};
 use crate::suggest::nearest;
 
 /// What is wrong, and what to do.
@@ -56,14 +56,14 @@ pub(super) fn scalar(kind: Kind, text: &str, plain: bool) -> Result<Value, Refus
             _ => Err(wrong()),
         },
         Kind::Duration | Kind::Seconds if given == Type::Text => {
-            let value = duration(text).ok_or_else(wrong)?;
+            let value = parse_duration(text).ok_or_else(wrong)?;
             if matches!(kind, Kind::Seconds) && value.subsec_millis() != 0 {
                 return Err((format!("{text} is not a whole number of seconds"), "like 60s".to_owned()));
             }
             Ok(Value::Duration(value))
         }
-        Kind::Window if given == Type::Text => well_formed::<Window>(text),
-        Kind::Rule if given == Type::Text => well_formed::<Predicate>(text),
+        Kind::Window if given == Type::Text => well_formed::<Window>(text, "a window", Window::HINT),
+        Kind::Rule if given == Type::Text => well_formed::<Predicate>(text, "a rule", Predicate::HINT),
         Kind::Word(words) => word(words, text, given).ok_or_else(|| refused_word(words, text)),
         Kind::Text
         | Kind::Name
@@ -97,14 +97,10 @@ fn name(text: &str) -> Result<Value, Refusal> {
 }
 
 /// The core parses it again. It is parsed here only to report the position of an error.
-fn well_formed<T: FromStr<Err: Display>>(text: &str) -> Result<Value, Refusal> {
+fn well_formed<T: FromStr>(text: &str, what: &str, hint: &str) -> Result<Value, Refusal> {
     match text.parse::<T>() {
         Ok(_) => Ok(Value::Text(text.to_owned())),
-        Err(error) => {
-            let said = error.to_string();
-            let (message, hint) = said.rsplit_once(": ").unwrap_or((said.as_str(), "look at the manifest's reference"));
-            Err((message.to_owned(), hint.to_owned()))
-        }
+        Err(_) => Err((format!("{:?} is not {what}", text.chars().take(128).collect::<String>()), hint.to_owned())),
     }
 }
 

@@ -7,7 +7,7 @@ use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
 use lettre::{Address, Message};
 use mesh_core::execute::CallResult;
-use mesh_core::notice::Delivery;
+use mesh_core::findings::Findings;
 use mesh_core::plan::Alert;
 
 use super::smtp::{Connection, Refusal};
@@ -41,8 +41,9 @@ pub(super) async fn send(dialer: &Dialer, target: &Target, mail: &Mail<'_>, time
                 Ok::<(), ()>(())
             };
             let _ = deadline.bound(|_| (), quitting).await;
-            let missed = (!refused.is_empty()).then(|| refused.join(", "));
-            CallResult::Accepted { reference: Delivery { text: &reply, missed: missed.as_deref() }.write() }
+            // A mail cannot be read back, so the reference is the read-back.
+            let findings = Findings { rejected_recipients: refused, ..Findings::default() };
+            CallResult::Accepted { reference: crate::read_back::with(&findings, serde_json::json!({ "answer": reply })) }
         }
         Err(Some(refusal)) => not_delivered(refusal),
         Err(None) => CallResult::Unknown { reason: format!("{server} did not say whether it took the mail") },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::aws_event::AwsFacts;
+use mesh_core::aws_event::{AwsFacts, SentBy};
 use mesh_core::aws_event::intake::Known;
 use serde::Deserialize;
 
@@ -31,7 +31,7 @@ pub trait Inbox: Send + Sync {
     async fn known(&self, id: &str) -> Result<Known, String>;
     async fn enter(&self, id: &str) -> Result<(), String>;
     async fn claim(&self, id: &str, agent: &str) -> Result<bool, String>;
-    async fn confirm(&self, id: &str, agent: &str) -> Result<(), String>;
+    async fn confirm(&self, id: &str, sent_by: &SentBy) -> Result<(), String>;
     async fn take_back(&self, id: &str, agent: &str) -> Result<(), String>;
     fn has_table(&self) -> bool;
 }
@@ -67,7 +67,7 @@ impl Inbox for AwsInbox {
         match *self {}
     }
 
-    async fn confirm(&self, _: &str, _: &str) -> Result<(), String> {
+    async fn confirm(&self, _: &str, _: &SentBy) -> Result<(), String> {
         match *self {}
     }
 

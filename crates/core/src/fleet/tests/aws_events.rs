@@ -6,10 +6,11 @@ use std::time::Duration;
 use super::{accepted, refused};
 use crate::apply::report_of_aws_event;
 use crate::attention::{self, aws_events};
-use crate::aws_event::{self, AwsFacts, EVENTS_MAX, Events, KEPT};
+use crate::aws_event::{self, AwsFacts, EVENTS_MAX, Events, KEPT, MissedChannel, SentBy};
 use crate::fixtures::{EAST, WEST, at, fleet, region, service, view};
 use crate::fleet::{Command, Entity, Fleet, RefusalCode};
 use crate::notice::{self, Telling};
+use crate::plan::Action;
 
 fn facts(region: &str) -> AwsFacts {
     AwsFacts {
@@ -20,6 +21,7 @@ fn facts(region: &str) -> AwsFacts {
         status: "open".to_owned(),
         text: "Some instances cannot be reached.".to_owned(),
         arn: "arn:aws:health:us-east-1::event/RDS/AWS_RDS_OPERATIONAL_ISSUE/X".to_owned(),
+        possible_repeat: false,
     }
 }
 
@@ -27,7 +29,12 @@ fn heard(id: &str, place: &str) -> Command {
     report(id, place, facts(EAST), None)
 }
 
-fn report(id: &str, place: &str, facts: AwsFacts, sent_by: Option<String>) -> Command {
+fn missed_oncall() -> SentBy {
+    let oncall = MissedChannel { service: service("maip"), step: "sns-notify-oncall".parse().expect("a name") };
+    SentBy { missed: vec![oncall], ..SentBy::complete("east-a") }
+}
+
+fn report(id: &str, place: &str, facts: AwsFacts, sent_by: Option<SentBy>) -> Command {
     Command::NoteAwsEvent { id: id.to_owned(), region: region(place), facts, sent_by, asks: Vec::new() }
 }
 
@@ -93,7 +100,7 @@ fn an_event_is_looked_at_only_until_its_notices_are_settled_also_after_a_restart
         accepted(&mut fleet, at(10), &report);
     }
     let (agent, job) = notice::jobs(&fleet, at(10)).remove(0);
-    let outcome = Telling::Published { agent, topic: job.action.resource(&job.region) };
+    let outcome = Telling::Published { agent, topic: job.action.resource(&job.region), rejected: Vec::new() };
     accepted(&mut fleet, at(11), &Command::CloseNotice { service: job.service, seq: job.token.intent, outcome });
     assert_eq!(fleet.events.open().map(|(id, _)| id).collect::<Vec<_>>(), ["c-2"]);
     assert_eq!(Events::from(BTreeMap::clone(&fleet.events)), fleet.events);
@@ -113,7 +120,7 @@ fn a_hundred_events_at_once_are_a_hundred_notices_and_leave_agents_room_for_a_fa
         for (agent, job) in jobs {
             *in_hand.entry(agent.clone()).or_default() += 1;
             assert!(keys.insert(job.key.clone()), "{} twice", job.key);
-            let outcome = Telling::Published { agent, topic: job.action.resource(&job.region) };
+            let outcome = Telling::Published { agent, topic: job.action.resource(&job.region), rejected: Vec::new() };
             accepted(
                 &mut fleet,
                 at(second),
@@ -141,20 +148,21 @@ fn an_event_that_aws_has_closed_since_explains_only_what_was_seen_before() {
 fn what_an_agent_sent_without_a_quorum_is_not_sent_again() {
     let mut fleet = fleet();
     let event = ("c-1".to_owned(), facts(EAST));
-    let sent = report_of_aws_event(&fleet, &view(&fleet, at(10), &[]), region(EAST), event, Some("east-a".to_owned()));
+    let sent =
+        report_of_aws_event(&fleet, &view(&fleet, at(10), &[]), region(EAST), event, Some(SentBy::complete("east-a")));
     accepted(&mut fleet, at(10), &sent);
     assert_eq!(asked(&mut fleet, 11), [""; 0]);
 }
 
 #[test]
 fn a_later_report_that_an_agent_sent_the_event_withdraws_the_notices_that_it_delivered() {
-    for (sent_by, left) in [("east-a", 0), ("east-a; not to maip/sns-notify-oncall", 1)] {
+    for (sent_by, left) in [(SentBy::complete("east-a"), 0), (missed_oncall(), 1)] {
         let mut fleet = fleet();
         accepted(&mut fleet, at(10), &heard("c-1", EAST));
-        let later = report("c-1", EAST, facts(EAST), Some(sent_by.to_owned()));
+        let later = report("c-1", EAST, facts(EAST), Some(sent_by.clone()));
         accepted(&mut fleet, at(11), &later);
         assert_eq!(refused(&mut fleet, at(11), &later), RefusalCode::Conflict);
-        assert_eq!(asked(&mut fleet, 12).len(), left, "{sent_by}");
+        assert_eq!(asked(&mut fleet, 12).len(), left, "{sent_by:?}");
     }
 }
 
@@ -163,7 +171,7 @@ fn a_channel_that_an_agent_missed_without_a_quorum_gets_the_event_from_the_mesh(
     let mut fleet = fleet();
     let manifests = fleet.services.values().map(|service| &service.manifest);
     let sent_by = Some(aws_event::sent_by("east-a", manifests, &[]));
-    assert_eq!(sent_by.as_deref(), Some("east-a; not to maip/sns-notify-oncall"));
+    assert_eq!(sent_by, Some(missed_oncall()));
     accepted(&mut fleet, at(10), &report("c-1", EAST, facts(EAST), sent_by));
     assert_eq!(asked(&mut fleet, 11), ["maip/health/sns-notify-oncall/c-1"]);
 }
@@ -180,7 +188,9 @@ fn an_event_in_doubt_is_repeated_with_a_mark_but_only_once_where_each_repeat_wou
         for second in [11, 12, 311, 312] {
             asked(&mut fleet, second);
             for (_, job) in notice::jobs(&fleet, at(second)) {
-                marks.push(aws_event::is_marked_as_repeat(&format!("{:?}", job.action)));
+                let Action::SnsNotify { message, possible_repeat, .. } = &job.action else { panic!("not to a topic") };
+                assert_eq!(message.contains(aws_event::REPEAT_WARNING), *possible_repeat);
+                marks.push(*possible_repeat);
                 let outcome = notice::in_doubt(&fleet.services[&job.service], &job.step, "it hung");
                 let close = Command::CloseNotice { service: job.service, seq: job.token.intent, outcome };
                 accepted(&mut fleet, at(second), &close);
@@ -237,7 +247,7 @@ fn ten_thousand_events_at_once_wait_for_room_and_are_a_notice_each() {
         asked(&mut fleet, second);
         for (agent, job) in notice::jobs(&fleet, at(second)) {
             assert!(keys.insert(job.key.clone()), "{} twice", job.key);
-            let outcome = Telling::Published { agent, topic: job.action.resource(&job.region) };
+            let outcome = Telling::Published { agent, topic: job.action.resource(&job.region), rejected: Vec::new() };
             let close = Command::CloseNotice { service: job.service, seq: job.token.intent, outcome };
             accepted(&mut fleet, at(second), &close);
         }

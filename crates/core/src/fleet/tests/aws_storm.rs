@@ -86,7 +86,7 @@ struct Agent {
     heard_at: u64,
     /// Lost in a crash.
     knows_channels: bool,
-    sent: BTreeMap<String, String>,
+    sent: BTreeMap<String, aws_event::SentBy>,
     claimed: BTreeMap<String, u64>,
     /// Events that the mesh has and the table missed. True: the agent has entered the event since.
     committed: BTreeMap<String, bool>,
@@ -468,7 +468,12 @@ impl Storm {
     }
 
     /// One attempt at each notice in five seconds. None: it goes on, or the agent is lost.
-    fn notify_alone(&mut self, agent: &mut Agent, walk: &mut Walk, repeated: bool) -> Option<Option<String>> {
+    fn notify_alone(
+        &mut self,
+        agent: &mut Agent,
+        walk: &mut Walk,
+        repeated: bool,
+    ) -> Option<Option<aws_event::SentBy>> {
         if walk.sending.is_empty() {
             self.fault("people are notified without the mesh");
             self.sent_alone.insert(walk.event.clone());
@@ -562,7 +567,7 @@ impl Storm {
             }
             self.keys.insert(key, self.now);
         }
-        self.seen.entry(about(job)).or_default().push((self.now, aws_event::is_marked_as_repeat(message)));
+        self.seen.entry(about(job)).or_default().push((self.now, message.contains(aws_event::REPEAT_WARNING)));
     }
 
     /// As the agent's executor does it, with what the providers answer.
@@ -613,7 +618,7 @@ impl Storm {
         };
         let Some(outcome) = &work.outcome else { return false };
         let outcome = match outcome.result {
-            OutcomeResult::Done => Telling::Published { agent: name.clone(), topic },
+            OutcomeResult::Done => Telling::Published { agent: name.clone(), topic, rejected: Vec::new() },
             OutcomeResult::Refused { .. } => Telling::Refused { reason: outcome.detail.clone() },
             OutcomeResult::Unknown => notice::in_doubt(&self.fleet.services[id], &work.job.step, &outcome.detail),
         };

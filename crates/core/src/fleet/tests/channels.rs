@@ -61,7 +61,7 @@ fn close(fleet: &mut Fleet, second: u64, seq: IntentSeq, outcome: Telling) {
 }
 
 fn sent(agent: &AgentId) -> Telling {
-    Telling::Published { agent: agent.clone(), topic: "pager (pagerduty)".to_owned() }
+    Telling::Published { agent: agent.clone(), topic: "pager (pagerduty)".to_owned(), rejected: Vec::new() }
 }
 
 fn step(name: &str) -> StepId {
@@ -249,7 +249,7 @@ fn a_person_is_reminded_until_somebody_deals_with_it() {
 }
 
 fn sent_by(agent: &AgentId) -> Telling {
-    Telling::Published { agent: agent.clone(), topic: "chat (slack)".to_owned() }
+    Telling::Published { agent: agent.clone(), topic: "chat (slack)".to_owned(), rejected: Vec::new() }
 }
 
 #[test]

@@ -144,7 +144,7 @@ fn clients_that_stay_are_named_and_hold_no_run() {
     assert_eq!(run(&fleet).state, RunState::Done);
     let watched = run(&fleet).plan.steps.iter().find(|step| step.action.role() == Role::Clients).expect("a step");
     let WorkState::Skipped { reason } = &run(&fleet).steps[&watched.id].forward.state else { panic!("not left out") };
-    assert_eq!(reason, &format!("no longer waited for: {left}"));
+    assert_eq!(reason, &format!("no longer waited for (out of time: {left})"));
 }
 
 #[test]

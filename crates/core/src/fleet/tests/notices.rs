@@ -56,7 +56,7 @@ fn mode_notify_asks_an_agent_of_the_target_region_once_and_keeps_what_came_of_it
     assert!(job.action.resource(&job.region).starts_with("arn:aws:sns:us-west-2:"), "{:?}", job.action);
     let Telling::Asked { seq, topic, .. } = telling(&stand.fleet).clone() else { panic!("asked") };
     assert_eq!(job.token.intent, seq);
-    let outcome = Telling::Published { agent: to.clone(), topic };
+    let outcome = Telling::Published { agent: to.clone(), topic, rejected: Vec::new() };
     let close = Command::CloseNotice { service: service("maip"), seq, outcome: outcome.clone() };
     commit(&mut stand.fleet, NOW + 3, vec![close.clone()]);
     assert_eq!(telling(&stand.fleet), &outcome);

@@ -85,7 +85,7 @@ impl World {
             for (agent, job) in notice::jobs(&self.fleet, now) {
                 let Action::Notify { alert, .. } = job.action else { continue };
                 self.pager.push(alert);
-                let outcome = notice::Telling::Published { agent, topic: "pager".to_owned() };
+                let outcome = notice::Telling::Published { agent, topic: "pager".to_owned(), rejected: Vec::new() };
                 self.commit(&Command::CloseNotice { service: job.service, seq: job.token.intent, outcome });
             }
         }

@@ -1,5 +1,6 @@
 //! The queue and the table of AWS Health events, with requests that are signed here and not by an SDK.
 
+use mesh_core::aws_event::SentBy;
 use mesh_core::aws_event::intake::Known;
 use mesh_double::sqs::{Message, QueueKey};
 use mesh_providers::{AwsEventsConfig, AwsInbox, Inbox};
@@ -68,9 +69,9 @@ async fn the_table_has_one_entry_of_an_event_and_says_who_notified_people() {
     assert_eq!(inbox.known("c-1").await, Ok(Known::Claimed));
     inbox.take_back("c-1", "usw2-a").await.expect("it could notify nobody");
     assert_eq!(inbox.claim("c-1", "usw2-b").await, Ok(true), "another agent notifies people");
-    inbox.confirm("c-1", "usw2-b").await.expect("it has notified them");
+    inbox.confirm("c-1", &SentBy::complete("usw2-b")).await.expect("it has notified them");
     inbox.enter("c-1").await.expect("the mesh has it, too");
-    assert_eq!(inbox.known("c-1").await, Ok(Known::Sent("usw2-b".to_owned())));
+    assert_eq!(inbox.known("c-1").await, Ok(Known::Sent(SentBy::complete("usw2-b"))));
     let fault = json!({ "service": "dynamodb", "operation": "PutItem", "kind": "throttle", "count": 1 });
     rig.fault(fault);
     let throttled = inbox.enter("c-2").await.expect_err("it is throttled");

@@ -79,6 +79,7 @@ pub fn notify(topic: &str) -> Job {
             topic_arn: format!("arn:aws:sns:us-west-2:123456789012:{topic}"),
             subject: "maip moved".to_owned(),
             message: "maip is active in us-west-2".to_owned(),
+            possible_repeat: false,
         },
     )
 }

@@ -157,7 +157,7 @@ fn port(address: &str) -> &str {
 async fn a_server_is_greeted_by_the_senders_domain_and_says_whom_it_refuses() {
     let rig = rig(Duration::ZERO).await;
     let result = rig.providers.call(&mail(&["ann@example.com", "bob@gone.example.com"]), "{}").await;
-    let reference = "250 taken; not to bob@gone.example.com".to_owned();
+    let reference = serde_json::json!({ "answer": "250 taken", "rejected_recipients": ["bob@gone.example.com"] }).to_string();
     assert_eq!(result, CallResult::Accepted { reference });
 }
 
@@ -177,7 +177,7 @@ async fn a_delivery_may_take_longer_than_one_call() {
     // The stub's providers give a call 1.5 s.
     let rig = rig(Duration::from_secs(2)).await;
     let result = rig.providers.call(&mail(&["ann@example.com"]), "{}").await;
-    assert_eq!(result, CallResult::Accepted { reference: "250 taken".to_owned() });
+    assert_eq!(result, CallResult::Accepted { reference: r#"{"answer":"250 taken"}"#.to_owned() });
 }
 
 #[tokio::test]
@@ -187,7 +187,7 @@ async fn password_and_mail_go_over_tls_from_the_start_or_by_starttls() {
         let url = |address: &str| format!("{scheme}://ann:hunter2@localhost:{}?ca=trusted.pem", port(address));
         let rig = start(tls, Duration::ZERO, (&authority, &authority), url).await;
         let result = rig.providers.call(&mail(&["ann@example.com"]), "{}").await;
-        assert_eq!(result, CallResult::Accepted { reference: "250 taken".to_owned() }, "{tls:?}");
+        assert_eq!(result, CallResult::Accepted { reference: r#"{"answer":"250 taken"}"#.to_owned() }, "{tls:?}");
         assert!(rig.heard_of("AUTH PLAIN ") && rig.heard_of("Subject: maip is down"), "{:?}", rig.heard());
         let open: Vec<String> = rig.heard().into_iter().filter(|(tls, _)| !tls).map(|(_, line)| line).collect();
         assert!(open.iter().all(|line| line.starts_with("EHLO ") || line == "STARTTLS"), "{tls:?}: {open:?}");

@@ -6,7 +6,7 @@ use mesh_core::ids::RunId;
 use mesh_core::run::{Need, RunState};
 use mesh_core::time::Timestamp;
 use meshctl::mesh::Mesh;
-use meshctl::signing::{Signer, hex};
+use meshctl::signing::Signer;
 use reqwest::header::ORIGIN;
 
 use super::*;
@@ -37,7 +37,7 @@ impl Form {
         let approval = signer.sign("demo", subject, Timestamp::from_millis(at), SIGNATURE_FOR).expect("signed");
         let message = mesh_core::access::approval_message("demo", subject, approval.expires_at);
         assert_eq!(between(&self.page, "<pre id=\"statement\">", "</pre>").as_bytes(), message);
-        self.with("key", signer.key.as_str()).with("signature", &hex(&approval.signature))
+        self.with("key", signer.key.as_str()).with("signature", &hex::encode(&approval.signature))
     }
 }
 
