@@ -78,8 +78,9 @@ pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation 
         left_at: left.map(Lsn),
         replicated_through_ms: reached.map(|known| known.asked_at),
         lost_bytes_at_least: last,
-        // The previous step proved that the replica had everything up to the fence.
-        measured_loss_bytes: fenced.as_ref().map(|_| 0),
+        // `not_ours` has compared the positions only for a server that was a replica when it was checked. One that somebody had
+        // promoted before may lack writes: two people can skip the catch-up that would have refused it.
+        measured_loss_bytes: (fenced.is_some() && looked.in_recovery).then_some(0),
         ..Findings::default()
     };
     let read_back = json!({

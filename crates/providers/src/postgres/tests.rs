@@ -357,6 +357,25 @@ fn what_was_promoted_before_the_run_only_takes_the_token() {
 }
 
 #[test]
+fn a_promotion_reports_no_loss_only_if_it_has_compared_the_positions() {
+    let lost_bytes = |looked: Looked, left: u64| {
+        let seen = promote::Seen {
+            state: State { timeline: 4, ..primary() },
+            commits_hang: None,
+            notes: Some(notes(Stand::Open, 7)),
+            left: Some(left),
+            looked: Some(looked),
+            fenced: Some(fenced()),
+            positions: Default::default(),
+        };
+        let Observation::Satisfied { read_back } = promote::observe(&seen, token(7), true) else { panic!("not done") };
+        mesh_core::findings::Findings::read(&read_back).measured_loss_bytes
+    };
+    assert_eq!(lost_bytes(looked(), 500), Some(0));
+    assert_eq!(lost_bytes(Looked { in_recovery: false, timeline: 4, ..looked() }, 499), None, "promoted by hand, too early");
+}
+
+#[test]
 fn a_rejoin_rebuilds_what_is_behind_and_never_what_may_be_newer() {
     let source = State { timeline: 4, ..primary() };
     let of = |here: Option<&State>, progress: Option<&Progress>| kind(&rejoin::observe(here, &source, progress));

@@ -49,14 +49,14 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep) -> Observation {
         PostgresStep::AwaitLag { .. } => pending("the replica is behind"),
         PostgresStep::AwaitCaughtUp { .. } => observe_catch_up(here, job),
         PostgresStep::Promote { .. } if is_replica => done_if(false),
-        PostgresStep::Promote { .. } if fenced(job).is_some_and(|(_, last)| here.left_at < last) => {
+        PostgresStep::Promote { .. } if was_replica(job) && fenced(job).is_some_and(|(_, last)| here.left_at < last) => {
             blocked("somebody promoted the target, and writes of the primary are missing there")
         }
         PostgresStep::Promote { .. } if here.fenced || !is_ours => done_if(false),
         PostgresStep::Promote { .. } => found(&Findings {
-            from_timeline: Some(here.timeline - 1),
+            from_timeline: Some(here.timeline - u32::from(was_replica(job))),
             left_at: Some(Lsn(here.left_at)),
-            measured_loss_bytes: fenced(job).map(|_| 0),
+            measured_loss_bytes: fenced(job).filter(|_| was_replica(job)).map(|_| 0),
             ..Findings::default()
         }),
         PostgresStep::Clients { .. } => done_if(true),
@@ -113,6 +113,12 @@ fn observe_rejoin(world: &World, region: usize, source: usize) -> Observation {
         None if here.timeline >= primary.timeline => blocked("the server may be the newer one"),
         _ => done_if(false),
     }
+}
+
+/// Whether this run's check found a replica. Only then does the promotion compare positions.
+fn was_replica(job: &Job) -> bool {
+    let mut checks = job.evidence.iter().filter(|(step, _)| step.as_str().starts_with("postgres-check-replica"));
+    !checks.any(|(_, read_back)| Findings::read(read_back).standalone)
 }
 
 /// The timeline and the end of the log that this run's fence read back.
