@@ -18,8 +18,8 @@ use mesh_core::engine::{self, AgentPresence, View, procedures};
 use mesh_core::fleet::{Command, Fleet};
 use mesh_core::guard::Health;
 use mesh_core::ids::{Hash32, ServiceId};
-use mesh_core::ledger::continuity::Continuity;
 use mesh_core::ledger::Ledger;
+use mesh_core::ledger::continuity::Continuity;
 use mesh_core::notice::{self, Telling};
 use mesh_core::outage::Monitor;
 use mesh_core::plan::{Action, Plan};
@@ -82,7 +82,8 @@ impl Simulation {
         });
         due.extend(stall::due(&self.fleet, &self.stalls(|agent| self.is_connected(agent)), view.now));
         let leader = self.leader.as_ref().expect("it leads");
-        let mut leases = mesh_core::ledger::due::due(&self.fleet, &view, &leader.ledger, Duration::from_millis(self.world.now));
+        let mut leases =
+            mesh_core::ledger::due::due(&self.fleet, &view, &leader.ledger, Duration::from_millis(self.world.now));
         last_look::check(&self.fleet, &evidence, &mut leases);
         due.extend(leases.commands);
         due.extend(leader.continuity.due(&self.fleet, leases::LIMITS, Duration::from_millis(self.world.now)));

@@ -43,7 +43,9 @@ pub(super) async fn send(dialer: &Dialer, target: &Target, mail: &Mail<'_>, time
             let _ = deadline.bound(|_| (), quitting).await;
             // A mail cannot be read back, so the reference is the read-back.
             let findings = Findings { rejected_recipients: refused, ..Findings::default() };
-            CallResult::Accepted { reference: crate::read_back::with(&findings, serde_json::json!({ "answer": reply })) }
+            CallResult::Accepted {
+                reference: crate::read_back::with(&findings, serde_json::json!({ "answer": reply })),
+            }
         }
         Err(Some(refusal)) => not_delivered(refusal),
         Err(None) => CallResult::Unknown { reason: format!("{server} did not say whether it took the mail") },

@@ -372,7 +372,11 @@ fn a_promotion_reports_no_loss_only_if_it_has_compared_the_positions() {
         mesh_core::findings::Findings::read(&read_back).measured_loss_bytes
     };
     assert_eq!(lost_bytes(looked(), 500), Some(0));
-    assert_eq!(lost_bytes(Looked { in_recovery: false, timeline: 4, ..looked() }, 499), None, "promoted by hand, too early");
+    assert_eq!(
+        lost_bytes(Looked { in_recovery: false, timeline: 4, ..looked() }, 499),
+        None,
+        "promoted by hand, too early"
+    );
 }
 
 #[test]

@@ -49,7 +49,9 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep) -> Observation {
         PostgresStep::AwaitLag { .. } => pending("the replica is behind"),
         PostgresStep::AwaitCaughtUp { .. } => observe_catch_up(here, job),
         PostgresStep::Promote { .. } if is_replica => done_if(false),
-        PostgresStep::Promote { .. } if was_replica(job) && fenced(job).is_some_and(|(_, last)| here.left_at < last) => {
+        PostgresStep::Promote { .. }
+            if was_replica(job) && fenced(job).is_some_and(|(_, last)| here.left_at < last) =>
+        {
             blocked("somebody promoted the target, and writes of the primary are missing there")
         }
         PostgresStep::Promote { .. } if here.fenced || !is_ours => done_if(false),

@@ -157,7 +157,8 @@ fn port(address: &str) -> &str {
 async fn a_server_is_greeted_by_the_senders_domain_and_says_whom_it_refuses() {
     let rig = rig(Duration::ZERO).await;
     let result = rig.providers.call(&mail(&["ann@example.com", "bob@gone.example.com"]), "{}").await;
-    let reference = serde_json::json!({ "answer": "250 taken", "rejected_recipients": ["bob@gone.example.com"] }).to_string();
+    let reference =
+        serde_json::json!({ "answer": "250 taken", "rejected_recipients": ["bob@gone.example.com"] }).to_string();
     assert_eq!(result, CallResult::Accepted { reference });
 }
 
