@@ -23,6 +23,9 @@ CRATES = [
     "proto",
 ]
 
+# Modules that only group others. Their members must not import each other, either.
+GROUPS = {"crates/core": {"agent", "controller", "model", "policy"}}
+
 # Imports that close a cycle and are accepted: crate, importing module, imported module.
 ACCEPTED = {
     # A manifest holds resources of each kind, and a kind's module also has the rules that read the whole manifest.
@@ -109,6 +112,9 @@ def imports(crate):
         target = exported.get(path[0], path[0])
         if here and target != here[0]:
             graph.setdefault(here[0], {}).setdefault(target, []).append(f"{place}: {'::'.join(path)}")
+        elif target in GROUPS.get(crate, ()) and len(here) > 1 < len(path) and here[1] != path[1]:
+            member, other = "::".join(here[:2]), "::".join(path[:2])
+            graph.setdefault(member, {}).setdefault(other, []).append(f"{place}: {'::'.join(path)}")
     return graph
 
 

@@ -95,7 +95,7 @@ impl Default for Surroundings {
 pub fn identities(config: &AgentConfig) -> anyhow::Result<Arc<Identities>> {
     let identities = Identities::load(&config.tls, &config.mesh).context("reading the certificate")?;
     let identity = identities.identity();
-    let is_ours = identity.role == mesh_core::access::Role::Agent
+    let is_ours = identity.role == mesh_core::auth::Role::Agent
         && identity.name == config.agent.as_str()
         && identity.region == config.region;
     anyhow::ensure!(

@@ -1,18 +1,18 @@
 //! Events of AWS Health: from the region's queue to the mesh, and to the table that other consumers read.
 //!
 //! A message is deleted from the queue once the mesh has committed the event and the table has it. Until then it is
-//! redelivered, so nothing here has to survive a crash. [`mesh_core::aws_event::intake`] decides what is done with it.
+//! redelivered, so nothing here has to survive a crash. [`mesh_core::state::aws_event::intake`] decides what is done with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-pub use mesh_core::aws_event::intake::ALONE_AFTER;
-use mesh_core::aws_event::intake::{ABANDONED_AFTER, Act, Ages, FILL_EVERY, Heard, Intake, Memory};
-use mesh_core::aws_event::{self, AwsFacts, SentBy};
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{AgentId, RegionId};
-use mesh_core::notice;
+use mesh_core::alerts::notification;
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_core::plan::job::{CallResult, Job, Observation};
+pub use mesh_core::state::aws_event::intake::ALONE_AFTER;
+use mesh_core::state::aws_event::intake::{ABANDONED_AFTER, Act, Ages, FILL_EVERY, Heard, Intake, Memory};
+use mesh_core::state::aws_event::{self, AwsFacts, SentBy};
 use mesh_proto::v1;
 use mesh_providers::Provider;
 use mesh_providers::aws_events::{Inbox, Received};
@@ -368,7 +368,7 @@ impl Events {
             match result {
                 CallResult::Accepted { .. } => return Sent::Yes,
                 CallResult::Rejected { .. } => return sent,
-                CallResult::Unknown { .. } if !notice::drops_repeats(&job.action) => return Sent::Perhaps,
+                CallResult::Unknown { .. } if !notification::drops_repeats(&job.action) => return Sent::Perhaps,
                 CallResult::Unknown { .. } => sent = Sent::Perhaps,
                 CallResult::NotApplied { .. } => {}
             }

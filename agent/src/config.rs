@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::model::ids::{AgentId, RegionId};
 use mesh_providers::hook::{self, HookConfig};
 use mesh_providers::program::{self, ProgramConfig};
 use mesh_providers::rfc2136::{self, ZoneConfig};

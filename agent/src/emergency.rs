@@ -1,5 +1,5 @@
 //! Emergency failover while no coordinator answers (`meshctl emergency`): an agent of the target region carries out one
-//! failover that two people have signed. `mesh_core::emergency` explains why that is safe.
+//! failover that two people have signed. `mesh_core::agent::emergency` explains why that is safe.
 //!
 //! The agent needs what a leader reported earlier: the manifests, the enrolled keys and the other agents. This is kept
 //! on disk, since the agent may have restarted meanwhile.
@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mesh_core::access::APPROVALS_NEEDED;
-use mesh_core::emergency::{self, Known, Order, Refused, SILENCE_MIN};
-use mesh_core::fleet::EnrolledKey;
-use mesh_core::gate::PERMIT_FOR;
-use mesh_core::ids::{AgentId, KeyId, RegionId, RunId, ServiceId};
-use mesh_core::run::Approval;
-use mesh_core::time::Timestamp;
+use mesh_core::agent::emergency::{self, Known, Order, Refused, SILENCE_MIN};
+use mesh_core::agent::gate::PERMIT_FOR;
+use mesh_core::auth::APPROVALS_NEEDED;
+use mesh_core::model::ids::{AgentId, KeyId, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::EnrolledKey;
+use mesh_core::state::run::Approval;
 use mesh_proto::v1;
 use mesh_runtime::pki::approval;
 use mesh_runtime::tls::Identities;

@@ -1,4 +1,4 @@
-//! Carries out intents: one task each, a bounded number. It decides nothing; [`mesh_core::executor`] does.
+//! Carries out intents: one task each, a bounded number. It decides nothing; [`mesh_core::agent::executor`] does.
 //!
 //! Order of every effect: accepted in the journal, observed, permitted, call started in the journal, call, call ended in
 //! the journal, observed until terminal, outcome in the journal, reported until acknowledged.
@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::execute::Job;
-use mesh_core::executor::MeshTime;
-use mesh_core::ids::{RegionId, RunId};
+use mesh_core::agent::executor::MeshTime;
+use mesh_core::model::ids::{RegionId, RunId};
+use mesh_core::plan::job::Job;
 use mesh_providers::Provider;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -19,7 +19,7 @@ use crate::clock::Clock;
 use crate::gate::Gate;
 use crate::journal::{Event, IntentId, JournalError, Log, Record};
 
-pub use mesh_core::executor::{Offered, Report};
+pub use mesh_core::agent::executor::{Offered, Report};
 use pulse::Pulse;
 pub use pulse::Stalled;
 

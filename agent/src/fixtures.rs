@@ -8,11 +8,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mesh_core::execute::Job;
-use mesh_core::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
-use mesh_core::plan::{Action, RdsStep, Retry};
-use mesh_core::run::Direction;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Job;
+use mesh_core::plan::{Action, Direction, RdsStep, Retry};
 
 use crate::clock::{Clock, Stamp};
 use crate::journal::{Event, Record};
@@ -42,7 +41,7 @@ pub fn notice(generation: u64, seq: u64) -> Job {
     let job = job(generation, seq);
     let (topic_arn, text) = ("arn:aws:sns:us-east-1:123456789012:oncall".to_owned(), "maip is down".to_owned());
     Job {
-        run: mesh_core::notice::run_name(&job.service).expect("a name"),
+        run: mesh_core::alerts::notification::run_name(&job.service).expect("a name"),
         step: StepId::new("sns-notify-oncall").expect("a name"),
         key: format!("maip/blocked/sns-notify-oncall/{seq}"),
         action: Action::SnsNotify { topic_arn, subject: text.clone(), message: text, possible_repeat: false },

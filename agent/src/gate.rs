@@ -1,14 +1,14 @@
-//! [`mesh_core::gate`] under one lock, so that a halt cannot race with the start of a call. A call that lets the region
+//! [`mesh_core::agent::gate`] under one lock, so that a halt cannot race with the start of a call. A call that lets the region
 //! write also needs this agent's lease.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::execute::Job;
-use mesh_core::gate::{self, CallId};
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::notice;
+use mesh_core::agent::gate::{self, CallId};
+use mesh_core::alerts::notification;
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::plan::job::Job;
 use tokio::sync::watch;
 
 use crate::clock::{Clock, Stamp};
@@ -76,7 +76,7 @@ impl Gate {
     /// Records that the job was accepted: ends older rights and, if the job enables writes, requests a lease at once.
     pub fn acting(&self, job: &Job) {
         let Some(leases) = &self.leases else { return };
-        if job.action.mutates() && !notice::is_beside_runs(job) {
+        if job.action.mutates() && !notification::is_beside_runs(job) {
             leases.raise(&job.service, job.token.generation);
         }
         if job.action.lets_write() {

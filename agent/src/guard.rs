@@ -25,7 +25,7 @@ pub struct GuardArgs {
     endpoint: String,
     /// The service whose writer runs on this host.
     #[arg(long)]
-    service: mesh_core::ids::ServiceId,
+    service: mesh_core::model::ids::ServiceId,
     /// Interval between requests to the endpoint, and the timeout of each, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     every_ms: u64,

@@ -12,8 +12,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use mesh_core::ids::JournalId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::JournalId;
+use mesh_core::model::time::Timestamp;
 use mesh_runtime::files;
 use rustix::fs::FlockOperation;
 
@@ -24,7 +24,7 @@ pub mod record;
 mod tests;
 
 pub use log::{JournalLog, Log};
-pub use mesh_core::journal::{Book, Entry, Event, IntentId, Ordered, Record};
+pub use mesh_core::agent::journal::{Book, Entry, Event, IntentId, Ordered, Record};
 
 use frame::Frame;
 

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::ids::{AgentId, Generation, RegionId, ServiceId};
+use mesh_core::controller::routing::Writer;
 use mesh_core::lease::{Ask, Holder, Lease, News, NoRight, Refused, Standing, StandingKind};
-use mesh_core::steer::Writer;
+use mesh_core::model::ids::{AgentId, Generation, RegionId, ServiceId};
 use mesh_proto::v1;
 use tokio::sync::watch;
 
@@ -443,7 +443,7 @@ fn kept<'a>(state: &'a mut BTreeMap<ServiceId, Kept>, service: &ServiceId) -> Op
 type Heard = (ServiceId, News, BTreeMap<AgentId, Option<String>>);
 
 fn heard(wire: v1::LeaseNews) -> Result<Heard, String> {
-    let said = |error: mesh_core::ids::NameError| format!("invalid lease: {error}");
+    let said = |error: mesh_core::model::ids::NameError| format!("invalid lease: {error}");
     let service = ServiceId::new(wire.service).map_err(said)?;
     let mut addresses = BTreeMap::new();
     let lease = match wire.lease {

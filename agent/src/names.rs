@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::controller::routing::Writer;
 use mesh_core::manifest::RecordSet;
-use mesh_core::steer::Writer;
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_proto::v1;
 use mesh_providers::mesh_dns::Zones;
 use mesh_runtime::files;

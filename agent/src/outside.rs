@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::health::signal::{FenceState, NameDrift};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
-use mesh_core::signal::{FenceState, NameDrift};
-use mesh_core::time::Timestamp;
 use mesh_providers::probe::{Answer, Asks, Question};
 use mesh_providers::{Count, Providers};
 

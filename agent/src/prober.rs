@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::health::signal::{FenceState, NameDrift, Reading, Signal};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
-use mesh_core::signal::{FenceState, NameDrift, Reading, Signal};
-use mesh_core::time::Timestamp;
 use mesh_providers::Count;
 use mesh_providers::probe::{self, Answer};
 use rand::rngs::StdRng;

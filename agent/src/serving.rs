@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use mesh_runtime::grpc::{self, Listener};
 use mesh_runtime::shutdown::Shutdown;
 use mesh_runtime::tls::Identities;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::detect::SelfReport;
-use mesh_core::ids::{AgentId, JournalId, RegionId};
-use mesh_core::seek::{Next, Patience, Seeker, Target};
+use mesh_core::agent::seek::{Next, Patience, Seeker, Target};
+use mesh_core::health::SelfReport;
+use mesh_core::model::ids::{AgentId, JournalId, RegionId};
 use mesh_proto::v1;
 use mesh_providers::Surveys;
 use mesh_runtime::backoff::Backoff;

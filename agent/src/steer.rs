@@ -1,6 +1,6 @@
 //! Answers Route 53's health checkers, which ask whether traffic goes to this agent's region.
 //!
-//! `GET /v1/traffic/SERVICE/REGION` answers 200 or 503, by `mesh_core::steer`. Anybody may reach it, so it says nothing that
+//! `GET /v1/traffic/SERVICE/REGION` answers 200 or 503, by `mesh_core::controller::routing`. Anybody may reach it, so it says nothing that
 //! DNS does not say, and has the same bounds as the lease endpoint.
 
 use std::collections::BTreeMap;
@@ -12,8 +12,8 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::steer::{self, Answer, News, Right};
+use mesh_core::controller::routing::{self, Answer, News, Right};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_proto::v1;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,7 @@ impl Steering {
 
     /// Replaces the stored answers with a leader's full report, which answers a ping sent at `sent`.
     pub fn hear(&self, reported: Vec<v1::Steered>, sent: Stamp) -> Result<(), String> {
-        let wrong = |error: mesh_core::ids::NameError| format!("invalid steered service: {error}");
+        let wrong = |error: mesh_core::model::ids::NameError| format!("invalid steered service: {error}");
         let mut news = BTreeMap::new();
         let mut heard = self.lock();
         for one in reported.into_iter().take(SERVICES_MAX) {
@@ -68,7 +68,7 @@ impl Steering {
                 None => Right::Ended,
             },
         };
-        steer::answer(&self.region, heard.as_ref().map(|(news, sent)| (news, now.since(*sent))), right)
+        routing::answer(&self.region, heard.as_ref().map(|(news, sent)| (news, now.since(*sent))), right)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, (News, Stamp)>> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mesh_core::time::duration_millis;
+use mesh_core::model::time::duration_millis;
 use mesh_runtime::monitor::Watched;
 use mesh_runtime::tls::Identities;
 use opentelemetry::{KeyValue, global};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use mesh_core::ids::{KeyId, RegionId, RunId, ServiceId, StepId};
+use mesh_core::model::ids::{KeyId, RegionId, RunId, ServiceId, StepId};
 
 pub mod admin;
 pub mod check;
@@ -597,7 +597,7 @@ pub struct Signing {
 
 /// `90s`, `30m`, `2h`, `1d`.
 pub(crate) fn lasting(given: &str) -> Result<Duration, String> {
-    let duration = mesh_core::time::parse_duration(given).filter(|duration| duration.as_secs() > 0);
+    let duration = mesh_core::model::time::parse_duration(given).filter(|duration| duration.as_secs() > 0);
     duration.ok_or_else(|| "a duration from 1s to 366d, for instance 90s, 2h or 1h30m".to_owned())
 }
 

@@ -5,12 +5,12 @@ use std::fs::File;
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use mesh_core::access::denied::{Denial, Holder};
-use mesh_core::aws_event::AwsEvent;
-use mesh_core::fleet::{AgentRecord, EnrolledKey, Freeze, Service, level};
-use mesh_core::ids::{AgentId, Hash32, KeyId, ServiceId};
-use mesh_core::run::Run;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::denied::{Denial, Holder};
+use mesh_core::model::ids::{AgentId, Hash32, KeyId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::aws_event::AwsEvent;
+use mesh_core::state::run::Run;
+use mesh_core::state::{AgentRecord, EnrolledKey, Freeze, Service, level};
 use mesh_proto::audit::{ChainHead, GENESIS};
 use mesh_proto::v1;
 use prost::Message;

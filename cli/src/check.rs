@@ -3,8 +3,8 @@
 
 use mesh_copy::CallError;
 use mesh_copy::inspect::{Arrival, Blocked, Described, Missing, Rule};
-use mesh_core::ids::RegionId;
-use mesh_core::survey::Finding;
+use mesh_core::diagnostics::Finding;
+use mesh_core::model::ids::RegionId;
 use mesh_view::text;
 
 /// The error codes with which AWS reports that a resource does not exist.

@@ -1,7 +1,7 @@
 //! Finds what is missing or wrong, starting with the basics. Each part turns observations into findings and makes no
 //! requests itself.
 
-use mesh_core::survey::{Answer, Finding, Level};
+use mesh_core::diagnostics::{Answer, Finding, Level};
 use serde_json::{Value, json};
 
 use crate::exit::Exit;

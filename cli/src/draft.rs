@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::survey::{Inventory, Level};
+use mesh_core::diagnostics::{Inventory, Level};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 mod databases;
 mod declared;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::facts::partition;
-use mesh_core::ids::RegionId;
 use mesh_core::kinds::{Arn, Change, Permissions, api_gateway, dns};
 use mesh_core::manifest::{Channel, Manifest, Predicate, Probe, Resource, ResourceKind};
+use mesh_core::model::aws::partition;
+use mesh_core::model::ids::RegionId;
 use serde_json::{Value, json};
 
 pub mod commands;

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::Plan;
 use mesh_proto::{plan_hash, v1};
 use prost::Message;

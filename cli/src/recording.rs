@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use mesh_core::decide::JudgementRecord;
-use mesh_core::detect::{Doubt, Evidence, Observer, Sees, Sight, View};
-use mesh_core::drill::Drill;
-use mesh_core::fleet::{Fleet, Freeze, Service};
-use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId, RunId};
+use mesh_core::alerts::notification::Episodes;
+use mesh_core::controller::drill::Drill;
+use mesh_core::controller::evaluation::JudgementRecord;
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{Doubt, Evidence, Observer, Sees, Sight, View};
 use mesh_core::manifest::Manifest;
-use mesh_core::notice::Episodes;
-use mesh_core::shift::Shares;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::shift::Shares;
+use mesh_core::state::{Fleet, Freeze, Service};
 use serde::{Deserialize, Serialize};
 
 pub const FORMAT: &str = "mesh-recording/1";

@@ -1,7 +1,7 @@
 //! Where two policies decided differently about one recording.
 
-use mesh_core::decide::{Conclusion, JudgementRecord, RuleState};
-use mesh_core::time::Timestamp;
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleState};
+use mesh_core::model::time::Timestamp;
 
 use crate::recording::Moment;
 

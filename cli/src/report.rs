@@ -1,13 +1,14 @@
 //! The result of a run, for people who were not there: figures against the objectives, who decided what, and what is
 //! still open. This module is pure; [`crate::render::report`] renders it.
 
-use mesh_core::attention::Item;
-use mesh_core::decide::Conclusion;
-use mesh_core::fleet::LeftBehind;
-use mesh_core::ids::Hash32;
+use mesh_core::alerts::Item;
+use mesh_core::controller::evaluation::Conclusion;
 use mesh_core::manifest::Objectives;
-use mesh_core::run::{Cause, Direction, Run, RunState, Work, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Direction;
+use mesh_core::state::LeftBehind;
+use mesh_core::state::run::{Cause, Run, RunState, Work, WorkState};
 use mesh_view::text;
 
 mod figures;

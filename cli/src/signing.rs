@@ -5,9 +5,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::ids::KeyId;
-use mesh_core::run::Approval;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::KeyId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::Approval;
 use mesh_runtime::pki::approval::{self, PUBLIC_KEY_LEN, SIGNATURE_LEN};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use time::macros::format_description;
 use time::{Date, PrimitiveDateTime, Time, UtcDateTime, Weekday};
 

@@ -5,10 +5,10 @@
 use std::future::poll_fn;
 
 use futures::future::{BoxFuture, FutureExt, join, join_all};
-use mesh_core::ahead;
-use mesh_core::fleet::{Command, Reply};
-use mesh_core::ids::ServiceId;
-use mesh_core::proposals::{kind, subject};
+use mesh_core::controller::ahead;
+use mesh_core::controller::proposals::{kind, subject};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::{Command, Reply};
 use tokio::time::Instant;
 use tracing::{debug, info};
 

@@ -12,7 +12,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use tokio::time::Instant;
 
 /// While the wall clock is behind the mesh's time, the mesh's time runs slower by this factor.

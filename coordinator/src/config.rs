@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::gate::PERMIT_FOR;
-use mesh_core::ids::RegionId;
+use mesh_core::agent::gate::PERMIT_FOR;
+use mesh_core::model::ids::RegionId;
 use mesh_runtime::config::{self, ConfigError};
 use mesh_runtime::monitor::MetricsConfig;
 use mesh_runtime::telemetry::LogConfig;

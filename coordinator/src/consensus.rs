@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use mesh_core::fleet::level::LEVEL;
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::Hash32;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::level::LEVEL;
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::tls::Identities;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::access::denied::{Denied, Holder};
-use mesh_core::access::{Identity, Role};
 use mesh_core::apply::coordinators_due;
-use mesh_core::fleet::{Command, Reply};
+use mesh_core::auth::denied::{Denied, Holder};
+use mesh_core::auth::{Identity, Role};
+use mesh_core::state::{Command, Reply};
 use mesh_proto::v1;
 use tonic::Status;
 use tracing::{info, warn};

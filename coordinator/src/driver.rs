@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::attention;
-use mesh_core::engine;
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::notice;
-use mesh_core::time::Timestamp;
+use mesh_core::alerts;
+use mesh_core::alerts::notification;
+use mesh_core::controller::engine;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Fleet};
 use mesh_runtime::backoff::Backoff;
 use mesh_runtime::systemd;
 use tokio::sync::watch;
@@ -152,9 +152,11 @@ fn round(
         calls.note(fleet, now);
         let mut due = view.due(fleet);
         due.retain(|command| !calls.bars(fleet, command, now) && !flights::is_held(command, &held));
-        let wakeup =
-            engine::next_wakeup(fleet, &view.all).into_iter().chain(notice::next_wakeup(fleet, view.all.now)).min();
-        (due, attention::stall::due(fleet, &stalls, view.all.now), notice::due(fleet, &view.all), wakeup)
+        let wakeup = engine::next_wakeup(fleet, &view.all)
+            .into_iter()
+            .chain(notification::next_wakeup(fleet, view.all.now))
+            .min();
+        (due, alerts::stall::due(fleet, &stalls, view.all.now), notification::due(fleet, &view.all), wakeup)
     });
     for command in lost.take_up(node, commands) {
         proposals.propose(&node.replica, command);

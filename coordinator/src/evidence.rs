@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::decide::{self, Judgement};
-use mesh_core::detect::{self, Evidence, Observer, Observers, Sight};
-use mesh_core::fleet::{Fleet, Service};
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::controller::evaluation::{self, Judgement};
+use mesh_core::health::{self, Evidence, Observer, Observers, Sight};
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::{Fleet, Service};
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -68,13 +68,13 @@ pub fn judge_in(
     to: Option<&RegionId>,
 ) -> (Judgement, Evidence) {
     let evidence = seen.evidence(node, &with_needed(fleet, service));
-    let verdicts = detect::assess(service, &evidence);
-    (decide::judge_to(fleet, &service.manifest.service, to, &verdicts, &evidence), evidence)
+    let verdicts = health::assess(service, &evidence);
+    (evaluation::judge_to(fleet, &service.manifest.service, to, &verdicts, &evidence), evidence)
 }
 
 /// The service, and its direct and indirect dependencies in the same region. One rule checks their health.
 pub(crate) fn with_needed(fleet: &Fleet, service: &Service) -> BTreeSet<ServiceId> {
-    let mut needed = decide::order::dependencies_in(fleet, service, &service.active);
+    let mut needed = evaluation::order::dependencies_in(fleet, service, &service.active);
     needed.insert(service.manifest.service.clone());
     needed
 }

@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::ServiceId;
-use mesh_core::late_calls;
-use mesh_core::proposals::subject;
+use mesh_core::controller::late_calls;
+use mesh_core::controller::proposals::subject;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::{Command, Fleet};
 use tokio::time::Instant;
 
 /// The state that proposing ahead shares with the driver.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::decide::Judgement;
-use mesh_core::ids::{AgentId, IntentSeq, ServiceId};
-use mesh_core::protection::{Looks, Watch};
-use mesh_core::time::Timestamp;
+use mesh_core::controller::evaluation::Judgement;
+use mesh_core::controller::readiness::{Looks, Watch};
+use mesh_core::model::ids::{AgentId, IntentSeq, ServiceId};
+use mesh_core::model::time::Timestamp;
 
 /// The wait when the next judgement is already due or almost due.
 const LOOK_SOON: Duration = Duration::from_millis(10);
@@ -116,7 +116,7 @@ fn next_look(judgement: &Judgement, age_max: Duration) -> Timestamp {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::decide::Conclusion;
+    use mesh_core::controller::evaluation::Conclusion;
 
     use super::*;
 

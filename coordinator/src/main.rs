@@ -13,7 +13,7 @@ use mesh_coordinator::node::{Node, Timing};
 use mesh_coordinator::peers::Peers;
 use mesh_coordinator::pki::IssuingFiles;
 use mesh_coordinator::{restore, serve, watched, web};
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_runtime::monitor::ask::{self, Check};
 use mesh_runtime::monitor::{Monitor, Watched};
 use mesh_runtime::shutdown::{DRAIN_DEFAULT, Shutdown};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use mesh_core::ids::RegionId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use crate::judgements::Judgements;

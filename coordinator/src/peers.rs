@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use mesh_core::access::Identity;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::Identity;
+use mesh_core::model::time::Timestamp;
 use mesh_runtime::grpc;
 use mesh_runtime::tls::{Denials, Identities};
 use tonic::Status;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mesh_core::access::Identity;
+use mesh_core::auth::Identity;
 use mesh_proto::v1;
 use mesh_runtime::client::MeshClient;
 use mesh_runtime::identity;

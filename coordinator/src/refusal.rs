@@ -1,7 +1,7 @@
 //! Refusals as gRPC statuses.
 
-use mesh_core::access::{enroll_subject, erase_subject, membership_subject, revoke_subject, writer_subject};
-use mesh_core::fleet::{Command, Refusal, RefusalCode, Reply};
+use mesh_core::auth::{enroll_subject, erase_subject, membership_subject, revoke_subject, writer_subject};
+use mesh_core::state::{Command, Refusal, RefusalCode, Reply};
 use tonic::{Code, Status};
 use tracing::{Instrument, info_span};
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{Hash32, RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Hash32, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1;
 use mesh_runtime::blocking;
 use tokio::sync::watch;

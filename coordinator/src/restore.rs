@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use mesh_core::apply::CALL_LIFETIME;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::tls::Identities;
 

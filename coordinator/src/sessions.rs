@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::attention::stall::Reported;
-use mesh_core::detect::roll::Roll;
-use mesh_core::ids::{AgentId, IntentSeq, RegionId, ServiceId};
-use mesh_core::run::Stall;
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::stall::Reported;
+use mesh_core::health::roll::Roll;
+use mesh_core::model::ids::{AgentId, IntentSeq, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::Stall;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::rand;
 use axum::http::{HeaderMap, header};
-use mesh_core::access::{Identity, Role};
-use mesh_core::time::duration_millis;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::time::duration_millis;
 use mesh_proto::v1;
 use sha2::{Digest, Sha256};
 use tonic::Status;

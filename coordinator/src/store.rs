@@ -17,9 +17,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use mesh_core::fleet::level::LEVEL;
-use mesh_core::fleet::{Erased, Fleet, Reply};
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::state::level::LEVEL;
+use mesh_core::state::{Erased, Fleet, Reply};
 use mesh_proto::v1;
 use tokio::sync::watch;
 

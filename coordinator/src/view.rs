@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::engine::{self, AgentPresence, first_change};
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::guard::Health;
-use mesh_core::ids::AgentId;
-use mesh_core::time::Timestamp;
+use mesh_core::controller::engine::{self, AgentPresence, first_change};
+use mesh_core::model::ids::AgentId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::policy::guard::Health;
+use mesh_core::state::{Command, Fleet};
 
 use crate::node::Node;
 
@@ -34,7 +34,7 @@ pub fn build(node: &Node, led_since: Timestamp) -> View {
         }));
         let open = open_intents(fleet);
         for (agent, present) in presence {
-            let since = mesh_core::time::duration_millis(present.heard.elapsed());
+            let since = mesh_core::model::time::duration_millis(present.heard.elapsed());
             let seen = AgentPresence {
                 region: present.region,
                 last_heard: Timestamp::from_millis(now.as_millis().saturating_sub(since)),

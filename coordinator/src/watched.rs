@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mesh_core::attention;
-use mesh_core::ids::RegionId;
+use mesh_core::alerts;
+use mesh_core::model::ids::RegionId;
 use mesh_runtime::monitor::Watched;
 use opentelemetry::metrics::Meter;
 use opentelemetry::{KeyValue, global};
@@ -101,7 +101,7 @@ fn of_services(meter: &Meter, coordinator: &Arc<Coordinator>) {
     led("mesh.service.frozen", "1 while the service is frozen.", |it| {
         let now = it.node.now();
         it.node.replica.with_fleet(|fleet| {
-            let frozen = |freeze: &Option<mesh_core::fleet::Freeze>| freeze.as_ref().is_some_and(|it| it.until > now);
+            let frozen = |freeze: &Option<mesh_core::state::Freeze>| freeze.as_ref().is_some_and(|it| it.until > now);
             let services = fleet.services.iter();
             services.map(|(id, service)| (u64::from(frozen(&service.freeze)), vec![label("service", id)])).collect()
         })
@@ -122,13 +122,12 @@ fn of_services(meter: &Meter, coordinator: &Arc<Coordinator>) {
     });
     led("mesh.service.attention", "What needs a person now, by kind, as shown at the top of `meshctl status`.", |it| {
         let now = it.node.now();
-        let items = it.node.replica.with_fleet(|fleet| attention::items(fleet, now));
+        let items = it.node.replica.with_fleet(|fleet| alerts::items(fleet, now));
         let mut counted = BTreeMap::new();
         for item in &items {
             *counted.entry((&item.service, item.kind)).or_insert(0) += 1;
         }
-        let labels =
-            |service, kind: attention::Kind| vec![label("service", service), KeyValue::new("kind", kind.name())];
+        let labels = |service, kind: alerts::Kind| vec![label("service", service), KeyValue::new("kind", kind.name())];
         counted.into_iter().map(|((service, kind), count)| (count, labels(service, kind))).collect()
     });
     led("mesh.service.verdict", "1 for the verdict that the leader has of a region.", |it| {

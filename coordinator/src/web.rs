@@ -15,7 +15,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use mesh_core::access::{Identity, Role};
+use mesh_core::auth::{Identity, Role};
 use mesh_runtime::https::{self, Visitor};
 use mesh_runtime::tls::Identities;
 use mesh_runtime::tls::browser::{BrowserTls, Pair};
@@ -205,7 +205,7 @@ async fn protect(mut response: Response) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::access::is_allowed;
+    use mesh_core::auth::is_allowed;
 
     use super::*;
 

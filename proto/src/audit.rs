@@ -4,9 +4,9 @@
 //! The hash covers the facts and the hash of the command. It does not cover the command itself, so a secret can be taken out
 //! of the history and the chain still holds; nor the text, which two versions may word differently.
 
-use mesh_core::audit::AuditNote;
-use mesh_core::ids::Hash32;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::audit::AuditNote;
 use prost::Message;
 
 use crate::hash::sha256;

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::access::denied::Holder;
-use mesh_core::ids::{AgentId, Generation, Hash32, HolderName, IntentSeq, KeyId, RegionId, RunId, ServiceId, StepId};
+use mesh_core::auth::denied::Holder;
 use mesh_core::manifest::{Predicate, Window};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::ids::{
+    AgentId, Generation, Hash32, HolderName, IntentSeq, KeyId, RegionId, RunId, ServiceId, StepId,
+};
+use mesh_core::model::time::{Timestamp, duration_millis};
 
 use crate::bounds::{
     COMPOSED_BYTES_MAX, DOCUMENT_BYTES_MAX, DURATION_MAX, HISTORY_LEN_MAX, LIST_LEN_MAX, SOURCE_BYTES_MAX,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::ids::NameError;
+use mesh_core::model::ids::NameError;
 
 use crate::bounds::{DURATION_MAX, LIST_LEN_MAX, TEXT_BYTES_MAX};
 use crate::error::DecodeError;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
 use mesh_core::plan::Plan;
 use prost::Message;
 use sha2::{Digest, Sha256};

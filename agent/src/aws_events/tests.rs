@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use mesh_core::aws_event::intake::Known;
-use mesh_core::aws_event::{MissedChannel, REPEAT_WARNING};
-use mesh_core::ids::ServiceId;
 use mesh_core::manifest::{
     Channel, Manifest, Notice, Objectives, Outlet, Payload, Policy, RegionRole, Severity, WriterMode,
 };
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::aws_event::intake::Known;
+use mesh_core::state::aws_event::{MissedChannel, REPEAT_WARNING};
 
 use mesh_core::plan::Action;
 

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mesh_core::attention::{self, stall};
-use mesh_core::emergency::{self, Known, Order, Refused};
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::fleet::{AuthorityState, Command, Fleet, Reply};
-use mesh_core::guard::Health;
-use mesh_core::ids::{AgentId, IntentSeq, RunId, StepId};
-use mesh_core::run::{Approval, Direction, Outcome, Run, Stall};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::agent::emergency::{self, Known, Order, Refused};
+use mesh_core::alerts::{self, stall};
+use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::model::ids::{AgentId, IntentSeq, RunId, StepId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::plan::Direction;
+use mesh_core::policy::guard::Health;
+use mesh_core::state::run::{Approval, Outcome, Run, Stall};
+use mesh_core::state::{AuthorityState, Command, Fleet, Reply};
 use mesh_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
@@ -147,7 +148,7 @@ fn fleet(emergency: &Emergency, order: &Order, begun: &v1::EmergencyBegun) -> Re
     let known = Known { active: order.plan.from.clone(), ..known };
     let agents = begun.agents.iter().filter_map(|peer| {
         let agent = AgentId::new(peer.agent.as_str()).ok()?;
-        Some((agent, mesh_core::ids::RegionId::new(peer.region.as_str()).ok()?))
+        Some((agent, mesh_core::model::ids::RegionId::new(peer.region.as_str()).ok()?))
     });
     let keys = begun.keys.iter().filter_map(|key| key.clone().try_into().ok()).collect();
     let at = Timestamp::from_millis(begun.at);
@@ -367,7 +368,7 @@ impl Conduct {
     fn show(&self, ended: Option<String>) {
         let now = self.emergency.now();
         let Some(run) = self.own_run() else { return };
-        let waits = attention::waits(&self.fleet, run, now).iter().map(Into::into).collect();
+        let waits = alerts::waits(&self.fleet, run, now).iter().map(Into::into).collect();
         let shown = v1::GetRunResponse { run: Some(run.into()), waits, now: now.as_millis(), ..Default::default() };
         let (joined, silent) = self.peers.names();
         self.shown.send_replace(v1::EmergencyRunResponse {

@@ -4,8 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use mesh_core::fleet::Command;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use mesh_runtime::{blocking, files};
 use prost::Message;
@@ -90,7 +90,7 @@ fn whole_frames(bytes: &[u8]) -> (Vec<&[u8]>, usize) {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::ids::RunId;
+    use mesh_core::model::ids::RunId;
 
     use super::*;
 

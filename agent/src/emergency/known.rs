@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mesh_core::emergency::Known;
-use mesh_core::ids::{Generation, RegionId};
+use mesh_core::agent::emergency::Known;
 use mesh_core::manifest::Manifest;
+use mesh_core::model::ids::{Generation, RegionId};
 use mesh_core::plan::Plan;
 use mesh_proto::v1;
 use mesh_runtime::{blocking, files};

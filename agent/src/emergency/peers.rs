@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::engine::AgentPresence;
-use mesh_core::execute::Job;
-use mesh_core::ids::{AgentId, IntentSeq, RegionId, ServiceId};
-use mesh_core::run::{Outcome, Stall, StallKind};
-use mesh_core::time::Timestamp;
+use mesh_core::controller::engine::AgentPresence;
+use mesh_core::model::ids::{AgentId, IntentSeq, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Job;
+use mesh_core::state::run::{Outcome, Stall, StallKind};
 use mesh_proto::v1;
 use mesh_proto::v1::emergency_client::EmergencyClient;
 use mesh_runtime::grpc;

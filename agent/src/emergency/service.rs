@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use mesh_core::emergency::{self, Order};
-use mesh_core::execute::Job;
-use mesh_core::ids::{RegionId, RunId, ServiceId};
-use mesh_core::run::Outcome;
-use mesh_core::time::duration_millis;
+use mesh_core::agent::emergency::{self, Order};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::time::duration_millis;
+use mesh_core::plan::job::Job;
+use mesh_core::state::run::Outcome;
 use mesh_proto::v1;
 use mesh_proto::v1::emergency_server::{Emergency as Rpc, EmergencyServer};
 use mesh_runtime::identity;

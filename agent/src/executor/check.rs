@@ -1,6 +1,6 @@
 //! Predicts what would happen if a step were offered now. It observes once, journals nothing and makes no call.
 
-use mesh_core::execute::{Job, Observation};
+use mesh_core::plan::job::{Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
 use mesh_proto::v1::CheckVerdict;
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::executor::Since;
-use mesh_core::run::StallKind;
+use mesh_core::agent::executor::Since;
+use mesh_core::plan::job::Observation;
+use mesh_core::state::run::StallKind;
 
 use crate::clock::Stamp;
 

@@ -1,12 +1,12 @@
 use std::path::Path;
 
-use mesh_core::execute::{CallResult, Observation};
-use mesh_core::executor::JOBS_MAX;
-use mesh_core::ids::IntentSeq;
+use mesh_core::agent::executor::JOBS_MAX;
 use mesh_core::manifest::steps::OnFailure;
+use mesh_core::model::ids::IntentSeq;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_core::plan::{Action, Program};
-use mesh_core::run::{Outcome, OutcomeResult};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Outcome, OutcomeResult};
 use mesh_proto::v1::CheckVerdict;
 
 use super::*;
@@ -276,7 +276,7 @@ async fn permission_that_ends_while_the_journal_syncs_is_not_used() {
     let (directory, world) = (directory(), World::new(vec![]));
     let rig = start(directory.path(), &world, None).await;
     let clock = Arc::clone(&rig.clock);
-    rig.log.on_call_started(move || clock.advance(mesh_core::gate::PERMIT_FOR));
+    rig.log.on_call_started(move || clock.advance(mesh_core::agent::gate::PERMIT_FOR));
     let job = job(3, 7);
     rig.executor.offer(job.clone());
     let outcome = rig.outcome(&job).await;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Next, Observation, POLL_MIN};
-use mesh_core::executor::{Checks, Work};
-use mesh_core::gate::PERMIT_FOR;
+use mesh_core::agent::execute::{Next, POLL_MIN};
+use mesh_core::agent::executor::{Checks, Work};
+use mesh_core::agent::gate::PERMIT_FOR;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, PROGRAM_ALONE};
-use mesh_core::run::Outcome;
+use mesh_core::state::run::Outcome;
 use mesh_providers::permit::while_permitted;
 use mesh_runtime::telemetry::runs::{self, Place};
 use tracing::{Instrument, Span};

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use mesh_core::notice;
+use mesh_core::alerts::notification;
 use mesh_runtime::blocking;
 use tokio::sync::watch;
 
@@ -86,7 +86,7 @@ impl Inner {
     /// Queues the record and returns its number, or `None` if the caller need not wait for the write.
     fn add(&self, record: Record) -> Option<u64> {
         let mut waiting = lock(&self.waiting);
-        let is_notice = matches!(&record.event, Event::Accepted(job) if notice::is_beside_runs(job));
+        let is_notice = matches!(&record.event, Event::Accepted(job) if notification::is_beside_runs(job));
         let may_wait = is_notice && waiting.records.len() < UNSYNCED_MAX;
         if may_wait {
             // It is applied again when it is written, which changes nothing.

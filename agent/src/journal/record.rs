@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job};
-use mesh_core::ids::{Generation, IntentSeq, JournalId, RegionId, ServiceId};
-use mesh_core::journal::{Event, IntentId, Ordered, Record};
+use mesh_core::agent::journal::{Event, IntentId, Ordered, Record};
 use mesh_core::lease::holder::Promise;
-use mesh_core::run::{Approval, Outcome};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Generation, IntentSeq, JournalId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job};
+use mesh_core::state::run::{Approval, Outcome};
 use mesh_proto::v1;
 use prost::Message;
 
@@ -49,7 +49,7 @@ pub fn encode(record: &Record) -> Vec<u8> {
         Event::Promised { service, promise } => On::Promised(v1::Promised {
             service: service.to_string(),
             generation: promise.generation.0,
-            length_ms: mesh_core::time::duration_millis(promise.length),
+            length_ms: mesh_core::model::time::duration_millis(promise.length),
         }),
         Event::Ordered { service, order } => On::Ordered(v1::Ordered {
             service: service.to_string(),

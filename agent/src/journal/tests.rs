@@ -1,6 +1,6 @@
-use mesh_core::execute::CallResult;
-use mesh_core::ids::Generation;
-use mesh_core::run::{Outcome, OutcomeResult};
+use mesh_core::model::ids::Generation;
+use mesh_core::plan::job::CallResult;
+use mesh_core::state::run::{Outcome, OutcomeResult};
 
 use super::*;
 use crate::fixtures::{job, notice, record};

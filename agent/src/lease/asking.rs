@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::ids::AgentId;
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::AgentId;
+use mesh_core::model::time::duration_millis;
 use mesh_proto::v1;
 use mesh_proto::v1::agent_peer_client::AgentPeerClient;
 use mesh_runtime::grpc;

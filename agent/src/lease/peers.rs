@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::access::Role;
-use mesh_core::ids::{Generation, RegionId, ServiceId};
+use mesh_core::auth::Role;
 use mesh_core::lease::Ask;
+use mesh_core::model::ids::{Generation, RegionId, ServiceId};
 use mesh_proto::v1;
 use mesh_proto::v1::agent_peer_server::{AgentPeer, AgentPeerServer};
 use mesh_runtime::identity;

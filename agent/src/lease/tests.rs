@@ -219,8 +219,8 @@ async fn a_call_from_before_a_restart_is_open_until_its_outcome_is_in_the_journa
     let writes = || leases.standings().first().and_then(|told| told.writes);
     gate.ended(&promotion);
     assert_eq!(writes(), Some(4), "it may still let the region write");
-    let outcome = mesh_core::run::Outcome {
-        result: mesh_core::run::OutcomeResult::Done,
+    let outcome = mesh_core::state::run::Outcome {
+        result: mesh_core::state::run::OutcomeResult::Done,
         detail: String::new(),
         read_back: String::new(),
         before: String::new(),

@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, SOA, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use mesh_core::controller::routing::Writer;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::steer::Writer;
 use mesh_providers::mesh_dns::{Zones, mark};
 
 /// For the records of the zone itself, which change only with the configuration.

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::detect::hysteresis::{Hysteresis, Seen};
-use mesh_core::ids::RegionId;
+use mesh_core::health::hysteresis::{Hysteresis, Seen};
+use mesh_core::health::signal::{FenceState, NameDrift, Reading, Signal};
 use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
-use mesh_core::safety::ITEMS_FRESH;
-use mesh_core::signal::{FenceState, NameDrift, Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::policy::safety::ITEMS_FRESH;
 use mesh_providers::Count;
 use mesh_providers::probe::Answer;
 use rand::rngs::StdRng;

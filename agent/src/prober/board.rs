@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use mesh_core::detect::hysteresis::Seen;
-use mesh_core::detect::{Isolation, SelfReport};
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::duration_millis;
+use mesh_core::health::hysteresis::Seen;
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{Isolation, SelfReport};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::duration_millis;
 use mesh_proto::v1;
 use tokio::sync::watch;
 
@@ -157,8 +157,8 @@ fn encode_signal(signal: &Signal, seen: &Seen, isolation: &Isolation, now: Stamp
 mod tests {
     use std::time::Duration;
 
-    use mesh_core::ids::AgentId;
-    use mesh_core::time::Timestamp;
+    use mesh_core::model::ids::AgentId;
+    use mesh_core::model::time::Timestamp;
 
     use super::*;
 

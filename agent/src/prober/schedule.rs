@@ -9,7 +9,7 @@ use rand::Rng;
 /// The fraction of the interval in which a turn's question is asked. The rest allows for waiting for a slot.
 const SPREAD: f64 = 0.9;
 /// How much later in its turn a question may be than the previous one, as a fraction of the interval. So two questions
-/// are at most one and a half intervals apart, which `mesh_core::detect` relies on.
+/// are at most one and a half intervals apart, which `mesh_core::health` relies on.
 const LATER_MAX: f64 = 0.5;
 /// The fraction of the interval in which the first question is asked: soon, but not all at once.
 const FIRST: f64 = 0.5;

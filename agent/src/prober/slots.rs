@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each probe holds a connection to a target that may be dead, and so a file descriptor (the default limit is 1,024).

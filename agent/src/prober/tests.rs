@@ -1,12 +1,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use mesh_core::ids::ServiceId;
 use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
 use mesh_core::manifest::{
     Check, Manifest, Objectives, Policy, Probe, RdsInstance, RegionRole, Resource, ResourceKind, RuleScope, SafetyRule,
     Vantage, WriterMode,
 };
+use mesh_core::model::ids::ServiceId;
 
 use super::*;
 use crate::fixtures::sim::SimClock;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use mesh_core::drift;
-use mesh_core::ids::RegionId;
+use mesh_core::controller::drift;
+use mesh_core::health::signal::RECORDS;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::safety::Predicate;
 use mesh_core::manifest::{Check, Manifest, PostgresInstance, ResourceKind, TrafficRecord};
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Step;
-use mesh_core::signal::RECORDS;
 use mesh_proto::v1;
 use mesh_providers::{Count, probe};
 

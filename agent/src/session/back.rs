@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::seek::Patience;
+use mesh_core::agent::seek::Patience;
 use mesh_runtime::grpc;
 use mesh_runtime::tls::Identities;
 use tokio::time::{Instant, sleep, timeout};

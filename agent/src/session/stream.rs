@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mesh_core::access::denied::{Denial, Denied};
-use mesh_core::execute::Job;
-use mesh_core::ids::{Generation, RegionId, RunId, ServiceId};
-use mesh_core::run::StallKind;
-use mesh_core::seek::{Seeker, Target};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::agent::seek::{Seeker, Target};
+use mesh_core::auth::denied::{Denial, Denied};
+use mesh_core::model::ids::{Generation, RegionId, RunId, ServiceId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::plan::job::Job;
+use mesh_core::state::run::StallKind;
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_client::AgentSessionClient;
 use mesh_runtime::connect_error::connect_error;

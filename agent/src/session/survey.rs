@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::survey::Question;
+use mesh_core::diagnostics::Question;
 use mesh_proto::v1;
 use mesh_providers::Surveys;
 use prost::Message;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::steer::KEPT_FOR;
+use mesh_core::controller::routing::KEPT_FOR;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 
 use crate::support::pki::Mesh;
 

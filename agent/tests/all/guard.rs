@@ -16,7 +16,7 @@ use std::time::Duration;
 use mesh_agent::clock::{Clock, SystemClock};
 use mesh_agent::journal::{Journal, JournalLog};
 use mesh_agent::lease::{Leased, Leases, endpoint};
-use mesh_core::ids::{Generation, RegionId, ServiceId};
+use mesh_core::model::ids::{Generation, RegionId, ServiceId};
 use mesh_proto::v1;
 use tokio::net::{TcpListener, UnixDatagram};
 use tokio::process::{Child, Command};

@@ -8,12 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::manifest::steps::OnFailure;
-use mesh_core::plan::{Action, Program, Retry};
-use mesh_core::run::Direction;
-use mesh_core::words;
+use mesh_core::model::command_line;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::{Action, Direction, Program, Retry};
 use mesh_providers::{Provider, Providers, ProvidersConfig, Supervisor};
 use mesh_support::postgres::{APP, PASSWORD, Pair, Relay};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -98,8 +97,8 @@ async fn agent(programs: &str, data_dir: &Path) -> Arc<Providers> {
 fn job(run: &str, check: &str, expect: Option<&str>) -> Job {
     let program = Program {
         name: "own".to_owned(),
-        run: words::split(run).expect("words"),
-        check: words::split(check).expect("words"),
+        run: command_line::split(run).expect("words"),
+        check: command_line::split(check).expect("words"),
         expect: expect.map(str::to_owned),
         repeatable: false,
         saves: false,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mesh_agent::agent;
 use mesh_agent::config::{AgentConfig, TimingConfig};
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_proto::v1;
 use mesh_runtime::shutdown::Shutdown;
 use tokio::task::JoinHandle;

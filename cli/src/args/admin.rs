@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use mesh_core::access::Role;
-use mesh_core::ids::{AgentId, Hash32, HolderName, KeyId, RegionId, ServiceId};
+use mesh_core::auth::Role;
+use mesh_core::model::ids::{AgentId, Hash32, HolderName, KeyId, RegionId, ServiceId};
 
 #[derive(Debug, Args)]
 pub struct Approvals {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use super::lasting;
 

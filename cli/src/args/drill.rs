@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 #[derive(Debug, Args)]
 pub struct Drill {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
 
 #[derive(Debug, Subcommand)]
 pub enum EmergencyCommand {

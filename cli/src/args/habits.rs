@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches};
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 
 use super::Cli;
 

@@ -1,7 +1,7 @@
 //! `protect`, `switchover` and `failback`.
 
 use clap::Args;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 use super::Target;
 use crate::when::When;

@@ -1,7 +1,7 @@
 //! `migrate`: a move for good to another region.
 
 use clap::{Args, Subcommand};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 use super::Signing;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 
 #[derive(Debug, Args)]
 pub struct Record {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use mesh_core::ids::RunId;
+use mesh_core::model::ids::RunId;
 
 #[derive(Debug, Args)]
 pub struct Report {

@@ -1,7 +1,7 @@
 //! `rollout`: shares one after the other, by the manifest.
 
 use clap::{Args, Subcommand};
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]

@@ -1,7 +1,7 @@
 //! `shift`: traffic in steps.
 
 use clap::Args;
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 
 #[derive(Debug, Args)]
 pub struct Shift {

@@ -1,7 +1,7 @@
 //! `agents retire` stops the mesh from waiting for an agent that is gone for good. `agents replace` lets a new agent
 //! take its name.
 
-use mesh_core::ids::AgentId;
+use mesh_core::model::ids::AgentId;
 use serde_json::json;
 
 use super::Context;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::access::writer_subject;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::auth::writer_subject;
+use mesh_core::diagnostics::{Finding, Level};
 use mesh_core::manifest::WriterMode;
-use mesh_core::survey::{Finding, Level};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::state::Service;
 use serde_json::json;
 
 use super::keys::{load_approvals, needs_approval};

@@ -6,8 +6,8 @@ use std::io::{BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use mesh_core::access::erase_subject;
-use mesh_core::ids::Hash32;
+use mesh_core::auth::erase_subject;
+use mesh_core::model::ids::Hash32;
 use mesh_proto::audit::{ChainHead, GENESIS, is_without_content};
 use mesh_proto::v1::AuditRecord;
 use mesh_runtime::files::MODE_PRIVATE;
@@ -233,8 +233,8 @@ fn in_words(chain: &Chain) -> String {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::audit::AuditNote;
-    use mesh_core::time::Timestamp;
+    use mesh_core::model::time::Timestamp;
+    use mesh_core::state::audit::AuditNote;
     use mesh_proto::audit::next_record;
 
     use super::*;

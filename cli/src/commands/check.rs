@@ -4,10 +4,10 @@ use std::path::Path;
 
 use futures::future::join_all;
 use mesh_copy::inspect::{Account, Bucket};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::diagnostics::{Finding, Level};
 use mesh_core::manifest::Manifest;
 use mesh_core::manifest::infrastructure::{self, Environment, Infrastructure, approvals};
-use mesh_core::survey::{Finding, Level};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 use super::{Context, manifest};
 use crate::args::check::Check;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use mesh_core::access::membership_subject;
+use mesh_core::auth::membership_subject;
 use mesh_proto::v1::{AddLearner, Membership, change_membership_request::Change};
 use mesh_runtime::client::CallLimits;
 use serde_json::json;

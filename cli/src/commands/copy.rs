@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mesh_copy::{CallError, CopyError, Report, bucket, secrets, table};
-use mesh_core::migration::BEGINS_COPY_BACK;
+use mesh_core::policy::migration::BEGINS_COPY_BACK;
 use serde_json::json;
 
 use super::Context;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::fleet::Service;
-use mesh_core::survey::Finding;
+use mesh_core::diagnostics::Finding;
+use mesh_core::state::Service;
 use mesh_proto::v1;
 use mesh_runtime::client::CallLimits;
 use mesh_runtime::clock::unix_now;

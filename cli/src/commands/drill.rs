@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::drill::{Drill, Kind, Outcome as Ended, Stage};
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::controller::drill::{Drill, Kind, Outcome as Ended, Stage};
+use mesh_core::controller::readiness;
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::PlanKind;
-use mesh_core::protection;
+use mesh_core::state::Service;
 use serde_json::json;
 
 use super::Context;
@@ -70,7 +70,7 @@ async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &Asked) 
 }
 
 fn only_other(service: &Service) -> Result<&RegionId, Failure> {
-    let mut others = protection::targets(service);
+    let mut others = readiness::targets(service);
     match (others.next(), others.next()) {
         (Some(only), None) => Ok(only),
         _ => Err(Failure::usage(format!("{} has several other regions: name one with --to", service.manifest.service))),

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use mesh_core::access::APPROVALS_NEEDED;
-use mesh_core::emergency::{self, Known, Order, SILENCE_MIN};
-use mesh_core::ids::{AgentId, Generation, RegionId, ServiceId};
+use mesh_core::agent::emergency::{self, Known, Order, SILENCE_MIN};
+use mesh_core::auth::APPROVALS_NEEDED;
 use mesh_core::manifest::Manifest;
+use mesh_core::model::ids::{AgentId, Generation, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Plan;
-use mesh_core::run::{Approval, Run, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Approval, Run, RunState};
 use mesh_proto::v1::emergency_client::EmergencyClient;
 use mesh_proto::{plan_hash, v1};
 use mesh_runtime::clock::unix_now;
@@ -283,7 +283,7 @@ impl Watched<'_> {
         match state {
             RunState::Done => Ok(Some(Exit::Ok)),
             // The consent was given, and takes effect when the last lease has ended.
-            RunState::Held { need: mesh_core::run::Need::Consent { .. }, .. }
+            RunState::Held { need: mesh_core::state::run::Need::Consent { .. }, .. }
             | RunState::Running
             | RunState::Unwinding => Ok(None),
             RunState::Held { reason, .. } => {
@@ -388,7 +388,7 @@ fn write(path: &Path, wire: &v1::EmergencyOrder) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::ids::KeyId;
+    use mesh_core::model::ids::KeyId;
 
     use super::*;
 

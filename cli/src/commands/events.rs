@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use mesh_core::facts::partition;
-use mesh_core::ids::RegionId;
+use mesh_core::model::aws::partition;
+use mesh_core::model::ids::RegionId;
 use serde_json::json;
 
 use super::Context;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::plan::PlanKind;
-use mesh_core::run::{Approval, Run};
+use mesh_core::state::run::{Approval, Run};
 use serde_json::json;
 
 use super::Context;

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use mesh_core::engine::gives_back;
-use mesh_core::ids::RunId;
+use mesh_core::controller::engine::gives_back;
+use mesh_core::model::ids::RunId;
 use mesh_core::plan::{PlanKind, Role, Step};
-use mesh_core::run::{Need, Run, RunState};
+use mesh_core::state::run::{Need, Run, RunState};
 
 use crate::exit::Exit;
 use crate::failure::Failure;

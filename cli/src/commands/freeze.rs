@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::fleet::Freeze;
-use mesh_core::ids::ServiceId;
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::duration_millis;
+use mesh_core::state::Freeze;
 use serde_json::json;
 
 use super::Context;

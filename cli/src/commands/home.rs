@@ -1,9 +1,9 @@
 //! The way home: `protect`, `switchover`, and both as `failback`.
 
-use mesh_core::fleet::{self, Service};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
-use mesh_core::time::Timestamp;
+use mesh_core::state::{self, Service};
 use serde_json::json;
 
 use super::Context;
@@ -22,7 +22,7 @@ use crate::when::When;
 pub async fn protect(context: &Context, args: &Protect) -> Outcome {
     let mesh = context.mesh()?;
     let service = find(&mesh, &args.service).await?;
-    if !fleet::has_databases(&service) {
+    if !state::has_databases(&service) {
         return say(context, &args.service, "has no database that needs a replica, so there is nothing to protect");
     }
     if !args.no_wait && !until_closed(context, &mesh, &service, args.region.as_ref()).await? {
@@ -69,7 +69,7 @@ pub async fn failback(context: &Context, args: &Failback) -> Outcome {
         None => false,
     };
     let mut scheduled_for = None;
-    if fleet::has_databases(&service) && !switches {
+    if state::has_databases(&service) && !switches {
         if let Some(when) = &args.at {
             scheduled_for = Some(schedule_home(context, &mesh, id, &home, when, args.yes).await?);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use serde_json::Value;
 
 use super::{Context, manifest};

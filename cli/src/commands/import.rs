@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::survey::{Answer, Inventory};
+use mesh_core::diagnostics::{Answer, Inventory};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use serde_json::json;
 
 use super::Context;

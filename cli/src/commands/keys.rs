@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::access::{enroll_subject, revoke_subject, signing_time, skip_subject};
-use mesh_core::ids::StepId;
-use mesh_core::plan::{Action, DnsStep, Step};
-use mesh_core::progress::stalled;
-use mesh_core::run::{Approval, Direction, Need, Run, RunState};
+use mesh_core::auth::{enroll_subject, revoke_subject, signing_time, skip_subject};
+use mesh_core::model::ids::StepId;
+use mesh_core::plan::{Action, Direction, DnsStep, Step};
+use mesh_core::policy::progress::stalled;
+use mesh_core::state::run::{Approval, Need, Run, RunState};
 use mesh_runtime::clock::unix_now;
 use mesh_view::deed::{Offer, closes_old_region_now, valid_for};
 use serde_json::json;

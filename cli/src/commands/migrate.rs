@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RunId, ServiceId, StepId};
-use mesh_core::migration::{self, CUTOVER, FINISH, MOVE};
+use mesh_core::model::ids::{RunId, ServiceId, StepId};
 use mesh_core::plan::{MIGRATION, PlanKind};
-use mesh_core::run::{Run, RunState};
+use mesh_core::policy::migration::{self, CUTOVER, FINISH, MOVE};
+use mesh_core::state::Service;
+use mesh_core::state::run::{Run, RunState};
 use mesh_view::deed::Offer;
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::attention::Kind;
-use mesh_core::ids::ServiceId;
+use mesh_core::alerts::Kind;
+use mesh_core::model::ids::ServiceId;
 use mesh_view::notices::{self, Line, State};
 use tokio::time::{Instant, sleep};
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::access::denied::Holder;
-use mesh_core::access::{Identity, Role};
+use mesh_core::auth::denied::Holder;
+use mesh_core::auth::{Identity, Role};
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::pki::{Authority, PERSON_LIFETIME, PROGRAM_LIFETIME, PkiError, write_pair};
 use serde_json::json;
@@ -230,7 +230,7 @@ fn refuse(error: PkiError) -> Failure {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use mesh_core::ids::RegionId;
+    use mesh_core::model::ids::RegionId;
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use futures::future::join_all;
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 use mesh_core::plan::{Plan, PlanKind};
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use serde_json::{Value, json};
 
 use super::Context;
@@ -89,7 +89,7 @@ async fn expectations(mesh: &Mesh, plans: &Plans) -> Vec<Expected> {
 }
 
 /// The last completed run of the same kind. Errors are ignored, because the time limits can be shown instead.
-async fn former(mesh: &Mesh, plan: &Plan) -> Option<mesh_core::run::Run> {
+async fn former(mesh: &Mesh, plan: &Plan) -> Option<mesh_core::state::run::Run> {
     let runs = mesh.runs(Some(&plan.service), RUNS_LOOKED_AT).await.ok()?;
     let done = runs.iter().find(|run| run.state == RunState::Done.name() && run.kind == plan.what())?;
     mesh.run(&done.run.parse().ok()?).await.ok()

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddrV4};
 use std::path::Path;
 
-use mesh_core::ids::RegionId;
+use mesh_core::controller::routing::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 use mesh_core::kinds::dns::{is_private, url};
 use mesh_core::manifest::Manifest;
-use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
+use mesh_core::model::ids::RegionId;
 use serde_json::{Value, json};
 
 use super::{Context, manifest};

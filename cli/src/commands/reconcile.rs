@@ -1,7 +1,7 @@
 //! `reconcile`: writes that a lost region accepted and that its successor does not have.
 
-use mesh_core::fleet::{LeftBehind, Service};
-use mesh_core::ids::RunId;
+use mesh_core::model::ids::RunId;
+use mesh_core::state::{LeftBehind, Service};
 use serde_json::json;
 
 use super::Context;

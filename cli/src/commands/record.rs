@@ -6,9 +6,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use mesh_core::fleet::Service;
-use mesh_core::signal::Signal;
-use mesh_core::time::Timestamp;
+use mesh_core::health::signal::Signal;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
 use mesh_proto::v1;
 use mesh_runtime::files::MODE_PRIVATE;
 
@@ -78,10 +78,10 @@ async fn look(mesh: &Mesh, args: &Record) -> Result<Moment, Failure> {
 }
 
 fn heard(agent: v1::AgentStatus) -> Result<Heard, Failure> {
-    let name = |error: mesh_core::ids::NameError| Failure::answer(error);
+    let name = |error: mesh_core::model::ids::NameError| Failure::answer(error);
     Ok(Heard {
-        agent: mesh_core::ids::AgentId::new(agent.agent).map_err(name)?,
-        region: mesh_core::ids::RegionId::new(agent.region).map_err(name)?,
+        agent: mesh_core::model::ids::AgentId::new(agent.agent).map_err(name)?,
+        region: mesh_core::model::ids::RegionId::new(agent.region).map_err(name)?,
         ms_ago: agent.last_heard_ms_ago,
     })
 }

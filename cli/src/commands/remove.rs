@@ -1,6 +1,6 @@
 //! `remove`: takes a service out of the mesh.
 
-use mesh_core::fleet::Service;
+use mesh_core::state::Service;
 use serde_json::json;
 
 use super::Context;

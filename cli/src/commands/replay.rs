@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
-use mesh_core::attention::Kind;
-use mesh_core::decide::{self, Conclusion, JudgementRecord};
-use mesh_core::detect::{self, Evidence, Verdict};
+use mesh_core::alerts::Kind;
+use mesh_core::alerts::notification::{Episode, Episodes};
+use mesh_core::controller::evaluation::{self, Conclusion, JudgementRecord};
+use mesh_core::health::{self, Evidence, Verdict};
 use mesh_core::manifest::Manifest;
-use mesh_core::notice::{Episode, Episodes};
 
 use super::{Context, manifest};
 use crate::args::replay::Replay;
@@ -89,9 +89,9 @@ impl Notes {
 
 fn judged(state: &State, manifest: &Manifest, evidence: &Evidence, episodes: &mut Episodes) -> JudgementRecord {
     let fleet = state.fleet(manifest, episodes.clone());
-    let verdicts = fleet.services.get(&manifest.service).map(|service| detect::assess(service, evidence));
+    let verdicts = fleet.services.get(&manifest.service).map(|service| health::assess(service, evidence));
     let verdicts = verdicts.unwrap_or_default();
-    let judged = JudgementRecord::from(&decide::judge(&fleet, &manifest.service, &verdicts, evidence));
+    let judged = JudgementRecord::from(&evaluation::judge(&fleet, &manifest.service, &verdicts, evidence));
     let well = verdicts.get(&state.active).is_some_and(|active| active.verdict == Verdict::Healthy);
     if let Some(episode) = episodes.get_mut(&Kind::ShouldMove).filter(|episode| well && episode.ended.is_none()) {
         episode.ended = Some(evidence.now);

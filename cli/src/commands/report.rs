@@ -1,7 +1,7 @@
 //! `report`: the result of a run, for people who were not there.
 
-use mesh_core::fleet::Service;
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
+use mesh_core::state::Service;
 use serde_json::json;
 
 use super::{Context, import};

@@ -1,8 +1,8 @@
 //! `rollout`: starts one, shows it, and orders it to stop.
 
-use mesh_core::fleet::Service;
-use mesh_core::ids::ServiceId;
-use mesh_core::rollout::{Order, RolloutSpec};
+use mesh_core::controller::rollout::{Order, RolloutSpec};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::Service;
 use serde_json::json;
 
 use super::Context;

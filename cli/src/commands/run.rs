@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::plan::System;
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use serde_json::json;
 
 use super::Context;
@@ -92,7 +92,7 @@ async fn order(context: &Context, run: &RunId, order: Order, what: &str) -> Outc
     said(context, &answer.run, what)
 }
 
-fn said(context: &Context, run: &mesh_core::run::Run, what: &str) -> Outcome {
+fn said(context: &Context, run: &mesh_core::state::run::Run, what: &str) -> Outcome {
     context.output.either(&shapes::run(run), || match &run.state {
         RunState::Refused { reason } => format!("{} has ended: {reason}", run.id),
         RunState::Running | RunState::Unwinding | RunState::Held { .. } | RunState::Done | RunState::Compensated => {

@@ -1,8 +1,8 @@
 //! `shift`: changes the share of a service's clients that each destination gets, and shows the measured shares.
 
-use mesh_core::ids::ServiceId;
-use mesh_core::shift::Shares;
-use mesh_core::survey::Finding;
+use mesh_core::diagnostics::Finding;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::plan::shift::Shares;
 use serde_json::json;
 
 use super::Context;

@@ -1,7 +1,7 @@
 //! `status` and `service`.
 
-use mesh_core::ids::ServiceId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 
 use super::Context;

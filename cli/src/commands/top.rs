@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use futures::future::{FutureExt, LocalBoxFuture};
-use mesh_core::ids::RunId;
+use mesh_core::model::ids::RunId;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::{mpsc, watch};

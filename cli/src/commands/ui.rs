@@ -1,6 +1,6 @@
 //! `ui`: a link to the web page, and as a QR code for the phone that lies beside the terminal.
 
-use mesh_core::time::duration_millis;
+use mesh_core::model::time::duration_millis;
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 use serde_json::json;
 
 use super::Context;

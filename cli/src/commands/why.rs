@@ -1,7 +1,7 @@
 //! `why` and `why-not`.
 
-use mesh_core::ids::{RegionId, RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_runtime::clock::unix_now;
 use mesh_view::judgement;
 

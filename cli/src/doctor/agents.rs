@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::Finding;
 use mesh_core::manifest::Manifest;
-use mesh_core::survey::Finding;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 
 /// With only one agent, nothing can be done in its region while it restarts.
@@ -124,7 +124,7 @@ fn join(texts: &BTreeSet<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
+    use mesh_core::diagnostics::Level;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::survey::Finding;
-use mesh_core::time::Timestamp;
+use mesh_core::diagnostics::Finding;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 use mesh_view::text;
 
@@ -232,7 +232,7 @@ fn lagging(member: &v1::Member, newest: u64) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
+    use mesh_core::diagnostics::Level;
 
     use super::*;
 

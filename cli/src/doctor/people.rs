@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::access::APPROVALS_NEEDED;
-use mesh_core::fleet::EnrolledKey;
-use mesh_core::ids::KeyId;
-use mesh_core::survey::Finding;
+use mesh_core::auth::APPROVALS_NEEDED;
+use mesh_core::diagnostics::Finding;
+use mesh_core::model::ids::KeyId;
+use mesh_core::state::EnrolledKey;
 
 pub fn keys(keys: &[(KeyId, EnrolledKey)]) -> Finding {
     let owners: BTreeSet<&str> = keys.iter().map(|(_, key)| key.owner.as_str()).collect();
@@ -33,8 +33,8 @@ pub fn keys(keys: &[(KeyId, EnrolledKey)]) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
-    use mesh_core::time::Timestamp;
+    use mesh_core::diagnostics::Level;
+    use mesh_core::model::time::Timestamp;
 
     use super::*;
 

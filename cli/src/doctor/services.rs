@@ -1,13 +1,12 @@
 //! One service, as far as the mesh itself knows it.
 
-use mesh_core::attention::{Item, Kind};
-use mesh_core::clients::{Forecast, forecast, stay_connected};
-use mesh_core::drill::days;
-use mesh_core::fleet::Service;
+use mesh_core::alerts::{Item, Kind};
+use mesh_core::controller::drill::days;
+use mesh_core::diagnostics::{Finding, profile};
 use mesh_core::manifest::{AutomaticMode, Manifest};
-use mesh_core::profile;
-use mesh_core::survey::Finding;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::clients::{Forecast, forecast, stay_connected};
+use mesh_core::state::Service;
 use mesh_view::protection::{self, Known, Looked};
 use mesh_view::text;
 

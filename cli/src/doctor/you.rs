@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::survey::Finding;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::diagnostics::Finding;
+use mesh_core::model::time::Timestamp;
 use mesh_view::text;
 
 use crate::failure::Failure;
@@ -82,7 +82,7 @@ fn role(identity: &Identity) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
+    use mesh_core::diagnostics::Level;
 
     use super::*;
 

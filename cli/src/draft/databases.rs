@@ -1,9 +1,9 @@
 //! The service's databases. A failover fences and promotes them, so a person must decide about each one that may not
 //! belong to the service.
 
-use mesh_core::resource_id::ResourceId;
-use mesh_core::survey::alike::{Claim, claim};
-use mesh_core::survey::{Database, Sight};
+use mesh_core::diagnostics::alike::{Claim, claim};
+use mesh_core::diagnostics::{Database, Sight};
+use mesh_core::model::resource_id::ResourceId;
 
 use super::declared::Found;
 use super::{Pair, text};

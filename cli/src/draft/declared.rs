@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mesh_core::diagnostics::alike::{self, Claim, Kinship, claim, kinship};
+use mesh_core::diagnostics::{Sight, Thing};
 use mesh_core::kinds::{Declared, FIELDS, keys_of};
 use mesh_core::manifest::keys::{Kind, Written};
-use mesh_core::survey::alike::{self, Claim, Kinship, claim, kinship};
-use mesh_core::survey::{Sight, Thing};
 
 use super::{Pair, text};
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::facts::elb;
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::survey::alike::{Claim, Kinship, claim, kinship};
-use mesh_core::survey::{Database, Inventory};
+use mesh_core::diagnostics::alike::{Claim, Kinship, claim, kinship};
+use mesh_core::diagnostics::{Database, Inventory};
+use mesh_core::model::aws::elb;
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 use super::databases;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use mesh_core::diagnostics::alike::{self, Kinship, Matches, kinship};
+use mesh_core::diagnostics::{Cluster, Finding, Inventory, NodeGroup, Sight};
 use mesh_core::kinds::eks::Eks;
 use mesh_core::kinds::{Declares, KEYS, ONES};
-use mesh_core::survey::alike::{self, Kinship, Matches, kinship};
-use mesh_core::survey::{Cluster, Finding, Inventory, NodeGroup, Sight};
 
 use super::databases::{Databases, Entry};
 use super::declared::{self, Found};

@@ -1,10 +1,10 @@
+use mesh_core::diagnostics::{Cluster, Database, Finding, NodeGroup, Sight, Thing, Zone, ZoneName};
 use mesh_core::kinds::Declared;
 use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
 use mesh_core::kinds::ecs::{Ecs, EcsService};
 use mesh_core::kinds::eks::EksCluster;
 use mesh_core::kinds::msk::Msk;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::survey::{Cluster, Database, Finding, NodeGroup, Sight, Thing, Zone, ZoneName};
 
 use super::*;
 
@@ -158,7 +158,7 @@ fn validate_points_at_exactly_the_blanks_and_at_nothing_once_they_are_filled() {
     assert_eq!(manifest.notices.len(), 1);
 }
 
-fn clusters(manifest: &mesh_core::manifest::Manifest) -> &BTreeMap<mesh_core::ids::RegionId, EksCluster> {
+fn clusters(manifest: &mesh_core::manifest::Manifest) -> &BTreeMap<mesh_core::model::ids::RegionId, EksCluster> {
     let Some((_, Declared::Eks(eks))) = manifest.declared().find(|(_, declared)| declared.key() == "eks") else {
         panic!("no clusters")
     };

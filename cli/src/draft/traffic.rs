@@ -1,9 +1,9 @@
 //! Names that point at the primary, and what they would answer with the standby active.
 
-use mesh_core::facts::elb;
+use mesh_core::diagnostics::alike::{self, Kinship, kinship, telling_words};
+use mesh_core::diagnostics::{Level, Sight, Zone, ZoneName};
 use mesh_core::manifest::{RecordData, RecordSet, Routing};
-use mesh_core::survey::alike::{self, Kinship, kinship, telling_words};
-use mesh_core::survey::{Level, Sight, Zone, ZoneName};
+use mesh_core::model::aws::elb;
 
 use super::databases::Databases;
 use super::{Pair, declared, text};

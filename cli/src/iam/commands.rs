@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Parser;
-use mesh_core::facts::partition;
 use mesh_core::manifest::Manifest;
 use mesh_core::manifest::infrastructure::Environment;
+use mesh_core::model::aws::partition;
+use mesh_core::model::command_line;
 use mesh_core::plan::Action;
-use mesh_core::{planner, words};
+use mesh_core::planner;
 
 use super::{Holder, operations};
 use crate::args::copy::{Bucket, CopyCommand, Secrets, Table, VerifyCommand};
@@ -73,7 +74,7 @@ fn commands(manifest: &Manifest, holder: &Holder<'_>) -> BTreeSet<Vec<String>> {
             let lines = copies.flat_map(|data| [Some(data.to(manifest, holder.region)), data.verify.as_deref()]);
             let filled =
                 |line: &str| line.replace("{source}", active.as_str()).replace("{target}", holder.region.as_str());
-            commands.extend(lines.flatten().filter_map(|line| words::split(&filled(line)).ok()));
+            commands.extend(lines.flatten().filter_map(|line| command_line::split(&filled(line)).ok()));
         }
     }
     commands
@@ -277,7 +278,7 @@ fn secret(region: &str, secrets: &Secrets, holder: &Holder<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::ids::RegionId;
+    use mesh_core::model::ids::RegionId;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::diagnostics::Answer;
 use mesh_core::manifest::Manifest;
-use mesh_core::survey::Answer;
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_proto::v1;
 use mesh_runtime::client::CallLimits;
 use v1::agent_survey::Answer as Said;

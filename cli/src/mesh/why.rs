@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::attention::Item;
-use mesh_core::decide::JudgementRecord;
-use mesh_core::drill;
-use mesh_core::ids::{RegionId, RunId, ServiceId};
-use mesh_core::run::Run;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::alerts::Item;
+use mesh_core::controller::drill;
+use mesh_core::controller::evaluation::JudgementRecord;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::run::Run;
 use mesh_proto::v1;
 use mesh_proto::v1::control_drill_request::Order;
 

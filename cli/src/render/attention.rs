@@ -1,7 +1,7 @@
-//! Renders the items that need a person: the sentences and commands of `mesh_core::attention`, the same in every view.
+//! Renders the items that need a person: the sentences and commands of `mesh_core::alerts`, the same in every view.
 
-use mesh_core::attention::{Item, Remedy};
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::{Item, Remedy};
+use mesh_core::model::time::Timestamp;
 
 use crate::output::Paint;
 use crate::render::text;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mesh_copy::plan::settings::Difference;
 use mesh_copy::secrets::{Fate, Outcome};
 use mesh_copy::{Progress, bucket, table};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::table::Table;
 use super::text;

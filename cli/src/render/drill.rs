@@ -1,9 +1,9 @@
 //! Renders drills: the plan of a new one, its progress, and the results of earlier ones.
 
-use mesh_core::drill::{Drill, Stage, days, stay_time};
-use mesh_core::fleet::{Service, has_databases};
-use mesh_core::ids::{RegionId, RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::controller::drill::{Drill, Stage, days, stay_time};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Service, has_databases};
 
 use crate::output::Paint;
 use crate::render::table::Table;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::fleet::Service;
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::Service;
 
 /// A line for each service that runs elsewhere than its manifest's primary region.
 pub fn lines(services: &BTreeMap<ServiceId, Service>) -> String {

@@ -1,10 +1,10 @@
 //! A run in progress, as a terminal shows it now: one line for each step that is being carried out, with the time that
 //! it has taken, and below them why steps wait. Pure: `commands::follow` draws it again and again.
 
-use mesh_core::attention::Wait;
-use mesh_core::plan::Step;
-use mesh_core::run::{Direction, Run, RunState, Work, WorkState};
-use mesh_core::time::{Timestamp, countdown};
+use mesh_core::alerts::Wait;
+use mesh_core::model::time::{Timestamp, countdown};
+use mesh_core::plan::{Direction, Step};
+use mesh_core::state::run::{Run, RunState, Work, WorkState};
 
 use crate::fold::fold;
 use crate::output::Paint;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use mesh_core::attention::{self, Item, Wait};
-use mesh_core::drill::days;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RegionId, StepId};
-use mesh_core::migration::{self, CUTOVER, FINISH, Phase};
-use mesh_core::progress::can_be_skipped;
-use mesh_core::run::{Need, Run, RunState};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::alerts::{self, Item, Wait};
+use mesh_core::controller::drill::days;
+use mesh_core::model::ids::{RegionId, StepId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::policy::migration::{self, CUTOVER, FINISH, Phase};
+use mesh_core::policy::progress::can_be_skipped;
+use mesh_core::state::Service;
+use mesh_core::state::run::{Need, Run, RunState};
 use serde_json::{Value, json};
 
 use crate::output::Paint;
@@ -208,7 +208,7 @@ impl Standing<'_> {
             | RunState::Compensated
             | RunState::Refused { .. } => false,
         };
-        attention::displaced(service, run, self.now).or_else(|| attention::held(run, self.now).filter(|_| !is_shown))
+        alerts::displaced(service, run, self.now).or_else(|| alerts::held(run, self.now).filter(|_| !is_shown))
     }
 
     /// The work that is in progress and needs no person.

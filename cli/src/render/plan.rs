@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use mesh_core::ids::Hash32;
 use mesh_core::manifest::RecordSet;
+use mesh_core::model::command_line;
+use mesh_core::model::ids::Hash32;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Program, Reversibility, Role, Step};
 use mesh_core::planner::in_words;
-use mesh_core::words;
 
 use crate::expected::Expected;
 use crate::fold::fold;
@@ -182,8 +182,8 @@ pub fn action(action: &Action) -> String {
 }
 
 fn own_command(program: &Program) -> String {
-    let run = words::join(&program.run);
-    let check = words::join(&program.check);
+    let run = command_line::join(&program.run);
+    let check = command_line::join(&program.check);
     let done = match &program.expect {
         Some(expected) => format!("`{check}` prints {expected:?}"),
         None => format!("`{check}` ends with exit code 0"),

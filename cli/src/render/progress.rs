@@ -1,9 +1,9 @@
 //! What changed between two views of a run: one line each, so that it reads the same on a terminal and in a log.
 
-use mesh_core::attention::held;
-use mesh_core::plan::{Role, Step};
-use mesh_core::run::{Direction, Need, Run, RunState, StepRun, Work, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::held;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::{Direction, Role, Step};
+use mesh_core::state::run::{Need, Run, RunState, StepRun, Work, WorkState};
 
 use crate::output::Paint;
 use crate::render::attention::remedies;

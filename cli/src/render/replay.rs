@@ -1,6 +1,6 @@
 //! Renders the result of a replay.
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use serde_json::{Value, json};
 
 use super::{text as words, why};

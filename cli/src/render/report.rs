@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::fleet::LeftBehind;
 use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
-use mesh_core::run::{Intent, Run, RunState, Work, WorkState};
+use mesh_core::state::LeftBehind;
+use mesh_core::state::run::{Intent, Run, RunState, Work, WorkState};
 
 use crate::output::Paint;
 use crate::render::progress::need_text;

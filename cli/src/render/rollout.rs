@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::fleet::Service;
+use mesh_core::controller::rollout::{Phase, RolloutSpec};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::plan::PlanKind;
-use mesh_core::rollout::{Phase, RolloutSpec};
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::state::Service;
 
 use crate::render::text;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::clients::{Reach, forecast};
-use mesh_core::profile;
-use mesh_core::time::duration_millis;
+use mesh_core::diagnostics::profile;
+use mesh_core::model::time::duration_millis;
+use mesh_core::plan::clients::{Reach, forecast};
 use mesh_sim::scenario::{Given, Played, Scenario, Spread, Summary};
 use serde_json::{Value, json};
 

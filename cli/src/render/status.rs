@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::decide::{Conclusion, JudgementRecord};
-use mesh_core::detect::Verdict;
-use mesh_core::fleet::{AuthorityState, Freeze, Service};
-use mesh_core::ids::ServiceId;
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord};
+use mesh_core::health::Verdict;
+use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::manifest::{RegionRole, WriterMode};
-use mesh_core::run::RunState;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::RunState;
+use mesh_core::state::{AuthorityState, Freeze, Service};
 use mesh_proto::v1;
 use mesh_view::status::cool_down_until;
 pub use mesh_view::status::{View, members_json};

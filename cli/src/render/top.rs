@@ -1,11 +1,11 @@
 //! The coordinators' web page for a terminal: first the items that need a person, then current activity, then
 //! everything else.
 
-use mesh_core::attention::{Item, Wait};
-use mesh_core::fleet::Service;
-use mesh_core::ids::ServiceId;
-use mesh_core::run::Run;
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::{Item, Wait};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
+use mesh_core::state::run::Run;
 use mesh_view::notices;
 use mesh_view::page::mark::{self, Mark};
 use mesh_view::page::overview::{Headline, Marks, marks};

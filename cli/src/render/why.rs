@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::decide::{Conclusion, JudgementRecord, RuleState};
-use mesh_core::detect::{RegionVerdict, Sees, Verdict, View};
-use mesh_core::ids::RegionId;
-use mesh_core::run::{Cause, Run};
-use mesh_core::time::Timestamp;
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleState};
+use mesh_core::health::{RegionVerdict, Sees, Verdict, View};
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::{Cause, Run};
 pub use mesh_view::judgement::{cause, json};
 
 use crate::output::Paint;

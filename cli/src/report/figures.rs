@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{PlanKind, PredictedLoss, Role, Step};
-use mesh_core::run::{Cause, MeasuredLoss, Run, RunState, Work, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Cause, MeasuredLoss, Run, RunState, Work, WorkState};
 use mesh_view::text;
 
 use super::Report;

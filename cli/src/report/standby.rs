@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::attention::Kind;
-use mesh_core::fleet::{Service, has_databases};
+use mesh_core::alerts::Kind;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::{Run, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Run, RunState};
+use mesh_core::state::{Service, has_databases};
 use mesh_view::text;
 
 use super::{Against, outage};

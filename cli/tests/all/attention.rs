@@ -7,17 +7,17 @@ use std::ops::Range;
 use std::time::Duration;
 
 use clap::Parser;
-use mesh_core::access;
-use mesh_core::attention::{self, Item, Kind};
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{AgentId, Generation, Hash32, KeyId, RegionId, RunId, ServiceId};
+use mesh_core::alerts::{self, Item, Kind};
+use mesh_core::auth;
+use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::controller::readiness;
 use mesh_core::manifest::{AutomaticMode, Fence};
-use mesh_core::plan::PredictedLoss;
+use mesh_core::model::ids::{AgentId, Generation, Hash32, KeyId, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::{Direction, PredictedLoss};
 use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::protection;
-use mesh_core::run::{Approval, Cause, Direction, Outcome, OutcomeResult, Run, Stall, StallKind};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Approval, Cause, Outcome, OutcomeResult, Run, Stall, StallKind};
+use mesh_core::state::{Command, Fleet, Reply};
 use meshctl::args::Cli;
 use meshctl::output::Paint;
 use meshctl::pace::Pace;
@@ -81,7 +81,7 @@ fn going(answer: &dyn Fn(&str) -> Option<OutcomeResult>) -> Fleet {
 
 fn play(fleet: &mut Fleet, seconds: Range<u64>, answer: &dyn Fn(&str) -> Option<OutcomeResult>) {
     for second in seconds {
-        let present = |(id, record): (&AgentId, &mesh_core::fleet::AgentRecord)| {
+        let present = |(id, record): (&AgentId, &mesh_core::state::AgentRecord)| {
             (id.clone(), AgentPresence { region: record.region.clone(), last_heard: at(second), load: 0 })
         };
         let agents: BTreeMap<_, _> = fleet.agents.iter().map(present).collect();
@@ -134,7 +134,7 @@ fn given_up() -> Fleet {
         let (key, owner) = (KeyId::new(name).expect("a name"), name.to_owned());
         let (public_key, approvals, by) = (vec![nth; 32], Vec::new(), name.to_owned());
         apply(&mut fleet, 91, &Command::EnrollKey { key: key.clone(), owner, public_key, approvals, by: by.clone() });
-        let subject = access::loss_subject(&run_id(), &Hash32([1; 32]), &PredictedLoss::Unknown);
+        let subject = auth::loss_subject(&run_id(), &Hash32([1; 32]), &PredictedLoss::Unknown);
         let approval = Approval { key, subject, expires_at: at(9_999), signature: vec![0; 64], at: at(91) };
         apply(&mut fleet, 91, &Command::Approve { run: run_id(), approval, by });
     }
@@ -168,7 +168,7 @@ fn all() -> Vec<Fleet> {
         apply(&mut fleet, 3, &Command::NoteAutomatic { service: maip(), to: region("us-west-2"), text });
         fleets.push(fleet);
     }
-    for cause in protection::Cause::ALL.into_iter().filter(|cause| *cause != protection::Cause::Replica) {
+    for cause in readiness::Cause::ALL.into_iter().filter(|cause| *cause != readiness::Cause::Replica) {
         let mut fleet = mesh(AutomaticMode::Off);
         let (to, text) = (region("us-west-2"), "database in us-west-2 is 5 min behind".to_owned());
         apply(&mut fleet, 3, &Command::NoteUnprotected { service: maip(), to, since: at(2), cause, text });
@@ -198,7 +198,7 @@ fn words(command: &str) -> Vec<String> {
 fn every_command_that_people_are_given_works_as_it_is_printed() {
     let mut kinds = Vec::new();
     for fleet in all() {
-        let items: Vec<Item> = attention::items(&fleet, at(91));
+        let items: Vec<Item> = alerts::items(&fleet, at(91));
         let [item] = items.as_slice() else { panic!("one thing needs a person: {items:?}") };
         kinds.push(item.kind);
         let episodes = fleet.services[&maip()].episodes.values().map(|episode| episode.text.clone());
@@ -228,7 +228,7 @@ fn every_command_that_people_are_given_works_as_it_is_printed() {
 fn a_running_plan_has_one_line_for_each_active_step_and_fits_the_terminal() {
     let fleet = silent();
     let run: &Run = &fleet.runs[&run_id()];
-    let waits = attention::waits(&fleet, run, at(100));
+    let waits = alerts::waits(&fleet, run, at(100));
     for width in [45, 80] {
         let frame = live::frame(run, &waits, &Pace::default(), at(100), Paint { width, ..Paint::PLAIN });
         let too_wide = |line: &&String| line.chars().count() > width && !line.contains("`meshctl ");

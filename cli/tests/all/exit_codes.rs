@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::RegionId;
 use meshctl::commands::pki;
 
 fn command(dir: &Path, args: &[&str]) -> Command {

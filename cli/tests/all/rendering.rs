@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mesh_core::attention;
-use mesh_core::decide::{Conclusion, JudgementRecord, RuleRecord, RuleState};
-use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
-use mesh_core::drill::{Drill, Kind};
-use mesh_core::fleet::{Command, Fleet, Freeze, Service};
-use mesh_core::ids::{AgentId, Generation, Hash32, IntentSeq, RegionId, RunId, StepId};
+use mesh_core::alerts;
+use mesh_core::controller::drill::{Drill, Kind};
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleRecord, RuleState};
+use mesh_core::controller::readiness::{self, Protection};
+use mesh_core::controller::rollout::{Phase, Rollout};
+use mesh_core::health::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
 use mesh_core::manifest::AutomaticMode;
+use mesh_core::model::ids::{AgentId, Generation, Hash32, IntentSeq, RegionId, RunId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Step};
 use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::progress::can_be_skipped;
-use mesh_core::protection::{self, Protection};
-use mesh_core::rollout::{Phase, Rollout};
-use mesh_core::run::{
+use mesh_core::policy::progress::can_be_skipped;
+use mesh_core::state::run::{
     Approval, Cause, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Pause, Run, RunState, StepRun, TimelineEntry,
     Unwind, Work, WorkState,
 };
-use mesh_core::shift::Shares;
-use mesh_core::time::Timestamp;
+use mesh_core::state::{Command, Fleet, Freeze, Service};
 use mesh_proto::v1::CheckVerdict;
 use meshctl::commands::follow::may_change_target;
 use meshctl::expected::{Expected, expected};
@@ -372,7 +372,7 @@ fn sample_report() -> Report {
         at: at(5_000),
     }];
     run.timeline.insert(1, TimelineEntry { at: at(9_000), step: None, text: HOSTILE.to_owned() });
-    let mut view = unprotected(protection::Cause::Replica);
+    let mut view = unprotected(readiness::Cause::Replica);
     Report {
         mesh: "demo".to_owned(),
         run,
@@ -799,7 +799,7 @@ fn sample_status() -> status::View {
 }
 
 /// A mesh whose leader has noted that no standby could take over.
-fn unprotected(cause: protection::Cause) -> status::View {
+fn unprotected(cause: readiness::Cause) -> status::View {
     let mut fleet = Fleet::default();
     let mut service = sample_service();
     service.manifest.objectives.protected_again = Some(Duration::from_secs(4 * 3600));
@@ -816,7 +816,7 @@ fn unprotected(cause: protection::Cause) -> status::View {
     fleet.apply(at(300_000), &note);
     let mut view = sample_status();
     view.now = at(3_900_000);
-    view.attention = attention::items(&fleet, view.now);
+    view.attention = alerts::items(&fleet, view.now);
     view.services = fleet.services;
     view.looked.clear();
     view
@@ -824,7 +824,7 @@ fn unprotected(cause: protection::Cause) -> status::View {
 
 #[test]
 fn a_service_that_no_standby_could_take_over_stands_first_with_the_time_the_reason_and_the_command() {
-    let view = unprotected(protection::Cause::Replica);
+    let view = unprotected(readiness::Cause::Replica);
     fixture("unprotected.txt", &view.render(Paint::PLAIN));
     assert_eq!(
         view.json()["services"][0]["protection"],
@@ -840,7 +840,7 @@ fn what_is_not_known_is_never_shown_as_protected() {
     let unknown = Protection::Unknown { text: "no agent of us-west-2 is connected to the leader".to_owned() };
     let once = Protection::Unprotected {
         to: "us-west-2".parse().expect("a region"),
-        cause: protection::Cause::Lag,
+        cause: readiness::Cause::Lag,
         text: "it is 5 min behind".to_owned(),
     };
     for (protection, because) in
@@ -875,7 +875,7 @@ fn the_whole_mesh_fits_a_terminal_of_80_by_24() {
 
 #[test]
 fn what_needs_a_person_stands_first_on_the_screen_with_its_command() {
-    let view = unprotected(protection::Cause::Replica);
+    let view = unprotected(readiness::Cause::Replica);
     let command = view.attention[0].remedies[0].command.clone();
     let (run, pace) = (sample_run(), Pace::default());
     let (id, now) = (run.id.to_string(), view.now);

@@ -7,12 +7,12 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::decide::{self, JudgementRecord};
-use mesh_core::detect::{self, Evidence, Observer, Sight};
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::controller::evaluation::{self, JudgementRecord};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{self, Evidence, Observer, Sight};
 use mesh_core::manifest::Manifest;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_core::model::time::Timestamp;
 use meshctl::recording::{FORMAT, Heard, Moment, State};
 
 const POSTGRES: &str = include_str!("../../../examples/postgres.yaml");
@@ -77,8 +77,8 @@ fn moment(manifest: &Manifest, second: u64) -> Moment {
     let signals = sights.iter().map(|sight| Signal::clone(&sight.signal)).collect();
     let evidence = Evidence::new(at(second), Timestamp::default(), observers, sights);
     let fleet = state.fleet(manifest, Default::default());
-    let verdicts = detect::assess(&fleet.services[&manifest.service], &evidence);
-    let judgement = JudgementRecord::from(&decide::judge(&fleet, &manifest.service, &verdicts, &evidence));
+    let verdicts = health::assess(&fleet.services[&manifest.service], &evidence);
+    let judgement = JudgementRecord::from(&evaluation::judge(&fleet, &manifest.service, &verdicts, &evidence));
     let heard = |(agent, region): (AgentId, RegionId)| Heard { agent, region, ms_ago: Some(0) };
     let state = (second == 0).then_some(state);
     let agents = agents.into_iter().map(heard).collect();

@@ -132,8 +132,8 @@ fn simulate_and_doctor_say_how_long_which_client_hangs_and_which_setting_helps()
     let findings = meshctl::doctor::services::advice(&manifest);
     let of = |subject: &str| findings.iter().find(|finding| finding.subject == subject).expect("a finding");
     let psycopg = of("client psycopg");
-    assert_eq!(psycopg.level, mesh_core::survey::Level::Warning);
+    assert_eq!(psycopg.level, mesh_core::diagnostics::Level::Warning);
     assert!(psycopg.text.contains("2 min 16 s") && psycopg.text.contains("15 min 40 s"), "{}", psycopg.text);
     assert!(psycopg.mend.contains("`connect_timeout=3`"), "{}", psycopg.mend);
-    assert_eq!(of("client envoy").level, mesh_core::survey::Level::Ok);
+    assert_eq!(of("client envoy").level, mesh_core::diagnostics::Level::Ok);
 }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::RegionId;
-use mesh_core::steer;
+use mesh_core::controller::routing;
+use mesh_core::model::ids::RegionId;
+use mesh_core::state::Fleet;
 use mesh_proto::v1;
 use tokio::time::{Instant, sleep};
 
@@ -72,10 +72,10 @@ fn nudge_concerned(before: &Answers, after: &Answers, sessions: impl FnOnce() ->
 /// For the agents of each region: where clients go, for the services whose names follow health checks.
 fn steered(fleet: &Fleet) -> BTreeMap<RegionId, Vec<v1::Steered>> {
     let mut answers: BTreeMap<RegionId, Vec<v1::Steered>> = BTreeMap::new();
-    for (id, service) in fleet.services.iter().filter(|(_, service)| steer::follows_health(&service.manifest)) {
+    for (id, service) in fleet.services.iter().filter(|(_, service)| routing::follows_health(&service.manifest)) {
         let run = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
         let mut news = v1::Steered { service: id.to_string(), ..v1::Steered::default() };
-        if let Some(steer::News { to, primary, leased }) = steer::news(service, run) {
+        if let Some(routing::News { to, primary, leased }) = routing::news(service, run) {
             (news.to, news.primary, news.leased) = (to.to_string(), primary.to_string(), leased);
         }
         for region in service.manifest.regions.keys() {
@@ -89,11 +89,11 @@ fn steered(fleet: &Fleet) -> BTreeMap<RegionId, Vec<v1::Steered>> {
 fn served(fleet: &Fleet) -> v1::ServedNames {
     let names = fleet.services.values().flat_map(|service| {
         let run = service.current_run.as_ref().and_then(|run| fleet.runs.get(run));
-        steer::served(service, run)
+        routing::served(service, run)
     });
     let mut answers = v1::ServedNames::default();
-    for steer::ServedName { zone, record, sets, writer } in names {
-        answers.writers.extend(writer.map(|steer::Writer { service, region }| v1::NameWriter {
+    for routing::ServedName { zone, record, sets, writer } in names {
+        answers.writers.extend(writer.map(|routing::Writer { service, region }| v1::NameWriter {
             record: record.clone(),
             service: service.to_string(),
             region: region.to_string(),

@@ -2,9 +2,9 @@
 //! then acknowledged.
 
 use mesh_core::apply::report_of_aws_event;
-use mesh_core::aws_event::{AwsFacts, SentBy};
-use mesh_core::fleet::{RefusalCode, Reply};
-use mesh_core::time::duration_millis;
+use mesh_core::model::time::duration_millis;
+use mesh_core::state::aws_event::{AwsFacts, SentBy};
+use mesh_core::state::{RefusalCode, Reply};
 use mesh_proto::v1;
 use mesh_runtime::seldom::Seldom;
 use tokio::time::Instant;

@@ -1,10 +1,11 @@
 //! Handles an agent's report of how an intent ended. The outcome is committed first and acknowledged afterwards.
 
-use mesh_core::findings::Findings;
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
-use mesh_core::notice::{self, Telling};
-use mesh_core::run::{Direction, Outcome, OutcomeResult};
+use mesh_core::alerts::notification::{self, Telling};
+use mesh_core::model::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::Direction;
+use mesh_core::state::run::{Outcome, OutcomeResult};
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1;
 use tonic::Status;
 use tracing::{info, warn};
@@ -93,7 +94,7 @@ fn closing(node: &Node, agent: &AgentId, report: &Report) -> Command {
         let (service, _, topic) = asked(fleet, report)?;
         let reason = format!("it may have been published: {}", report.outcome.detail);
         let state = fleet.services.get(&service)?;
-        let in_doubt = notice::in_doubt(state, &report.step, &reason);
+        let in_doubt = notification::in_doubt(state, &report.step, &reason);
         Some((service, topic, in_doubt))
     });
     if let Some((service, topic, in_doubt)) = notice {
@@ -123,10 +124,10 @@ fn rejected(read_back: &str) -> Vec<String> {
 /// The service, the responsible agent and the topic of the reported notice.
 fn asked(fleet: &Fleet, report: &Report) -> Option<(ServiceId, AgentId, String)> {
     let service = ServiceId::new(report.service.as_str()).ok()?;
-    if notice::run_name(&service).as_ref() != Some(&report.run) {
+    if notification::run_name(&service).as_ref() != Some(&report.run) {
         return None;
     }
-    match notice::asked(fleet, &service, report.seq)? {
+    match notification::asked(fleet, &service, report.seq)? {
         (_, _, Telling::Asked { agent, topic, .. }) => Some((service, agent.clone(), topic.clone())),
         (_, _, Telling::Due | Telling::Published { .. } | Telling::Refused { .. } | Telling::Failed { .. }) => None,
     }

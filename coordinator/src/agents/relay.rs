@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::access::Identity;
+use mesh_core::auth::Identity;
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_client::AgentSessionClient;
 use mesh_runtime::grpc::MESSAGE_MAX;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use mesh_core::access::{Identity, Role};
-use mesh_core::detect::held::Age;
-use mesh_core::fleet::{Command, Fleet, Refusal, Reply};
-use mesh_core::ids::{AgentId, IntentSeq, JournalId, RegionId, RunId, ServiceId};
-use mesh_core::run::StallKind;
-use mesh_core::signal::Signal;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::health::held::Age;
+use mesh_core::health::signal::Signal;
+use mesh_core::model::ids::{AgentId, IntentSeq, JournalId, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::StallKind;
+use mesh_core::state::{Command, Fleet, Refusal, Reply};
 use mesh_proto::v1;
 use mesh_runtime::identity;
 use mesh_runtime::seldom::Seldom;
@@ -197,7 +197,7 @@ async fn hello(inbound: &mut Streaming<v1::FromAgent>) -> Result<v1::Hello, Stat
 
 /// The certificate identifies the agent, and Hello must agree with it.
 fn claimed(caller: &Identity, hello: &v1::Hello) -> Result<(AgentId, RegionId), Status> {
-    let invalid = |error: mesh_core::ids::NameError| Status::invalid_argument(format!("Hello: {error}"));
+    let invalid = |error: mesh_core::model::ids::NameError| Status::invalid_argument(format!("Hello: {error}"));
     let agent = AgentId::new(hello.agent.as_str()).map_err(invalid)?;
     let region = RegionId::new(hello.region.as_str()).map_err(invalid)?;
     if agent.as_str() != caller.name || region != caller.region {

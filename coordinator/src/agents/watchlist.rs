@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mesh_core::fleet::{Fleet, Service};
-use mesh_core::ids::{KeyId, RegionId, ServiceId};
 use mesh_core::manifest::WriterMode;
-use mesh_core::shift::Shares;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{KeyId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::shift::Shares;
+use mesh_core::state::{Fleet, Service};
 use mesh_proto::v1;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use prost::Message;

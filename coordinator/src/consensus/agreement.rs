@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mesh_core::apply::replicas_due;
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
 use mesh_proto::v1;
 use mesh_runtime::blocking;
 use mesh_runtime::seldom::Seldom;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use mesh_proto::v1;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, future};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 use mesh_proto::v1::raft_message::Message;
 use mesh_runtime::blocking;

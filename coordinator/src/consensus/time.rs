@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use mesh_core::fleet::Reply;
+use mesh_core::state::Reply;
 
 openraft::declare_raft_types!(
     pub Types:

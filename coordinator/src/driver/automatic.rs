@@ -9,15 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::ahead;
-use mesh_core::decide::next::may_command;
-use mesh_core::decide::{self, Judgement};
-use mesh_core::engine::procedures;
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::outage::Monitor;
-use mesh_core::time::Timestamp;
-use mesh_core::{drift, drill, rollout};
+use mesh_core::controller::engine::procedures;
+use mesh_core::controller::evaluation::next::may_command;
+use mesh_core::controller::evaluation::{self, Judgement};
+use mesh_core::controller::outage::Monitor;
+use mesh_core::controller::{ahead, drift, drill, rollout};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 use tokio::time::{Instant, sleep};
 
 use super::proposals::Proposals;
@@ -177,7 +176,7 @@ fn due(node: &Node, led_since: Timestamp) -> Vec<Command> {
         let services = judged.iter().filter_map(|judgement| fleet.services.get(&judgement.service));
         let wanted: BTreeSet<ServiceId> = services.flat_map(|service| with_needed(fleet, service)).collect();
         let mut due =
-            decide::commands(fleet, &judged, &seen.evidence(node, &wanted), &|plan| mesh_proto::plan_hash(plan));
+            evaluation::commands(fleet, &judged, &seen.evidence(node, &wanted), &|plan| mesh_proto::plan_hash(plan));
         due.retain(|command| {
             let calls = ahead::in_the_way(fleet, command);
             let is_free = calls.is_empty();

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::alerts::Kind;
 use mesh_core::apply::certificate_due;
-use mesh_core::attention::Kind;
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::AgentId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::AgentId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Fleet};
 use tokio::time::sleep;
 use tracing::info;
 

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::engine;
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
-use mesh_core::notice;
-use mesh_core::run::Direction;
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::notification;
+use mesh_core::controller::engine;
+use mesh_core::model::ids::{AgentId, IntentSeq, RunId, ServiceId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Direction;
+use mesh_core::state::Fleet;
 use mesh_proto::v1;
 use tracing::info;
 use v1::to_agent::Message;
@@ -25,7 +25,7 @@ struct Open {
 }
 
 pub fn offer_open(node: &Node, lost: &Lost, now: Timestamp) {
-    let (open, notices) = node.replica.with_fleet(|fleet| (open_intents(fleet), notice::jobs(fleet, now)));
+    let (open, notices) = node.replica.with_fleet(|fleet| (open_intents(fleet), notification::jobs(fleet, now)));
     let mut known: BTreeSet<_> = open.iter().map(|open| open.intent.clone()).collect();
     known.extend(notices.iter().map(|(_, job)| (job.service.clone(), job.token.intent)));
     for (agent, job) in notices {

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::drill::{self, Drill, Due, Kind, Outcome};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::alerts::drills::unnoted;
+use mesh_core::controller::drill::{self, Drill, Due, Kind, Outcome};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::{Action, Plan, PlanKind, Role};
 use mesh_core::planner::{self, Evidence};
-use mesh_core::run::BY_MESH;
+use mesh_core::state::Command;
+use mesh_core::state::run::BY_MESH;
 use mesh_proto::v1::{CheckVerdict, StepCheck};
 use serde_json::Value;
 use tokio::time::sleep;
@@ -47,7 +48,7 @@ pub async fn run(node: Arc<Node>) {
             let done = carry_out(&node, &service, &drill, due, reason).await;
             ended.push((service, done));
         }
-        for service in node.replica.with_fleet(|fleet| drill::unnoted(fleet, now)) {
+        for service in node.replica.with_fleet(|fleet| unnoted(fleet, now)) {
             let noted = refusal::commit(&node, Command::NoteOverdueDrill { service: service.clone() }).await;
             ended.push((service, noted.map(drop)));
         }

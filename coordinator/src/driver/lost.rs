@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{AgentId, IntentSeq, RunId};
+use mesh_core::model::ids::{AgentId, IntentSeq, RunId};
+use mesh_core::state::{Command, Fleet};
 
 use crate::node::Node;
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::engine::procedures::{self, Start};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RunId, StepId};
+use mesh_core::controller::engine::procedures::{self, Start};
+use mesh_core::model::ids::{RunId, StepId};
+use mesh_core::state::Command;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 

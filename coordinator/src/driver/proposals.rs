@@ -1,4 +1,4 @@
-//! Sends the leader's own proposals when [`mesh_core::proposals`] allows them, and waits for their results.
+//! Sends the leader's own proposals when [`mesh_core::controller::proposals`] allows them, and waits for their results.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
-use mesh_core::fleet::{Command, Reply};
-use mesh_core::proposals::{self, kind, subject};
+use mesh_core::controller::proposals::{self, kind, subject};
+use mesh_core::state::{Command, Reply};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

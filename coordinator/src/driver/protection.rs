@@ -3,22 +3,22 @@
 //!
 //! Services are checked one after another, and Route 53 is asked about one name at a time, because failovers need the
 //! account's few requests per second. No checks run while any run is moving a service or its traffic. The results are
-//! soft state of this term; only what `mesh_core::protection` reports as due is committed.
+//! soft state of this term; only what `mesh_core::controller::readiness` reports as due is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::detect::Verdict;
-use mesh_core::fleet::{Command, Fleet, Reply, Service};
-use mesh_core::ids::{Generation, RegionId, ServiceId};
-use mesh_core::loss::{self, Onset};
+use mesh_core::controller::readiness::{self as standby, Again, Fitness, Looks, Protection, Seen, Watch};
+use mesh_core::health::Verdict;
+use mesh_core::health::loss::{self, Onset};
+use mesh_core::model::ids::{Generation, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Plan, PlanKind, Step};
 use mesh_core::planner::{self, Evidence, PlanError};
-use mesh_core::protection::{self as standby, Again, Fitness, Looks, Protection, Seen, Watch};
-use mesh_core::run::{BY_MESH, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{BY_MESH, RunState};
+use mesh_core::state::{Command, Fleet, Reply, Service};
 use mesh_runtime::backoff::jittered;
 use rand::SeedableRng;
 use rand::rngs::StdRng;

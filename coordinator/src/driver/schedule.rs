@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::fleet::Command;
-use mesh_core::ids::ServiceId;
+use mesh_core::controller::schedule;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::BY_MESH;
-use mesh_core::schedule;
-use mesh_core::time::Timestamp;
+use mesh_core::state::Command;
+use mesh_core::state::run::BY_MESH;
 use tokio::time::sleep;
 use tracing::{info, warn};
 

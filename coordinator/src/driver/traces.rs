@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 
-use mesh_core::ids::RunId;
-use mesh_core::run::{Direction, Run, RunState, Work, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RunId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Direction;
+use mesh_core::state::run::{Run, RunState, Work, WorkState};
 use mesh_runtime::telemetry::runs::{self, Past, Place};
 use opentelemetry::KeyValue;
 
@@ -73,7 +74,7 @@ fn past(run: &Run) -> Vec<Past<'_>> {
 /// The spans of one step; a step that never began has no span. Attempts to undo it are children of the run's span.
 fn of_step<'r>(
     run: &'r Run,
-    step: &'r mesh_core::ids::StepId,
+    step: &'r mesh_core::model::ids::StepId,
     title: &str,
     direction: Direction,
     work: &'r Work,
@@ -122,9 +123,9 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use mesh_core::ids::{Generation, Hash32, IntentSeq};
+    use mesh_core::model::ids::{Generation, Hash32, IntentSeq};
     use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Step};
-    use mesh_core::run::{Cause, Intent};
+    use mesh_core::state::run::{Cause, Intent};
 
     use super::*;
 

@@ -1,15 +1,15 @@
 //! Approvals and the keys that give them. Signatures are verified here, by the leader; the core counts them.
 
-use mesh_core::access::{
+use mesh_core::auth::{
     APPROVAL_VALID_MAX, APPROVALS_NEEDED, Identity, SIGNER_SKEW_MAX, Signed, enroll_subject, loss_subject,
     proceed_subject, revoke_subject, step_subject,
 };
-use mesh_core::fleet::{Command, EnrolledKey, Fleet};
-use mesh_core::ids::KeyId;
+use mesh_core::model::ids::KeyId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
-use mesh_core::progress::consent::consents_missing;
-use mesh_core::run::{Approval, Need, Run, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::policy::progress::consent::consents_missing;
+use mesh_core::state::run::{Approval, Need, Run, RunState};
+use mesh_core::state::{Command, EnrolledKey, Fleet};
 use mesh_proto::v1;
 use mesh_runtime::pki::approval::{PUBLIC_KEY_LEN, verify};
 use tonic::Status;
@@ -71,7 +71,7 @@ fn accepts_less(run: &Run, subject: &str) -> bool {
 }
 
 /// The number of signatures that the run needs for this subject. A run that is proceeding needs no more.
-fn needed(fleet: &Fleet, run: &mesh_core::ids::RunId, subject: &str) -> usize {
+fn needed(fleet: &Fleet, run: &mesh_core::model::ids::RunId, subject: &str) -> usize {
     let state = fleet.runs.get(run).map(|run| &run.state);
     let signed = Signed::from_subject(subject);
     match state {
@@ -98,7 +98,7 @@ fn is_checked_by_core(subject: &str) -> bool {
 }
 
 /// The number of distinct owners whose approval of this subject is still valid.
-fn owners(fleet: &Fleet, run: &mesh_core::ids::RunId, subject: &str, now: Timestamp) -> usize {
+fn owners(fleet: &Fleet, run: &mesh_core::model::ids::RunId, subject: &str, now: Timestamp) -> usize {
     let Some(run) = fleet.runs.get(run) else { return 0 };
     let valid = run.approvals.iter().filter(|approval| approval.subject == subject && approval.expires_at > now);
     let owners = valid.filter_map(|approval| fleet.keys.get(&approval.key)).map(|key| key.owner.as_str());
@@ -115,7 +115,7 @@ pub async fn enroll_key(
         return Err(Status::invalid_argument(format!("public_key: an Ed25519 key must have {PUBLIC_KEY_LEN} bytes")));
     }
     // An owner must be nameable by a certificate, or no one could ever approve with the key.
-    let owner = mesh_core::ids::RegionId::new(request.owner.as_str());
+    let owner = mesh_core::model::ids::RegionId::new(request.owner.as_str());
     let owner = owner.map_err(|error| Status::invalid_argument(format!("owner: {}", error.rule)))?.to_string();
     let subject = enroll_subject(&key, &owner, &hex::encode(&request.public_key));
     let approvals = check_all(node, request.approvals, &subject)?;

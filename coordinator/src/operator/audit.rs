@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use mesh_core::access::{Identity, erase_subject};
 use mesh_core::apply::ERASED_AT_ONCE;
-use mesh_core::fleet::Command;
-use mesh_core::ids::RunId;
+use mesh_core::auth::{Identity, erase_subject};
+use mesh_core::model::ids::RunId;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -95,7 +95,7 @@ fn check_is_replaced(node: &Node, record: &v1::AuditRecord) -> Result<(), Status
         return Ok(());
     };
     let service = manifest.service;
-    let in_force = |fleet: &mesh_core::fleet::Fleet| fleet.services.get(&service).is_some_and(|it| it.source == source);
+    let in_force = |fleet: &mesh_core::state::Fleet| fleet.services.get(&service).is_some_and(|it| it.source == source);
     match node.replica.with_fleet(in_force) {
         true => Err(Status::failed_precondition(format!(
             "record {} has the manifest of {service} that is in force: apply one without the secret first",

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::access::Identity;
-use mesh_core::execute::Job;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{IntentSeq, RegionId, StepId, Token};
-use mesh_core::plan::{Action, Plan, PlanKind, Role, Step, System};
-use mesh_core::run::{Direction, effect_key, run_id};
+use mesh_core::auth::Identity;
+use mesh_core::model::ids::{IntentSeq, RegionId, StepId, Token};
+use mesh_core::plan::job::Job;
+use mesh_core::plan::{Action, Direction, Plan, PlanKind, Role, Step, System};
+use mesh_core::state::Service;
+use mesh_core::state::run::{effect_key, run_id};
 use mesh_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;

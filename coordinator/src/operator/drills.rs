@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use mesh_core::access::Identity;
-use mesh_core::attention::{self, Kind as Attention};
-use mesh_core::detect::Verdict;
-use mesh_core::drill::{Kind, Outcome};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::protection::{self, Protection};
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::{self, Kind as Attention};
+use mesh_core::auth::Identity;
+use mesh_core::controller::drill::{Kind, Outcome};
+use mesh_core::controller::readiness::{self, Protection};
+use mesh_core::health::Verdict;
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use tonic::Status;
 use v1::control_drill_request::Order;
@@ -81,7 +81,7 @@ fn target(node: &Node, id: &ServiceId) -> Result<RegionId, Status> {
     }
     node.replica.with_fleet(|fleet| {
         let service = fleet.services.get(id).ok_or_else(|| reads::no_service(id))?;
-        let mut others = protection::targets(service);
+        let mut others = readiness::targets(service);
         match (others.next(), others.next()) {
             (Some(only), None) => Ok(only.clone()),
             _ => Err(Status::invalid_argument(format!("{id} has several other regions: name one with `--to`"))),
@@ -105,7 +105,7 @@ pub fn obstacle(node: &Node, id: &ServiceId) -> Option<Obstacle> {
         return Some(failing);
     }
     let now = node.now();
-    let items = node.replica.with_fleet(|fleet| attention::of_service(fleet, id, now));
+    let items = node.replica.with_fleet(|fleet| alerts::of_service(fleet, id, now));
     if let Some(item) = items.into_iter().find(|item| item.kind != Attention::Drill) {
         return Some(Obstacle::Stands(item.text));
     }

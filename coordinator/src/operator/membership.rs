@@ -1,9 +1,9 @@
 //! Changes to the coordinators' membership. The decision is committed first, with its approvals; then the Raft
 //! membership is changed.
 
-use mesh_core::access::{Identity, membership_subject};
-use mesh_core::fleet::Command;
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, membership_subject};
+use mesh_core::model::ids::RegionId;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use tonic::Status;
 use v1::change_membership_request::Change;

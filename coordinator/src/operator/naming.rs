@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::access::writer_subject;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::auth::writer_subject;
 use mesh_core::manifest::WriterMode;
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::{Plan, Step};
 use mesh_core::planner::plan_closing;
+use mesh_core::state::Service;
 use mesh_proto::v1;
 use serde::Deserialize;
 use tonic::Status;

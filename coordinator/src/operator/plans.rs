@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::access::Identity;
-use mesh_core::decide::RuleRecord;
-use mesh_core::detect;
-use mesh_core::fleet::{Command, Fleet, Reply, Service, WAVE_SIZE};
-use mesh_core::ids::{Hash32, RegionId, RunId, ServiceId};
+use mesh_core::auth::Identity;
+use mesh_core::controller::evaluation::RuleRecord;
+use mesh_core::controller::request::{self, FENCE_BEGINS, RunRequest};
+use mesh_core::model::ids::{Hash32, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
-use mesh_core::planner;
-use mesh_core::request::{self, FENCE_BEGINS, RunRequest};
-use mesh_core::run::Cause;
-use mesh_core::shift::Shares;
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::Cause;
+use mesh_core::state::{Command, Fleet, Reply, Service, WAVE_SIZE};
+use mesh_core::{health, planner};
 use mesh_proto::v1;
 use tonic::{Code, Status};
 
@@ -76,12 +75,12 @@ pub async fn make_plan(
 }
 
 /// This node's evidence about the services. Do not call this while reading the replicated state.
-fn seen(node: &Node, services: &[ServiceId]) -> detect::Evidence {
+fn seen(node: &Node, services: &[ServiceId]) -> health::Evidence {
     let led_since = node.judgements.led_since().unwrap_or_else(|| node.now());
     Snapshot::take(node, led_since).evidence(node, services)
 }
 
-fn plan_each(fleet: &Fleet, wanted: &Wanted, seen: &detect::Evidence) -> (BTreeMap<ServiceId, Planned>, Vec<Skip>) {
+fn plan_each(fleet: &Fleet, wanted: &Wanted, seen: &health::Evidence) -> (BTreeMap<ServiceId, Planned>, Vec<Skip>) {
     let (mut planned, mut skipped) = (BTreeMap::new(), Vec::new());
     for (id, service) in &fleet.services {
         if !wanted.services.is_empty() && !wanted.services.contains(id) {
@@ -97,7 +96,7 @@ fn plan_each(fleet: &Fleet, wanted: &Wanted, seen: &detect::Evidence) -> (BTreeM
     (planned, skipped)
 }
 
-fn plan_one(fleet: &Fleet, service: &Service, wanted: &RunRequest, seen: &detect::Evidence) -> Result<Planned, Status> {
+fn plan_one(fleet: &Fleet, service: &Service, wanted: &RunRequest, seen: &health::Evidence) -> Result<Planned, Status> {
     match request::plan(fleet, service, wanted, seen).map_err(|refused| refusal::to_status(&refused))? {
         request::Planned::New(plan) => {
             Ok(Planned { hash: mesh_proto::plan_hash(&plan), plan: *plan, existing_run: None })
@@ -244,7 +243,7 @@ pub fn decode_plan(plan: Option<v1::Plan>) -> Result<Plan, Status> {
 }
 
 fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
-    let invalid = |error: mesh_core::ids::NameError| Status::invalid_argument(error.to_string());
+    let invalid = |error: mesh_core::model::ids::NameError| Status::invalid_argument(error.to_string());
     let kind = PlanKind::try_from(request.kind()).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let region = |given: &str| -> Result<Option<RegionId>, Status> {
         if given.is_empty() { Ok(None) } else { RegionId::new(given).map(Some).map_err(invalid) }

@@ -1,12 +1,12 @@
 //! Requests that are answered from the replicated state alone.
 
-use mesh_core::access::Identity;
-use mesh_core::attention;
-use mesh_core::aws_event::AwsEvent;
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::{AgentId, RunId, ServiceId};
-use mesh_core::run::Run;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::alerts;
+use mesh_core::auth::Identity;
+use mesh_core::model::ids::{AgentId, RunId, ServiceId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::Fleet;
+use mesh_core::state::aws_event::AwsEvent;
+use mesh_core::state::run::Run;
 use mesh_proto::v1;
 use prost::Message;
 use tonic::Status;
@@ -52,7 +52,7 @@ pub fn status(node: &Node, stale: bool) -> v1::GetStatusResponse {
             open_intents: open.get(id).copied().unwrap_or_default(),
             ..Default::default()
         });
-        let attention = attention::items(fleet, asked_at);
+        let attention = alerts::items(fleet, asked_at);
         let freeze = fleet.freeze.as_ref().map(Into::into);
         (fleet.now, freeze, services.collect(), agents.collect::<Vec<_>>(), attention, aws_events(fleet))
     });
@@ -130,7 +130,7 @@ pub async fn get_run(node: &Node, _: &Identity, request: v1::GetRunRequest) -> R
 
 /// Why steps of the run make no progress.
 pub fn waits(fleet: &Fleet, run: &Run, now: Timestamp) -> Vec<v1::StepWait> {
-    attention::waits(fleet, run, now).iter().map(Into::into).collect()
+    alerts::waits(fleet, run, now).iter().map(Into::into).collect()
 }
 
 /// The run from the state, or from the history if it was retired.
@@ -151,7 +151,7 @@ pub fn answer(fleet: &Fleet, run: &Run, now: Timestamp) -> v1::GetRunResponse {
         run: Some(fitted),
         left_out,
         waits: waits(fleet, run, now),
-        attention: attention::of_run(fleet, &run.id, now).iter().map(Into::into).collect(),
+        attention: alerts::of_run(fleet, &run.id, now).iter().map(Into::into).collect(),
         now: now.as_millis(),
     }
 }
@@ -199,8 +199,8 @@ pub async fn list_runs(
 }
 
 fn summary(fleet: &Fleet, run: &Run, now: Timestamp) -> v1::RunSummary {
-    let items = attention::of_run(fleet, &run.id, now).into_iter().map(|item| item.text);
-    let waits = attention::waits(fleet, run, now).into_iter().map(|wait| wait.sentence(&run.id, now));
+    let items = alerts::of_run(fleet, &run.id, now).into_iter().map(|item| item.text);
+    let waits = alerts::waits(fleet, run, now).into_iter().map(|wait| wait.sentence(&run.id, now));
     v1::RunSummary {
         waits: items.chain(waits).next(),
         run: run.id.to_string(),
@@ -218,7 +218,7 @@ fn summary(fleet: &Fleet, run: &Run, now: Timestamp) -> v1::RunSummary {
 }
 
 pub async fn list_keys(node: &Node, _: &Identity, _: v1::ListKeysRequest) -> Result<v1::ListKeysResponse, Status> {
-    let named = |(name, key): (&mesh_core::ids::KeyId, &mesh_core::fleet::EnrolledKey)| v1::NamedKey {
+    let named = |(name, key): (&mesh_core::model::ids::KeyId, &mesh_core::state::EnrolledKey)| v1::NamedKey {
         name: name.to_string(),
         key: Some(v1::KeyEntity::from(key)),
     };

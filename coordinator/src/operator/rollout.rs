@@ -1,8 +1,8 @@
 //! `ControlRollout`: people's orders to a rollout.
 
-use mesh_core::access::Identity;
-use mesh_core::fleet::Command;
-use mesh_core::rollout::Order;
+use mesh_core::auth::Identity;
+use mesh_core::controller::rollout::Order;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use tonic::Status;
 

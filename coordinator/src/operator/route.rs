@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
+use mesh_core::auth::{Identity, Role};
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_runtime::grpc::MESSAGE_MAX;
 use mesh_runtime::{identity, telemetry};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mesh_core::access::{Identity, Role, is_allowed};
-use mesh_core::check;
-use mesh_core::fleet::Service;
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role, is_allowed};
+use mesh_core::diagnostics::shares::Measure;
+use mesh_core::diagnostics::{Answer, Depth, Examination, Question};
 use mesh_core::manifest::Manifest;
-use mesh_core::survey::shares::Measure;
-use mesh_core::survey::{Answer, Depth, Examination, Question};
+use mesh_core::model::ids::RegionId;
+use mesh_core::planner::validation;
+use mesh_core::state::Service;
 use mesh_proto::v1;
 use prost::Message;
 use tokio::time::{Instant, sleep};
@@ -75,7 +75,7 @@ pub async fn survey(node: &Node, caller: &Identity, request: v1::SurveyRequest) 
         }
         About::Draft(draft) => {
             let manifest = Manifest::try_from(draft).map_err(|error| Status::invalid_argument(error.to_string()))?;
-            if let Some(problem) = check::check(&manifest).first() {
+            if let Some(problem) = validation::check(&manifest).first() {
                 let text = format!("{}: {} ({})", problem.path, problem.message, problem.hint);
                 return Err(Status::invalid_argument(text));
             }

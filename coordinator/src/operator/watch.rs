@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::attention::{self, Wait};
-use mesh_core::ids::RunId;
-use mesh_core::run::Run;
+use mesh_core::alerts::{self, Wait};
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::Run;
 use mesh_proto::v1;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -75,7 +75,7 @@ async fn show(node: Arc<Node>, id: RunId, states: mpsc::Sender<Result<v1::GetRun
         let now = node.now();
         let (news, gone) = node.replica.with_fleet(|fleet| {
             let Some(run) = fleet.runs.get(&id) else { return (None, true) };
-            let waits = attention::waits(fleet, run, now);
+            let waits = alerts::waits(fleet, run, now);
             let is_shown = shown.as_ref().is_some_and(|(known, before)| known == run && *before == waits);
             ((!is_shown).then(|| (reads::answer(fleet, run, now), (run.clone(), waits))), false)
         });

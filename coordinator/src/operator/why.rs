@@ -1,9 +1,9 @@
 //! `Why` returns the judgement that started a run, and `WhyNot` the leader's current judgement of a service.
 
-use mesh_core::access::Identity;
-use mesh_core::attention;
-use mesh_core::decide::JudgementRecord;
-use mesh_core::ids::RegionId;
+use mesh_core::alerts;
+use mesh_core::auth::Identity;
+use mesh_core::controller::evaluation::JudgementRecord;
+use mesh_core::model::ids::RegionId;
 use mesh_proto::v1;
 use tonic::Status;
 
@@ -34,7 +34,7 @@ pub async fn why_not(node: &Node, _: &Identity, request: v1::WhyNotRequest) -> R
     let judgement = judgement.ok_or_else(|| reads::no_service(&service))?;
     let judgement = v1::Judgement::from(JudgementRecord::from(&judgement));
     let now = node.now();
-    let attention = node.replica.with_fleet(|fleet| attention::of_service(fleet, &service, now));
+    let attention = node.replica.with_fleet(|fleet| alerts::of_service(fleet, &service, now));
     let attention = attention.iter().map(Into::into).collect();
     Ok(v1::WhyNotResponse { judgement: Some(judgement), passed_on: passed_on(node), attention })
 }
@@ -45,7 +45,7 @@ fn passed_on(node: &Node) -> std::collections::BTreeMap<String, String> {
     live.filter_map(|session| Some((session.agent.to_string(), session.via.clone()?))).collect()
 }
 
-fn known(node: &Node, service: &mesh_core::ids::ServiceId, to: Option<&RegionId>) -> Result<(), Status> {
+fn known(node: &Node, service: &mesh_core::model::ids::ServiceId, to: Option<&RegionId>) -> Result<(), Status> {
     node.replica.with_fleet(|fleet| {
         let stored = fleet.services.get(service).ok_or_else(|| reads::no_service(service))?;
         match to.filter(|to| !stored.manifest.regions.contains_key(*to)) {
@@ -56,7 +56,7 @@ fn known(node: &Node, service: &mesh_core::ids::ServiceId, to: Option<&RegionId>
 }
 
 /// The last judgement of a service, shortened for a status that lists all services.
-pub fn in_short(node: &Node, service: &mesh_core::ids::ServiceId) -> Option<v1::Judgement> {
+pub fn in_short(node: &Node, service: &mesh_core::model::ids::ServiceId) -> Option<v1::Judgement> {
     let judgement = node.judgements.for_service(service)?;
     let mut short = JudgementRecord::from(judgement.as_ref());
     for region in short.regions.values_mut() {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mesh_core::access::{Identity, writer_subject};
-use mesh_core::check::{self, SOURCE_BYTES_MAX};
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::auth::{Identity, writer_subject};
 use mesh_core::lease::LEASE_MAX;
 use mesh_core::manifest::Manifest;
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::planner::validation::{self, SOURCE_BYTES_MAX};
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1;
 use tonic::Status;
 
@@ -28,7 +28,7 @@ pub async fn apply_manifest(
     }
     let manifest = request.manifest.ok_or_else(|| Status::invalid_argument("manifest is missing"))?;
     let manifest = Manifest::try_from(manifest).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let problems = check::check(&manifest);
+    let problems = validation::check(&manifest);
     if !problems.is_empty() {
         let lines: Vec<String> = problems
             .iter()

@@ -2,9 +2,9 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use mesh_core::controller::leases::Ledger;
+use mesh_core::controller::leases::continuity::Continuity;
 use mesh_core::lease::Mono;
-use mesh_core::ledger::Ledger;
-use mesh_core::ledger::continuity::Continuity;
 use tokio::time::Instant;
 
 pub struct LeaseBook {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId};
-use mesh_core::run::StallKind;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::StallKind;
 use mesh_proto::v1;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::detect::held::{Age, Held};
-use mesh_core::detect::{Doubt, SelfReport, Sight};
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::health::held::{Age, Held};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{Doubt, SelfReport, Sight};
 use mesh_core::lease::Mono;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

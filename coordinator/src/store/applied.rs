@@ -7,8 +7,8 @@
 
 use std::path::Path;
 
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::{Hash32, RunId, ServiceId};
+use mesh_core::model::ids::{Hash32, RunId, ServiceId};
+use mesh_core::state::Fleet;
 use mesh_proto::{ChainHead, v1};
 use prost::Message;
 

@@ -9,10 +9,10 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use mesh_core::fleet::Command;
-use mesh_core::ids::Hash32;
-use mesh_core::run::Run;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
+use mesh_core::state::run::Run;
 use mesh_proto::v1;
 use mesh_runtime::files;
 use prost::Message;

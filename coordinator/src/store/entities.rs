@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::access::denied::Holder;
-use mesh_core::fleet::{Entity, Erased, Fleet, Freeze, Removed, Service};
-use mesh_core::ids::{AgentId, Generation, IntentSeq, KeyId, RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::auth::denied::Holder;
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, KeyId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Entity, Erased, Fleet, Freeze, Removed, Service};
 use mesh_proto::v1;
 use prost::Message;
 
@@ -187,7 +187,7 @@ pub fn insert_record(fleet: &mut Fleet, record: Record) -> Result<Entity, Entity
         }
         Record::Run(entity) => {
             let refuse = refusal("run", &entity.id);
-            let run = mesh_core::run::Run::try_from(entity).map_err(|error| refuse(&error))?;
+            let run = mesh_core::state::run::Run::try_from(entity).map_err(|error| refuse(&error))?;
             let id: RunId = run.id.clone();
             fleet.runs.insert(id.clone(), run);
             Ok(Entity::Run(id))

@@ -8,8 +8,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use mesh_core::fleet::Erased;
-use mesh_core::ids::RunId;
+use mesh_core::model::ids::RunId;
+use mesh_core::state::Erased;
 use mesh_proto::audit::remove_content;
 
 use super::StoreError;

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_proto::{ChainHead, v1};
 
 use super::StoreError;

@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mesh_core::fleet::level::{self, LEVEL};
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::Hash32;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::level::{self, LEVEL};
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1::raft_entry::Payload;
 use mesh_proto::{ChainHead, sha256, v1};
 use prost::Message;

@@ -10,7 +10,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mesh_core::fleet::{Fleet, level};
+use mesh_core::state::{Fleet, level};
 use mesh_proto::v1;
 use mesh_proto::v1::snapshot_record::Record;
 use prost::Message;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::anyhow;
 use aws_lc_rs::{constant_time, hmac, rand};
 use axum::http::{HeaderMap, header};
-use mesh_core::access::Identity;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::Identity;
+use mesh_core::model::time::Timestamp;
 
 /// Long enough to read a form and ask a colleague.
 pub const FORM_FOR: Duration = Duration::from_secs(5 * 60);

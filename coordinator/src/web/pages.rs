@@ -7,9 +7,9 @@ use axum::extract::{Extension, Form, FromRef, FromRequestParts, Path, Query, Sta
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use mesh_core::decide::JudgementRecord;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::controller::evaluation::JudgementRecord;
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::state::Service;
 use mesh_view::page::act::Rights;
 use mesh_view::page::{self, Around, Markup, Tab};
 use mesh_view::{notices as telling, present, text};

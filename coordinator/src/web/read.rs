@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::{RegionId, RunId, ServiceId};
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Plan;
-use mesh_core::run::{Run, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Run, RunState};
 use mesh_proto::v1;
 use mesh_runtime::client::may_try_another;
 use mesh_view::history::RunLine;

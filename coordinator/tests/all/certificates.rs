@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use mesh_coordinator::driver::certificate::{Overdue, Watch};
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Fleet, Reply};
 
 use crate::fixture::{apply_maip, arm_maip};
 

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{IntentSeq, RegionId, RunId, ServiceId};
 use mesh_core::manifest::steps::{Does, OnFailure, Procedure, ProcedureStep, Side, Task};
 use mesh_core::manifest::{
     Channel, Manifest, Notice, Objectives, Policy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole,
     Resource, ResourceKind, Routing, Severity, Steer, TrafficRecord, Verification, WriterMode,
 };
-use mesh_core::plan::Plan;
+use mesh_core::model::ids::{IntentSeq, RegionId, RunId, ServiceId};
+use mesh_core::plan::{Direction, Plan};
 use mesh_core::planner::{Evidence, plan_failover, plan_procedure};
-use mesh_core::run::{Cause, Direction, Outcome, OutcomeResult};
+use mesh_core::state::run::{Cause, Outcome, OutcomeResult};
+use mesh_core::state::{Command, Fleet};
 use mesh_proto::v1;
 
 pub const EAST: &str = "us-east-1";

@@ -111,7 +111,7 @@ fn assert_log_is_applied_alike(disk: &Disk) {
                 Some(mark(record).as_str()),
                 expected.next(),
                 "this command leads to another state than in the release: new behaviour needs a level \
-                 (crates/core/src/fleet/level.rs)"
+                 (crates/core/src/state/level.rs)"
             );
         }
     }
@@ -143,7 +143,7 @@ fn assert_snapshot_is_written_alike(disk: &Disk) {
     assert!(
         recorded == again,
         "the release cannot read a snapshot as it is written now: a new format or field needs a level \
-         (crates/core/src/fleet/level.rs)"
+         (crates/core/src/state/level.rs)"
     );
 }
 

@@ -15,12 +15,12 @@ use mesh_coordinator::store::identity::{self, DiskIdentity, GroupId};
 use mesh_coordinator::store::position::{Ballot, LogPosition};
 use mesh_coordinator::store::wal::Wal;
 use mesh_coordinator::store::{Store, StoreOptions, machine};
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{AgentId, ServiceId};
+use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::model::ids::{AgentId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::run::{Cause, Outcome, OutcomeResult};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Cause, Outcome, OutcomeResult};
+use mesh_core::state::{Command, Fleet};
 use mesh_proto::v1;
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_proto::v1::raft_entry::Payload;
@@ -85,7 +85,7 @@ impl Disk {
         self.now += 50;
         let at = Timestamp::from_millis(self.now);
         let reply = self.fleet.apply(at, command).reply;
-        assert!(!matches!(reply, mesh_core::fleet::Reply::Refused(_)), "{command:?}: {reply:?}");
+        assert!(!matches!(reply, mesh_core::state::Reply::Refused(_)), "{command:?}: {reply:?}");
         self.push(Payload::Command(machine::encode_command(at, command)));
     }
 
@@ -185,7 +185,7 @@ fn agent(name: &str) -> AgentId {
 }
 
 fn view(fleet: &Fleet) -> View {
-    let present = |(id, record): (&AgentId, &mesh_core::fleet::AgentRecord)| {
+    let present = |(id, record): (&AgentId, &mesh_core::state::AgentRecord)| {
         (id.clone(), AgentPresence { region: record.region.clone(), last_heard: fleet.now, load: 0 })
     };
     let agents: BTreeMap<_, _> = fleet.agents.iter().map(present).collect();

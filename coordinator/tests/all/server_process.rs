@@ -4,7 +4,7 @@
 
 use std::net::TcpListener;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_proto::v1;
 use mesh_proto::v1::operator_client::OperatorClient;
 

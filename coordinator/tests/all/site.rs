@@ -7,8 +7,8 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::RegionId;
 use mesh_runtime::client::{CallLimits, MeshClient};
 use mesh_runtime::pki::{Authority, write_pair};
 use mesh_runtime::tls::{Identities, TlsFiles};

@@ -26,7 +26,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::DateTime;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use rand::Rng as _;
 use tokio::time::sleep;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use aws_credential_types::Credentials;
 use aws_sdk_account::types::RegionOptStatus;
 use aws_sdk_s3::types::{BucketVersioningStatus, ReplicationRule, ReplicationRuleStatus};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use rand::Rng as _;
 use tokio::time::sleep;
 

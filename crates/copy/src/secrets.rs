@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use aws_sdk_secretsmanager::types::StatusType;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde::Serialize;
 use tokio::time::sleep;

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 

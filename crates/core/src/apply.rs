@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use self::runs::Measured;
-use crate::audit::AuditNote;
-use crate::fleet::{Applied, Command, Entity, Fleet, Refusal, RefusalCode, Reply};
-use crate::ids::{RunId, ServiceId};
-use crate::time::Timestamp;
+use crate::model::ids::{RunId, ServiceId};
+use crate::model::time::Timestamp;
+use crate::state::audit::AuditNote;
+use crate::state::{Applied, Command, Entity, Fleet, Refusal, RefusalCode, Reply};
 
 mod alerts;
 mod aws_events;

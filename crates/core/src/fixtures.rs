@@ -3,13 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::detect::Verdict;
-use crate::engine::{AgentPresence, View};
-use crate::execute::Job;
-use crate::fleet::{Command, Fleet, Reply};
-use crate::guard::Health;
-use crate::ids::{AgentId, Hash32, RegionId, ServiceId};
-use crate::judgement::{Names, Readings};
+use crate::controller::engine::{AgentPresence, View};
+use crate::health::Verdict;
 use crate::kinds::Declared;
 use crate::kinds::dynamodb::DynamodbGlobalTable;
 use crate::kinds::ecs::{Ecs, EcsService};
@@ -18,9 +13,14 @@ use crate::manifest::{
     Channel, Manifest, Notice, Objectives, Policy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole,
     Resource, ResourceKind, Routing, Severity, Steer, TrafficRecord, Verification, WriterMode,
 };
+use crate::model::ids::{AgentId, Hash32, RegionId, ServiceId};
+use crate::model::time::Timestamp;
+use crate::plan::job::Job;
 use crate::planner::{self, Evidence};
-use crate::run::Cause;
-use crate::time::Timestamp;
+use crate::policy::guard::Health;
+use crate::state::evaluation::{Names, Readings};
+use crate::state::run::Cause;
+use crate::state::{Command, Fleet, Reply};
 
 pub const EAST: &str = "us-east-1";
 pub const WEST: &str = "us-west-2";
@@ -225,14 +225,14 @@ pub fn stamp(millis: u64) -> Stamp {
 
 /// A mutating step of the run of this generation.
 pub fn job(generation: u64, seq: u64) -> Job {
-    use crate::ids::{Generation, IntentSeq, RunId, StepId, Token};
+    use crate::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
     use crate::plan::{Action, Retry};
     let (topic_arn, text) = ("arn:aws:sns:us-east-1:123456789012:oncall".to_owned(), "maip has moved".to_owned());
     Job {
         service: service("maip"),
         run: RunId::new(format!("maip-g{generation}")).expect("a name"),
         step: StepId::new("sns-notify-oncall").expect("a name"),
-        direction: crate::run::Direction::Forward,
+        direction: crate::plan::Direction::Forward,
         token: Token { generation: Generation(generation), intent: IntentSeq(seq) },
         key: format!("maip-g{generation}/sns-notify-oncall"),
         region: region(EAST),
@@ -248,6 +248,6 @@ pub fn job(generation: u64, seq: u64) -> Job {
 
 /// A notice of the same service, beside its runs.
 pub fn notice_job(generation: u64, seq: u64) -> Job {
-    let run = crate::notice::run_name(&service("maip")).expect("a name");
+    let run = crate::alerts::notification::run_name(&service("maip")).expect("a name");
     Job { run, key: format!("maip/blocked/{seq}"), ..job(generation, seq) }
 }

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{RegionId, StepId};
 use crate::manifest::keys::{Field, Kind, Record, Written, optional};
 use crate::manifest::problems::Problems;
 use crate::manifest::{Manifest, ResourceKind};
-use crate::role::Role;
+use crate::model::ids::{RegionId, StepId};
+use crate::model::role::Role;
 
 pub mod api_gateway;
 pub mod dns;

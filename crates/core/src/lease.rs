@@ -7,7 +7,7 @@
 //! ```
 //! The holder of a right counts the greatest advance of its clocks, from the earliest possible start. The side that
 //! waits for the right to end counts the least advance, from the latest possible start, and adds [`DRIFT_PERCENT`] and
-//! a margin. Nothing here reads a clock. [`Holder`] is an agent's side and [`crate::ledger`] the leader's;
+//! a margin. Nothing here reads a clock. [`Holder`] is an agent's side and [`crate::controller::leases`] the leader's;
 //! `tests/models` drives exactly this code.
 
 use std::collections::BTreeSet;
@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AgentId, Generation};
-use crate::time::{Timestamp, duration_millis};
+use crate::model::ids::{AgentId, Generation};
+use crate::model::time::{Timestamp, duration_millis};
 
 pub mod holder;
 

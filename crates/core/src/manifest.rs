@@ -1,6 +1,6 @@
 //! The manifest of one service: what it is made of in each region, and how it may be moved.
 //!
-//! This is the model. Parsing it from YAML with positions is `mesh-manifest`; [`crate::check`] holds the rules that need no
+//! This is the model. Parsing it from YAML with positions is `mesh-manifest`; [`crate::planner::validation`] holds the rules that need no
 //! position and that a coordinator checks again before it commits.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use self::clients::Clients;
 use self::drills::DrillPolicy;
 use self::rollouts::RolloutSpec;
-use crate::ids::{RegionId, ServiceId};
 use crate::kinds::Declared;
+use crate::model::ids::{RegionId, ServiceId};
 
 pub mod clients;
 pub mod drills;

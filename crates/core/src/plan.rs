@@ -6,22 +6,25 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Generation, RegionId, ServiceId, StepId};
 use crate::kinds::Act;
 use crate::manifest::steps::{OnFailure, Question};
 use crate::manifest::{Outlet, RecordSet};
-use crate::shift::Shares;
-use crate::time::{Timestamp, duration_millis};
-use crate::wording::words;
+use crate::model::ids::{Generation, RegionId, ServiceId, StepId};
+use crate::model::text::words;
+use crate::model::time::{Timestamp, duration_millis};
+use crate::plan::shift::Shares;
 
+pub mod clients;
 mod database;
+pub mod job;
 mod role;
+pub mod shift;
 
 pub use crate::kinds::api_gateway::StageStep;
 pub use crate::kinds::dns::DnsStep;
 pub use crate::kinds::postgres::PostgresStep;
 pub use crate::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
-pub use crate::role::Role;
+pub use crate::model::role::Role;
 pub use role::{KINDS, System};
 
 /// The most steps in a plan. This bounds the log entry that carries it.
@@ -244,7 +247,7 @@ pub enum Action {
     ApiGateway(StageStep),
 }
 
-/// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::words).
+/// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::model::command_line).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
     /// The name of the program's step.
@@ -557,4 +560,12 @@ impl PredictedLoss {
             Self::Unknown => "unknown: replication lag was never measured while both regions were up".to_owned(),
         }
     }
+}
+
+/// Whether a step is carried out or undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    Forward,
+    Undo,
 }

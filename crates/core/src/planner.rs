@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use self::closing::closing_plan;
 pub use self::closing::fence_steps;
-use crate::detect;
-use crate::fleet::Service;
-use crate::ids::{RegionId, ServiceId, StepId};
+use crate::health;
+use crate::health::loss::{self, LagSample, Onset};
 use crate::kinds::writer::Draft;
 use crate::kinds::{admit_requests, dns, stop_requests, throttle_warnings};
-use crate::loss::{self, LagSample, Onset};
 use crate::manifest::{Manifest, Severity, WriterMode};
+use crate::model::ids::{RegionId, ServiceId, StepId};
+use crate::plan::shift::Shares;
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, Step};
-use crate::progress::fence::needs_a_proof;
-use crate::run::run_id;
-use crate::shift::Shares;
+use crate::policy::progress::fence::needs_a_proof;
+use crate::state::Service;
+use crate::state::run::run_id;
 
 mod clients;
 pub(crate) mod closing;
@@ -28,6 +28,7 @@ mod names;
 mod protect;
 mod shift;
 mod switchover;
+pub mod validation;
 mod writers;
 
 pub use custom::{custom_steps, in_words, misplaced, plan_procedure};
@@ -48,8 +49,8 @@ pub struct Evidence {
 
 impl Evidence {
     /// The evidence about one service, as one leader knows it.
-    pub fn of(service: &Service, known: &detect::Evidence) -> Self {
-        let verdicts = detect::assess(service, known);
+    pub fn of(service: &Service, known: &health::Evidence) -> Self {
+        let verdicts = health::assess(service, known);
         let active = verdicts.get(&service.active);
         let onset = active.map_or(Onset::now(known.now), |active| loss::onset(service, active, known.now));
         Self { onset, lag: loss::samples(service, known, onset) }

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::RegionId;
 use mesh_runtime::pki::Authority;
 use meshctl::commands::pki::{Written, authority, init, issue};
 use meshctl::failure::Failure;

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::ids::StepId;
+use mesh_core::model::ids::StepId;
 use mesh_core::plan::Step;
-use mesh_core::run::Run;
+use mesh_core::state::run::Run;
 use serde_json::Value;
 
 use crate::double::Activity;
@@ -91,10 +91,10 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use mesh_core::ids::{Generation, Hash32, RegionId};
+    use mesh_core::model::ids::{Generation, Hash32, RegionId};
+    use mesh_core::model::time::Timestamp;
     use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, RdsStep, Retry, Reversibility};
-    use mesh_core::run::{Cause, RunState, StepRun, Work, WorkState};
-    use mesh_core::time::Timestamp;
+    use mesh_core::state::run::{Cause, RunState, StepRun, Work, WorkState};
 
     use super::*;
 

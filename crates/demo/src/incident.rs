@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 use mesh_runtime::clock::unix_now;
 use meshctl::commands::Context;
 use meshctl::failure::{Failure, Outcome};

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use mesh_core::decide::{Conclusion, JudgementRecord, RuleState};
-use mesh_core::detect::{Pattern, RegionVerdict, Sees, Verdict};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleState};
+use mesh_core::health::{Pattern, RegionVerdict, Sees, Verdict};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use meshctl::commands::Context;
 use meshctl::failure::{Failure, Outcome};
 use meshctl::mesh::Mesh;

@@ -8,11 +8,11 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use mesh_core::detect::{RegionVerdict, Sees, Verdict};
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::health::{RegionVerdict, Sees, Verdict};
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::plan::{Action, DnsStep, PredictedLoss};
-use mesh_core::run::Run;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::state::run::Run;
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
 use meshctl::commands::Context;

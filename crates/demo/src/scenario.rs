@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::RunId;
-use mesh_core::run::Run;
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::RunId;
+use mesh_core::model::time::duration_millis;
+use mesh_core::state::run::Run;
 use meshctl::commands::Context;
 use meshctl::failure::{Failure, Outcome};
 use meshctl::mesh::Mesh;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 use mesh_runtime::client::CallLimits;
 use meshctl::failure::Failure;
 use meshctl::mesh::Mesh;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::time::duration_millis;
+use mesh_core::model::time::duration_millis;
 use serde::Serialize;
 
 use crate::checklist::Tick;

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, Moved};
-use mesh_core::drill::{self, DrillPolicy};
-use mesh_core::ids::{NameError, RegionId};
+use mesh_core::controller::drill::{self, DrillPolicy};
+use mesh_core::controller::rollout::{RolloutSpec, Stage};
+use mesh_core::diagnostics::profile::Profile;
 use mesh_core::kinds::{self, Declared};
 use mesh_core::manifest::keys::{Kind, Record, Written};
 use mesh_core::manifest::{
@@ -15,8 +15,8 @@ use mesh_core::manifest::{
     ResourceKind, Risk, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer, TrafficRecord,
     Variant, Verification, WriterMode,
 };
-use mesh_core::profile::Profile;
-use mesh_core::rollout::{RolloutSpec, Stage};
+use mesh_core::model::ids::{NameError, RegionId};
+use mesh_core::plan::clients::{Clients, MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT, Moved};
 
 use crate::read::{Value, Values};
 

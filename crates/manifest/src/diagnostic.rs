@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use mesh_core::check;
 use mesh_core::manifest::Manifest;
+use mesh_core::planner::validation;
 
 use crate::place::Place;
 
@@ -88,7 +88,7 @@ impl Diagnostics {
         }
         let reported: Vec<String> = self.found.iter().map(|d| d.path.clone()).collect();
         let writer_unsure = reported.iter().any(|path| is_within(path, "resources"));
-        for problem in check::check(manifest) {
+        for problem in validation::check(manifest) {
             let path = original_path(&problem.path);
             let follows = reported.iter().any(|other| is_within(&path, other) || is_within(other, &path));
             let unsure = path == "writer" && writer_unsure;

@@ -6,11 +6,11 @@ mod infrastructure;
 mod probes;
 mod steps;
 
-use mesh_core::clients::{MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT};
 use mesh_core::kinds;
 pub use mesh_core::manifest::keys::{Field, Kind, Presence, Record, Words};
 use mesh_core::manifest::keys::{default, joined, optional, record, required, words};
 use mesh_core::manifest::{Policy, Risk};
+use mesh_core::plan::clients::{MOVED_PERCENT_DEFAULT, MOVED_TIMEOUT_DEFAULT};
 
 use self::durations::written;
 
@@ -84,7 +84,7 @@ pub static MANIFEST: Record = record(&[
     ),
     optional(
         "clients",
-        Kind::List(&Kind::Word(&words(&mesh_core::clients::NAMES))),
+        Kind::List(&Kind::Word(&words(&mesh_core::plan::clients::NAMES))),
         "Who uses the service (docs/clients.md): `doctor` and `simulate` say how long each of them hangs, and a move watches \
          until they have left the old region.",
     ),

@@ -1,7 +1,7 @@
 //! Manifests: YAML in, [`mesh_core::manifest::Manifest`] out, or everything that is wrong with it, each with its place.
 //!
 //! One table ([`fields`]) lists the keys and their types. The reader and the JSON Schema both derive from it, so they
-//! cannot disagree. Rules about several keys are in [`mesh_core::check`]; this crate adds line and column to their
+//! cannot disagree. Rules about several keys are in [`mesh_core::planner::validation`]; this crate adds line and column to their
 //! problems.
 
 mod build;
@@ -25,7 +25,7 @@ use diagnostic::Diagnostics;
 
 /// The largest manifest that is read. It equals the coordinators' limit, so that they refuse nothing that is valid
 /// here.
-pub const MANIFEST_BYTES_MAX: usize = mesh_core::check::SOURCE_BYTES_MAX;
+pub const MANIFEST_BYTES_MAX: usize = mesh_core::planner::validation::SOURCE_BYTES_MAX;
 
 /// Reads one manifest. `file_name` is for the diagnostics only.
 ///

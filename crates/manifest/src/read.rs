@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::ids::StepId;
 use mesh_core::manifest::Decimal;
+use mesh_core::model::ids::StepId;
 
 use crate::diagnostic::Diagnostics;
 use crate::fields::{Field, Kind, MANIFEST, Presence, Record};

@@ -1,11 +1,11 @@
 //! The JSON Schema of a manifest, for editors. Made from the same table as the reader.
 
-use mesh_core::time::DURATION_PATTERN;
+use mesh_core::model::time::DURATION_PATTERN;
 use serde_json::{Map, Value, json};
 
 use crate::fields::{Field, Kind, MANIFEST, Presence, Record};
 
-/// By the rules of [`mesh_core::ids`].
+/// By the rules of [`mesh_core::model::ids`].
 const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
 
 /// JSON Schema, draft 2020-12.

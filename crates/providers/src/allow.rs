@@ -6,7 +6,7 @@
 
 use std::iter::once;
 
-use mesh_core::words;
+use mesh_core::model::command_line;
 use serde::Deserialize;
 
 /// A command line without the program's name. `*` stands for a name, and `**` for an asterisk.
@@ -45,8 +45,8 @@ impl TryFrom<String> for Pattern {
 
     fn try_from(text: String) -> Result<Self, PatternError> {
         let mut words: Vec<Word> = Vec::new();
-        for template in words::split(&text).map_err(PatternError::Syntax)? {
-            let given = words::fill(&template, |_| None).map_err(PatternError::SavedOutput)?;
+        for template in command_line::split(&text).map_err(PatternError::Syntax)? {
+            let given = command_line::fill(&template, |_| None).map_err(PatternError::SavedOutput)?;
             let word = Word::parse(&given);
             let prefix = word.prefix();
             if word.has_wildcard() && prefix.starts_with('-') && !prefix.contains('=') {
@@ -66,7 +66,7 @@ impl Pattern {
     /// compared only up to that output, so it must be checked again when the output is known.
     pub(crate) fn allows(&self, arguments: &[String]) -> bool {
         self.words.len() == arguments.len()
-            && self.words.iter().zip(arguments).all(|(word, template)| match words::fill(template, |_| None) {
+            && self.words.iter().zip(arguments).all(|(word, template)| match command_line::fill(template, |_| None) {
                 Ok(argument) => word.matches(&argument),
                 Err(_) => word.may_begin_with(template.split('$').next().unwrap_or_default()),
             })
@@ -81,9 +81,9 @@ pub(crate) fn literal(text: &str) -> String {
 /// The narrowest pattern for these arguments: it has a wildcard only for each saved output.
 pub(crate) fn suggest(arguments: &[String]) -> String {
     let word = |template: &String| {
-        literal(&words::fill(&template.replace('*', "**"), |_| Some("*".to_owned())).unwrap_or_default())
+        literal(&command_line::fill(&template.replace('*', "**"), |_| Some("*".to_owned())).unwrap_or_default())
     };
-    words::join(&arguments.iter().map(word).collect::<Vec<_>>())
+    command_line::join(&arguments.iter().map(word).collect::<Vec<_>>())
 }
 
 impl Word {
@@ -149,7 +149,7 @@ mod tests {
     }
 
     fn allows(pattern: &str, line: &str) -> bool {
-        parse(pattern).expect("a pattern").allows(&words::split(line).expect("words"))
+        parse(pattern).expect("a pattern").allows(&command_line::split(line).expect("words"))
     }
 
     #[test]
@@ -239,10 +239,10 @@ mod tests {
     #[test]
     fn the_suggested_pattern_allows_the_command_and_no_other() {
         for line in [r#"-c "SELECT * FROM t WHERE a = 'b'""#, "--exclude *.tmp --query 'a[0] | length(@)'", "'$1' ''"] {
-            let pattern = suggest(&words::split(line).expect("words"));
+            let pattern = suggest(&command_line::split(line).expect("words"));
             assert!(allows(&pattern, line), "{pattern}");
             assert!(!parse(&pattern).expect("a pattern").words.iter().any(Word::has_wildcard), "{pattern}");
         }
-        assert_eq!(suggest(&words::split("get --id $ID").expect("words")), "get --id *");
+        assert_eq!(suggest(&command_line::split("get --id $ID").expect("words")), "get --id *");
     }
 }

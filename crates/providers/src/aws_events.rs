@@ -4,10 +4,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use aws_smithy_types::date_time::{DateTime, Format};
-use mesh_core::aws_event::intake::{ABANDONED_AFTER, Known};
-use mesh_core::aws_event::{AwsFacts, MISSED_MAX, SentBy, TEXT_LEN_MAX, WORD_LEN_MAX};
-use mesh_core::ids::RegionId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::aws_event::intake::{ABANDONED_AFTER, Known};
+use mesh_core::state::aws_event::{AwsFacts, MISSED_MAX, SentBy, TEXT_LEN_MAX, WORD_LEN_MAX};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::OnceCell;
@@ -120,7 +120,7 @@ fn since_1970() -> Duration {
 
 /// A time as the table has it. These texts sort as their times do.
 fn written(since_1970: Duration) -> String {
-    Timestamp::from_millis(mesh_core::time::duration_millis(since_1970)).to_string()
+    Timestamp::from_millis(mesh_core::model::time::duration_millis(since_1970)).to_string()
 }
 
 async fn in_time<T>(table: &str, asked: impl Future<Output = Result<T, ReadError>>) -> Result<T, String> {

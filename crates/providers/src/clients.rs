@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::facts::elb::{Metrics, metrics_of};
-use mesh_core::ids::RegionId;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::aws::elb::{Metrics, metrics_of};
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use crate::aws::cloudwatch::{CloudWatch, Point, Series};

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::time::{Timestamp, duration_millis};
 
 pub(crate) fn unix_now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

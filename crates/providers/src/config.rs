@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use serde::Deserialize;
 
 use crate::allow::Pattern;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::RegionId;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::RegionId;
 
 use crate::Providers;
 

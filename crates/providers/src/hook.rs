@@ -10,8 +10,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::plan::Action;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde::Deserialize;
 use tokio::process::Command;
 
@@ -126,7 +126,7 @@ async fn run(words: &[String], job: &Job, hook: &str, timeout_ms: u64) -> Result
 mod tests {
     use std::path::PathBuf;
 
-    use mesh_core::ids::RegionId;
+    use mesh_core::model::ids::RegionId;
 
     use super::*;
     use crate::test_jobs::job;

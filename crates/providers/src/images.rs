@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::facts::ecr;
-use mesh_core::ids::RegionId;
+use mesh_core::model::aws::ecr;
+use mesh_core::model::ids::RegionId;
 
 /// Regions whose registries these images come from.
 pub(crate) fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<String> {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use aws_config::SdkConfig;
 use futures::future::{BoxFuture, FutureExt};
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{RegionId, StepId};
+use mesh_core::diagnostics::{Finding, Thing};
 use mesh_core::kinds::{Act, Declared, Declares, Deed};
-use mesh_core::survey::{Finding, Thing};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{RegionId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde::Deserialize;
 
 use crate::aws::bearer::Bearer;

@@ -6,7 +6,7 @@
 #![cfg_attr(test, allow(clippy::wildcard_enum_match_arm, reason = "a test expects few variants"))]
 
 use async_trait::async_trait;
-use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 
 mod allow;
 mod aws;

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use futures::future::join_all;
-use mesh_core::execute::{Job, Observation, WARNINGS};
-use mesh_core::ids::RegionId;
+use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{RecordSet, TrafficRecord};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{Job, Observation, WARNINGS};
 use mesh_core::plan::{Action, DnsStep};
-use mesh_core::signal::NameDrift;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -1,11 +1,11 @@
 //! DNS names: sends each step to Route 53, to the zone's own server, or to the agents that answer the name.
 
 use aws_config::SdkConfig;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::DnsStep;
-use mesh_core::signal::NameDrift;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 
 use crate::aws::config::for_route53;
 use crate::aws::error::ReadError;

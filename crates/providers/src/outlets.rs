@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::manifest::{Outlet, Payload};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, Alert};
 use serde_json::json;
 use tokio::time::Instant;

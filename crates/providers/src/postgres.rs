@@ -7,12 +7,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::StepId;
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::PostgresStep;
-use mesh_core::run::Direction;
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::StepId;
+use mesh_core::model::time::duration_millis;
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::{Direction, PostgresStep};
 use serde::Deserialize;
 
 use crate::dns::Resolver;
@@ -227,5 +226,5 @@ fn evidence<T: for<'a> Deserialize<'a>>(job: &Job, action: &str) -> Option<T> {
 
 /// Formats a WAL position as PostgreSQL does: `16/B374D848`.
 fn lsn(position: u64) -> String {
-    mesh_core::findings::Lsn(position).to_string()
+    mesh_core::model::step_output::Lsn(position).to_string()
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_config::SdkConfig;
-use mesh_core::ids::RegionId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 
 use crate::aws::cloudwatch::CloudWatch;
 use crate::config::ProvidersConfig;

@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::model::command_line;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{PROGRAM_LIFETIME, Program};
-use mesh_core::words;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
@@ -273,7 +273,7 @@ pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[S
     if !program.allow_any_arguments && !program.allow.iter().any(|pattern| pattern.allows(arguments)) {
         let pattern = allow::suggest(arguments);
         return Some(Refusal {
-            problem: format!("this agent does not allow `{}`", words::join(templates)),
+            problem: format!("this agent does not allow `{}`", command_line::join(templates)),
             hint: format!("add {pattern:?} to `allow` in `[programs.{name}]` of its configuration and restart it"),
         });
     }
@@ -304,7 +304,7 @@ fn filled(given: &[String], job: &Job, program: &Program) -> Result<Vec<String>,
         Some(evidence.get("output")?.as_str()?.to_owned())
     };
     let each = given.iter().map(|word| {
-        words::fill(word, saved).map_err(|name| match program.inputs.get(&name) {
+        command_line::fill(word, saved).map_err(|name| match program.inputs.get(&name) {
             Some(step) => format!("the output of {step} as {name}"),
             None => format!("an output {name}, which no step saves"),
         })

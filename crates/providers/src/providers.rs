@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::health::signal::NameDrift;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
-use mesh_core::signal::NameDrift;
-use mesh_core::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 
 use crate::aws::apigateway::ApiGateway;
 use crate::aws::cloudwatch::CloudWatch;

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::facts::rds::DbStatus;
-use mesh_core::ids::StepId;
-use mesh_core::plan::{FormerInstance, RdsStep, SecurityGroupPurpose};
-use mesh_core::run::Direction;
-use mesh_core::signal::FenceState;
-use mesh_core::time::Timestamp;
+use mesh_core::health::signal::FenceState;
+use mesh_core::model::aws::rds::DbStatus;
+use mesh_core::model::ids::StepId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::{Direction, FormerInstance, RdsStep, SecurityGroupPurpose};
 use serde::Deserialize;
 
 use crate::aws::cloudwatch::{CloudWatch, LagPoint};

@@ -1,6 +1,6 @@
 //! Writes a read-back that the mesh decides on.
 
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
 use serde_json::{Value, json};
 
 /// One JSON object with the findings and with `rest`, which is for people and for later steps of the same provider.
@@ -15,9 +15,9 @@ pub(crate) fn with(findings: &Findings, mut rest: Value) -> String {
 mod tests {
     use std::time::Duration;
 
-    use mesh_core::findings::Lsn;
+    use mesh_core::model::step_output::Lsn;
+    use mesh_core::model::time::Timestamp;
     use mesh_core::plan::{Action, RdsStep};
-    use mesh_core::time::Timestamp;
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use futures::future::join_all;
-use mesh_core::execute::Observation;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use crate::dns::{self, Resolver};

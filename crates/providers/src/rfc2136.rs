@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{RData, Record, RecordType};
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
-use mesh_core::signal::NameDrift;
 use serde_json::json;
 
 pub use crate::config::ZoneConfig;

@@ -6,11 +6,11 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{RegionId, StepId, Token};
+use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
+use mesh_core::model::ids::{RegionId, StepId, Token};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
-use mesh_core::signal::NameDrift;
 use serde::Deserialize;
 use serde_json::json;
 

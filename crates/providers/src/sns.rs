@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use mesh_core::execute::{CallResult, Job, NOTICE_LOSS, Observation, repeat};
-use mesh_core::ids::RegionId;
-use mesh_core::notice;
+use mesh_core::agent::execute::repeat;
+use mesh_core::alerts::notification;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
-use mesh_core::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, NOTICE_LOSS, Observation};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -104,7 +105,7 @@ impl Notices {
 
     async fn check_topic(&self, job: &Job, topic_arn: &str) -> Result<(), ReadError> {
         let works = lock(&self.working).get(topic_arn).is_some_and(|at| at.elapsed() < WORKS_FOR);
-        if works && notice::is_of_event(job) { Ok(()) } else { self.sns.check_topic(topic_arn).await }
+        if works && notification::is_of_event(job) { Ok(()) } else { self.sns.check_topic(topic_arn).await }
     }
 
     /// A topic is published to in its own region, by that region's agents.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_config::SdkConfig;
-use mesh_core::ids::RegionId;
-use mesh_core::survey::{Answer, FINDINGS_MAX, Finding, Level, Question};
+use mesh_core::diagnostics::{Answer, FINDINGS_MAX, Finding, Level, Question};
+use mesh_core::model::ids::RegionId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -118,7 +118,7 @@ async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Find
     })
 }
 
-/// The finding for a part that is checked only if [`mesh_core::survey::Examination::probe`] permits it.
+/// The finding for a part that is checked only if [`mesh_core::diagnostics::Examination::probe`] permits it.
 fn not_probed(subject: String) -> Finding {
     let text =
         "not checked: agents check this only in an applied manifest, or in the draft of a person who may apply it";

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
 use mesh_core::kinds::{Act, Deed};
-use mesh_core::plan::{Action, Retry};
-use mesh_core::run::Direction;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::{Action, Direction, Retry};
 
 pub(crate) fn here() -> RegionId {
     RegionId::new("us-west-2").expect("a name")
@@ -57,7 +56,7 @@ pub(crate) fn job(step: &str, action: Action) -> Job {
 /// Do the coordinators learn from it that the database has no primary?
 pub(crate) fn shows_standalone(observation: &Observation) -> bool {
     matches!(observation, Observation::WritesAlone { .. })
-        || matches!(observation, Observation::Satisfied { read_back } if mesh_core::findings::Findings::read(read_back).standalone)
+        || matches!(observation, Observation::Satisfied { read_back } if mesh_core::model::step_output::Findings::read(read_back).standalone)
 }
 
 pub(crate) fn kind(observation: &Observation) -> &'static str {

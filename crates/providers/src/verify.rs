@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::execute::{Job, Observation};
+use mesh_core::plan::job::{Job, Observation};
 use serde_json::json;
 
 use crate::probe::{Dialer, HttpQuestion, Met};

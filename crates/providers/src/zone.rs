@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::ids::Token;
 use mesh_core::manifest::RecordSet;
+use mesh_core::model::ids::Token;
 use serde::{Deserialize, Serialize};
 
 pub(crate) mod name;

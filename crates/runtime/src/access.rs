@@ -1,4 +1,4 @@
-//! Refuses, before any handler runs, every call that [`mesh_core::access::TABLE`] does not allow its caller, and every
+//! Refuses, before any handler runs, every call that [`mesh_core::auth::TABLE`] does not allow its caller, and every
 //! call of somebody whose certificate is denied.
 
 use std::future::Future;
@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use mesh_core::access::{Identity, Role, TABLE, is_allowed, may_pass_on};
+use mesh_core::auth::{Identity, Role, TABLE, is_allowed, may_pass_on};
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 /// Wall time now. A clock before 1970 reads as 1970.
 pub fn unix_now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::from_millis(mesh_core::time::duration_millis(since_epoch))
+    Timestamp::from_millis(mesh_core::model::time::duration_millis(since_epoch))
 }
 
 /// A deadline in monotonic time.

@@ -7,8 +7,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::time::Timestamp;
 use tonic::{Request, Status};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};

@@ -7,7 +7,7 @@ pub mod authority;
 use std::path::Path;
 use std::time::Duration;
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1::RenewRequest;
 use mesh_proto::v1::pki_client::PkiClient;
 use rand::SeedableRng;

@@ -16,8 +16,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use mesh_core::access::Identity;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::Identity;
+use mesh_core::model::time::Timestamp;
 use rustls::{ClientConfig, ServerConfig};
 use serde::{Deserialize, Serialize};
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::detect::{Isolation, SelfReport};
-use mesh_core::executor::MeshTime;
-use mesh_core::gate::Gate;
-use mesh_core::ids::{Generation, IntentSeq, JournalId, RunId, ServiceId};
-use mesh_core::journal::{self, Book, Entry};
+use mesh_core::agent::executor::MeshTime;
+use mesh_core::agent::gate::Gate;
+use mesh_core::agent::journal::{self, Book, Entry};
+use mesh_core::health::{Isolation, SelfReport};
 use mesh_core::lease::holder::{Promise, Record};
 use mesh_core::lease::{Ack, Ask, Holder, News, Refused, Stamp};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Generation, IntentSeq, JournalId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
 
 use crate::clock::Clocks;
 use crate::event::{Event, Heard, Peer, Say, Written};

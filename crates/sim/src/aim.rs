@@ -1,10 +1,9 @@
 //! What a seed's mix brings about: a region that is lost, a replica that is behind, a cold start, a last loss after
 //! everything has healed; and faults that meet the moments that matter.
 
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RunId, StepId};
-use mesh_core::plan::{Action, PlanKind, PostgresStep};
-use mesh_core::run::Direction;
+use mesh_core::model::ids::{RunId, StepId};
+use mesh_core::plan::{Action, Direction, PlanKind, PostgresStep};
+use mesh_core::state::Command;
 
 use crate::consensus::coordinator;
 use crate::event::{Event, Who};

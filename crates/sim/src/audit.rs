@@ -3,9 +3,9 @@
 
 use std::rc::Rc;
 
-use mesh_core::fleet::{Applied, Command};
-use mesh_core::ids::Hash32;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Applied, Command};
 use mesh_proto::v1::AuditRecord;
 use mesh_proto::{ChainHead, audit};
 use prost::Message;

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::Generation;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::Generation;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, PostgresStep};
 
 use crate::event::{Call, Event};

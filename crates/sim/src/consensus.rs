@@ -5,8 +5,8 @@
 
 use std::rc::Rc;
 
-use mesh_core::fleet::{Applied, Command, Fleet};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::{Applied, Command, Fleet};
 
 use crate::audit::Audit;
 use crate::clock::Clocks;

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use mesh_core::decide::last_look;
-use mesh_core::detect::SelfReport;
-use mesh_core::detect::held::Held;
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::fleet::{Applied, Authority, AuthorityState, Command, Fleet, Reply};
-use mesh_core::ids::{AgentId, Generation, IntentSeq, RunId};
-use mesh_core::late_calls::LateCalls;
+use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::controller::evaluation::last_look;
+use mesh_core::controller::late_calls::LateCalls;
+use mesh_core::controller::leases::{Ledger, due};
+use mesh_core::controller::proposals::{Proposals, subject};
+use mesh_core::health::SelfReport;
+use mesh_core::health::held::Held;
 use mesh_core::lease::{Ack, News};
-use mesh_core::ledger::{Ledger, due};
-use mesh_core::proposals::{Proposals, subject};
-use mesh_core::run::{Need, Run, RunState};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RunId};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::run::{Need, Run, RunState};
+use mesh_core::state::{Applied, Authority, AuthorityState, Command, Fleet, Reply};
 
 use crate::consensus::Role;
 use crate::desk::{Check, SentSignal};
@@ -357,11 +357,11 @@ impl World {
 
     fn hear_outcome(&mut self, node: usize, conn: usize, report: Report) {
         let Report { run, step, direction, seq, mut outcome } = report;
-        if self.bug(Bug::UnknownIsFailed) && outcome.result == mesh_core::run::OutcomeResult::Unknown {
-            outcome.result = mesh_core::run::OutcomeResult::Refused { retry: false };
+        if self.bug(Bug::UnknownIsFailed) && outcome.result == mesh_core::state::run::OutcomeResult::Unknown {
+            outcome.result = mesh_core::state::run::OutcomeResult::Refused { retry: false };
         }
-        if self.bug(Bug::UnknownIsDone) && outcome.result == mesh_core::run::OutcomeResult::Unknown {
-            outcome.result = mesh_core::run::OutcomeResult::Done;
+        if self.bug(Bug::UnknownIsDone) && outcome.result == mesh_core::state::run::OutcomeResult::Unknown {
+            outcome.result = mesh_core::state::run::OutcomeResult::Done;
         }
         let index = self.propose(node, Some(Command::CloseIntent { run, step, direction, seq, outcome }));
         self.nodes[node].office.settling.insert(index, (conn, seq));

@@ -3,12 +3,12 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use mesh_core::detect::Sight;
-use mesh_core::detect::held::{Age, Held};
-use mesh_core::ids::ServiceId;
+use mesh_core::health::Sight;
+use mesh_core::health::held::{Age, Held};
+use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::lease::Mono;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
 
 /// A signal as it is sent.
 #[derive(Clone, Debug)]

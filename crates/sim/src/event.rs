@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use mesh_core::detect::SelfReport;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{Generation, IntentSeq, RunId, StepId};
-use mesh_core::journal;
+use mesh_core::agent::journal;
+use mesh_core::health::SelfReport;
 use mesh_core::lease::holder::Promise;
 use mesh_core::lease::{Ack, Ask, News};
-use mesh_core::run::{Direction, Outcome};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Direction;
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::state::Command;
+use mesh_core::state::run::Outcome;
 
 use crate::Micros;
 use crate::aim;

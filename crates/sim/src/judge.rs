@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use mesh_core::detect::{Pattern, Verdict};
-use mesh_core::fleet::{Applied, Command, Fleet, Reply};
-use mesh_core::ids::{AgentId, Generation, IntentSeq, RunId};
-use mesh_core::time::Timestamp;
+use mesh_core::health::{Pattern, Verdict};
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RunId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Applied, Command, Fleet, Reply};
 
 use crate::Micros;
 use crate::aim::Moment;

@@ -4,12 +4,12 @@
 //!
 //! All of it is drawn apart from the rest of a seed, which stays as it is.
 
-use mesh_core::access::Role;
-use mesh_core::access::denied::Holder;
-use mesh_core::fleet::Command;
-use mesh_core::ids::{AgentId, RunId};
+use mesh_core::auth::Role;
+use mesh_core::auth::denied::Holder;
+use mesh_core::model::ids::{AgentId, RunId};
 use mesh_core::plan::PlanKind;
-use mesh_core::run::Cause;
+use mesh_core::state::Command;
+use mesh_core::state::run::Cause;
 
 use crate::event::{Event, Who};
 use crate::fault::{Fault, Planned};

@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use mesh_core::profile::Profile;
+use mesh_core::diagnostics::profile::Profile;
 use mesh_sim::minimise::minimised;
 use mesh_sim::noise::{EPISODES, Noise};
 use mesh_sim::plant::{BUGS, Bug};

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::profile::Profile;
+use mesh_core::diagnostics::profile::Profile;
 
 use crate::event::Who;
 use crate::fault::{Fault, Planned};

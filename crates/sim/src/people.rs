@@ -5,17 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::access::{self, Role};
-use mesh_core::detect;
-use mesh_core::fleet::{Applied, Command, Fleet, Reply, Service};
-use mesh_core::gate::PERMIT_FOR;
-use mesh_core::ids::{KeyId, RegionId, RunId, ServiceId};
-use mesh_core::loss;
-use mesh_core::plan::{Plan, PlanKind};
-use mesh_core::planner;
-use mesh_core::run::{Approval, Cause, Direction, Run};
-use mesh_core::safety;
-use mesh_core::time::Timestamp;
+use mesh_core::agent::gate::PERMIT_FOR;
+use mesh_core::auth::{self, Role};
+use mesh_core::health::loss;
+use mesh_core::model::ids::{KeyId, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::{Direction, Plan, PlanKind};
+use mesh_core::policy::safety;
+use mesh_core::state::run::{Approval, Cause, Run};
+use mesh_core::state::{Applied, Command, Fleet, Reply, Service};
+use mesh_core::{health, planner};
 
 use crate::consensus::{Role as Office, coordinator};
 use crate::coordinator::running;
@@ -222,7 +221,7 @@ impl World {
             self.reached("a denied certificate was refused");
             return self.answer_person(asking.id, None);
         }
-        let allowed = access::is_allowed(role, asking.path) || self.bug(Bug::NobodyAsksForRoles);
+        let allowed = auth::is_allowed(role, asking.path) || self.bug(Bug::NobodyAsksForRoles);
         self.judge_request(&asking, allowed);
         if !allowed {
             return self.answer_person(asking.id, None);
@@ -269,7 +268,7 @@ impl World {
         self.judge_denied(node, PEOPLE[asking.person].name);
         let command = match asking.deed.clone() {
             Deed::Survey => {
-                let may_apply = access::is_allowed(PEOPLE[asking.person].role, APPLY) || self.bug(Bug::ViewersProbe);
+                let may_apply = auth::is_allowed(PEOPLE[asking.person].role, APPLY) || self.bug(Bug::ViewersProbe);
                 self.reached("a viewer drafted a manifest");
                 self.judge_survey(asking.person, may_apply);
                 return self.answer_person(asking.id, None);
@@ -291,7 +290,7 @@ impl World {
         if let (Command::Approve { run, approval, .. }, true) = (&mut command, self.bug(Bug::AnyPlanApproved))
             && let Some(run) = self.nodes[node].fleet.runs.get(run)
         {
-            let other = mesh_core::ids::Hash32([9; 32]).to_string();
+            let other = mesh_core::model::ids::Hash32([9; 32]).to_string();
             approval.subject = approval.subject.replace(&other, &run.plan_hash.to_string());
         }
         let index = self.propose(node, Some(command));
@@ -320,7 +319,7 @@ impl World {
         let known = &fleet.services[service];
         let evidence = self.evidence(node, fleet.now.max(led_since), led_since);
         let seen = planner::Evidence::of(known, &evidence);
-        let verdicts = detect::assess(known, &evidence);
+        let verdicts = health::assess(known, &evidence);
         let active = verdicts.get(&known.active).map(|active| active.verdict);
         planner::advice(kind, service, &known.active, to, active).ok()?;
         let plan = match kind {
@@ -342,7 +341,7 @@ impl World {
         let plan_hash = mesh_proto::plan_hash(&plan);
         // A person who overrides a rule has seen this plan.
         let signed = |approval: Approval| {
-            let subject = access::override_subject("fresh", service, &plan_hash);
+            let subject = auth::override_subject("fresh", service, &plan_hash);
             deeds::signed(approval.key.as_str(), subject, approval.expires_at, deeds::signer(&approval))
         };
         let approvals = approvals.into_iter().map(signed).collect();

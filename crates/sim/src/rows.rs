@@ -1,7 +1,7 @@
 //! The rows of docs/failure-model.md: each a fault, what may be said of the primary's region meanwhile, and whether the
 //! service moves.
 
-use mesh_core::detect::Verdict;
+use mesh_core::health::Verdict;
 
 use crate::consensus::coordinator;
 use crate::event::Who;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use mesh_core::access;
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{AgentId, IntentSeq, KeyId, RegionId, ServiceId};
+use mesh_core::auth;
 use mesh_core::manifest::Manifest;
-use mesh_core::run::Approval;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, IntentSeq, KeyId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::Approval;
+use mesh_core::state::{Command, Fleet};
 
 use crate::life::identity::journal_of;
 use crate::life::{KNOWN, Life};
@@ -319,7 +319,7 @@ fn enrolment(nth: usize, key: &str, owner: &str) -> Command {
     let key = KeyId::new(key).expect("a name");
     let public_key = vec![u8::try_from(nth).expect("few") + 1; 32];
     let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
-    let subject = access::enroll_subject(&key, owner, &hex);
+    let subject = auth::enroll_subject(&key, owner, &hex);
     let approval = |(by, _): &(&str, &str)| Approval {
         key: KeyId::new(*by).expect("a name"),
         subject: subject.clone(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use mesh_core::fleet::{Fleet, Reply};
+use mesh_core::state::{Fleet, Reply};
 
 use crate::agent::Agent;
 use crate::clock::Clocks;
@@ -121,7 +121,7 @@ fn founded(set: &Setting, names: &Names, plant: Option<Bug>) -> (Log, Fleet) {
     let mut fleet = Fleet::default();
     let mut log = Vec::new();
     for command in set.founding(names) {
-        let at = mesh_core::time::Timestamp::from_millis(1_780_000_000_000);
+        let at = mesh_core::model::time::Timestamp::from_millis(1_780_000_000_000);
         let applied = fleet.apply(at, &command);
         assert!(!matches!(applied.reply, Reply::Refused(_)), "{:?}", applied.reply);
         log.push(Rc::new(Entry { term: FOUNDING_TERM, at, command: Some(command) }));

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::execute::{CallResult, Job, Observation, repeat};
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::Token;
+use mesh_core::agent::execute::repeat;
 use mesh_core::manifest::RecordSet;
+use mesh_core::model::ids::Token;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
+use mesh_core::state::Fleet;
 
 use crate::event::{Call, Event};
 use crate::plant::Bug;
@@ -84,7 +85,8 @@ impl Zone {
             let active = service.active.clone();
             service.manifest.traffic.iter().map(move |record| (record.record.clone(), record.active[&active].clone()))
         });
-        let token = Token { generation: mesh_core::ids::Generation(0), intent: mesh_core::ids::IntentSeq(0) };
+        let token =
+            Token { generation: mesh_core::model::ids::Generation(0), intent: mesh_core::model::ids::IntentSeq(0) };
         let published = |sets| Published { mark: Mark::One(token), sets, in_sync_at: 0, unguarded_since: None };
         Self { names: records.map(|(name, sets)| (name, published(sets))).collect(), ..Self::default() }
     }

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use mesh_core::access::{Role, Signed, is_allowed};
-use mesh_core::fleet::Freeze;
-use mesh_core::ids::{RunId, ServiceId, StepId};
-use mesh_core::run::Run;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Role, Signed, is_allowed};
+use mesh_core::model::ids::{RunId, ServiceId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Freeze;
+use mesh_core::state::run::Run;
 
 use crate::status::View;
 use crate::text;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::ids::{RunId, StepId};
+use mesh_core::model::ids::{RunId, StepId};
 use mesh_core::plan::{Plan, Step};
-use mesh_core::run::{Run, WorkState};
+use mesh_core::state::run::{Run, WorkState};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expected {

@@ -1,8 +1,8 @@
 //! Runs, a line each.
 
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::RunState;
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::RunState;
 use mesh_proto::v1;
 use serde_json::{Value, json};
 

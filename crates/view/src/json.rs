@@ -1,9 +1,9 @@
 //! The shapes behind `--json`. Durations are whole milliseconds, times Unix milliseconds, hashes hex.
 
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
+use mesh_core::model::time::duration_millis;
 use mesh_core::plan::{Plan, PredictedLoss, Step};
-use mesh_core::run::{Intent, OutcomeResult, Run, RunState, StepRun, Work, WorkState};
-use mesh_core::time::duration_millis;
+use mesh_core::state::run::{Intent, OutcomeResult, Run, RunState, StepRun, Work, WorkState};
 use serde_json::{Value, json};
 
 pub fn plan(plan: &Plan, hash: &Hash32) -> Value {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::attention::Item;
-use mesh_core::decide::{Conclusion, JudgementRecord};
-use mesh_core::detect::{RegionVerdict, Sees, View};
-use mesh_core::notice::Episodes;
-use mesh_core::run::{Cause, Run};
+use mesh_core::alerts::Item;
+use mesh_core::alerts::notification::Episodes;
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord};
+use mesh_core::health::{RegionVerdict, Sees, View};
+use mesh_core::state::run::{Cause, Run};
 use serde_json::{Value, json as value};
 
 use crate::json as shapes;

@@ -1,10 +1,10 @@
 //! Who was notified of what through which channel, and with what result.
 
-use mesh_core::attention::Kind;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{ServiceId, StepId};
-use mesh_core::notice::{self, Noted, Telling};
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::Kind;
+use mesh_core::alerts::notification::{self, Noted, Telling};
+use mesh_core::model::ids::{ServiceId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -83,13 +83,13 @@ pub fn lines(service: &Service, wanted: impl Fn(Kind) -> bool) -> Vec<Line> {
 
 /// The lines of one episode. The end of an alert is not listed as a separate notice.
 fn of_episode(noted: Noted<'_>) -> Vec<Line> {
-    let told = noted.episode.told.iter().filter(|(step, _)| !notice::is_end(step));
+    let told = noted.episode.told.iter().filter(|(step, _)| !notification::is_end(step));
     told.map(|(step, telling)| line(&noted, step, telling)).collect()
 }
 
 fn line(noted: &Noted<'_>, step: &StepId, telling: &Telling) -> Line {
     let manifest = &noted.service.manifest;
-    let channel = notice::sent_as(manifest, step).map_or_else(|| step.to_string(), |notice| notice.label());
+    let channel = notification::sent_as(manifest, step).map_or_else(|| step.to_string(), |notice| notice.label());
     let (state, mut detail) = result(telling);
     let marked = matches!(telling, Telling::Published { .. }) && noted.is_marked(step);
     if marked {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::ids::StepId;
+use mesh_core::model::ids::StepId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{PlanKind, Step};
-use mesh_core::run::{Run, RunState, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Run, RunState, WorkState};
 
 use crate::expected::{critical_path, took};
 

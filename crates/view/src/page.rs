@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 pub use maud::Markup;
 use maud::{DOCTYPE, PreEscaped, html};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
 pub mod act;

@@ -1,10 +1,10 @@
 //! Could a standby take over now? As `status`, `doctor` and `--json` say it.
 
-use mesh_core::attention::Kind;
-use mesh_core::fitness::RECHECK;
-use mesh_core::fleet::Service;
-use mesh_core::protection::Protection;
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::Kind;
+use mesh_core::controller::readiness::Protection;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
+use mesh_core::state::readiness::RECHECK;
 use serde_json::{Value, json};
 
 use crate::text;

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::attention::{Item, Remedy, Wait, aws_events};
-use mesh_core::aws_event::AwsEvent;
-use mesh_core::decide::{JudgementRecord, left_standing};
-use mesh_core::detect::Verdict;
-use mesh_core::fleet::{Freeze, Service};
-use mesh_core::ids::ServiceId;
+use mesh_core::alerts::{Item, Remedy, Wait, aws_events};
+use mesh_core::controller::evaluation::{JudgementRecord, left_standing};
+use mesh_core::controller::readiness::Protection;
+use mesh_core::health::Verdict;
+use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::manifest::AutomaticMode;
-use mesh_core::protection::Protection;
-use mesh_core::run::RunState;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::aws_event::AwsEvent;
+use mesh_core::state::run::RunState;
+use mesh_core::state::{Freeze, Service};
 use mesh_proto::v1;
 use serde_json::{Value, json};
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::{ENDED_CLIENTS, WARNINGS};
-use mesh_core::fleet::LeftBehind;
-use mesh_core::notice::{Episode, Episodes};
+use mesh_core::alerts::notification::{Episode, Episodes};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PredictedLoss;
-use mesh_core::run::MeasuredLoss;
-use mesh_core::time::Timestamp;
+use mesh_core::plan::job::{ENDED_CLIENTS, WARNINGS};
+use mesh_core::state::LeftBehind;
+use mesh_core::state::run::MeasuredLoss;
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::macros::format_description;
@@ -56,7 +56,7 @@ pub fn minute(at: Timestamp) -> String {
 /// `spiffe://demo/region/us-east-1/operator/ann` → `ann (operator)`.
 pub fn person(spiffe: &str) -> String {
     spiffe
-        .parse::<mesh_core::access::Identity>()
+        .parse::<mesh_core::auth::Identity>()
         .map_or_else(|_| spiffe.to_owned(), |identity| format!("{} ({})", identity.name, identity.role))
 }
 

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::access::Role;
-use mesh_core::attention::{Item, Kind, Remedy};
-use mesh_core::decide::{Conclusion, JudgementRecord};
-use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Verdict};
-use mesh_core::fleet::{Command, Fleet, Freeze};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::alerts::{Item, Kind, Remedy};
+use mesh_core::auth::Role;
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{Pattern, Quorum, RegionVerdict, Verdict};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::run::{Cause, Need, Run, RunState, TimelineEntry, WorkState};
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Cause, Need, Run, RunState, TimelineEntry, WorkState};
+use mesh_core::state::{Command, Fleet, Freeze};
 use mesh_proto::v1;
 use mesh_view::deed::{Deed, Offer};
 use mesh_view::pace::{Left, Pace};

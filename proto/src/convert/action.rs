@@ -2,8 +2,8 @@ use mesh_core::kinds::Act;
 use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
 use mesh_core::manifest::RecordSet;
 use mesh_core::manifest::steps::Soak;
+use mesh_core::model::time::duration_millis;
 use mesh_core::plan::{Action, DnsStep, FormerInstance, PostgresStep, RdsStep, SecurityGroupPurpose, StageStep};
-use mesh_core::time::duration_millis;
 
 use crate::DecodeError;
 use crate::bounds::COMPOSED_BYTES_MAX;

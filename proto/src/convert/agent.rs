@@ -1,10 +1,10 @@
 use std::time::Duration;
 
-use mesh_core::detect::SelfReport;
-use mesh_core::execute::{CallResult, Job};
-use mesh_core::ids::{Generation, IntentSeq, ServiceId, Token};
-use mesh_core::signal::{FenceState, Reading, Signal};
-use mesh_core::time::duration_millis;
+use mesh_core::health::SelfReport;
+use mesh_core::health::signal::{FenceState, Reading, Signal};
+use mesh_core::model::ids::{Generation, IntentSeq, ServiceId, Token};
+use mesh_core::model::time::duration_millis;
+use mesh_core::plan::job::{CallResult, Job};
 
 use super::prelude::*;
 use crate::DecodeError;

@@ -1,4 +1,4 @@
-use mesh_core::run::Approval;
+use mesh_core::state::run::Approval;
 
 use super::prelude::*;
 

@@ -1,9 +1,9 @@
 //! What needs a person, and why steps make no progress.
 
-use mesh_core::attention::wait::Then;
-use mesh_core::attention::{Item, Kind, Remedy, Wait};
-use mesh_core::episode::DriftPhase;
-use mesh_core::run::{Stall, StallKind};
+use mesh_core::alerts::wait::Then;
+use mesh_core::alerts::{Item, Kind, Remedy, Wait};
+use mesh_core::state::alert::DriftPhase;
+use mesh_core::state::run::{Stall, StallKind};
 
 use super::prelude::*;
 use crate::v1::step_wait::Then as On;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::attention::Kind;
-use mesh_core::aws_event::{Ask, AwsEvent, AwsFacts, MISSED_MAX, MissedChannel, SentBy};
-use mesh_core::ids::ServiceId;
-use mesh_core::notice::Episode;
+use mesh_core::alerts::Kind;
+use mesh_core::alerts::notification::Episode;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::aws_event::{Ask, AwsEvent, AwsFacts, MISSED_MAX, MissedChannel, SentBy};
 
 use super::notice::{episode, read_episode};
 use super::prelude::*;

@@ -1,6 +1,6 @@
 //! Who uses a service.
 
-use mesh_core::clients::{Clients, Moved};
+use mesh_core::plan::clients::{Clients, Moved};
 
 use super::prelude::*;
 

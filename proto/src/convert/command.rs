@@ -1,5 +1,5 @@
-use mesh_core::fleet::Command;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 
 use super::approval::PUBLIC_KEY;
 use super::prelude::*;

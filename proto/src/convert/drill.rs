@@ -1,4 +1,4 @@
-use mesh_core::drill::{Drill, DrillPolicy, Ended, Kind, Outcome, Stage};
+use mesh_core::controller::drill::{Drill, DrillPolicy, Ended, Kind, Outcome, Stage};
 
 use super::prelude::*;
 use super::soak::SOAK;

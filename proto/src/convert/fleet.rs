@@ -1,12 +1,12 @@
-use mesh_core::access::denied::{Denial, Holder};
-use mesh_core::fleet::spent::{SpentApproval, SpentApprovals};
-use mesh_core::fleet::{
+use mesh_core::auth::denied::{Denial, Holder};
+use mesh_core::controller::schedule::Ttls;
+use mesh_core::lease::LEASE_DEFAULT;
+use mesh_core::model::ids::{AgentId, JournalId, KeyId, ServiceId};
+use mesh_core::state::spent::{SpentApproval, SpentApprovals};
+use mesh_core::state::{
     AgentRecord, Authority, AuthorityState, Closing, EnrolledKey, LeftBehind, NewerHeard, OpenCall, Reconciled,
     Service, Unheard,
 };
-use mesh_core::ids::{AgentId, JournalId, KeyId, ServiceId};
-use mesh_core::lease::LEASE_DEFAULT;
-use mesh_core::schedule::Ttls;
 
 use super::approval::PUBLIC_KEY;
 use super::prelude::*;

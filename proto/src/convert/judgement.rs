@@ -1,5 +1,5 @@
-use mesh_core::decide::{Conclusion, JudgementRecord, RuleRecord, RuleState};
-use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleRecord, RuleState};
+use mesh_core::health::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
 
 use super::prelude::*;
 

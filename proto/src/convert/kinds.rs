@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesh_core::kinds::{Act, Declared};
 use mesh_core::manifest::keys::Written;
-use mesh_core::time::duration_millis;
+use mesh_core::model::time::duration_millis;
 
 use crate::DecodeError;
 use crate::bounds::LIST_LEN_MAX;

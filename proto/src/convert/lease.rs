@@ -1,10 +1,10 @@
 use std::time::Duration;
 
-use mesh_core::ids::Generation;
 use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
 use mesh_core::lease::{Ack, AskList, MergedAsks, Proof};
 use mesh_core::manifest::{Fence, Fencing};
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::Generation;
+use mesh_core::model::time::duration_millis;
 
 use super::prelude::*;
 

@@ -1,7 +1,7 @@
 //! What people were notified of.
 
-use mesh_core::attention::Kind;
-use mesh_core::notice::{Episode, Episodes, RefusedAttempt, Telling};
+use mesh_core::alerts::Kind;
+use mesh_core::alerts::notification::{Episode, Episodes, RefusedAttempt, Telling};
 
 use super::prelude::*;
 

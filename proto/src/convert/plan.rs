@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, STEPS_MAX, Step};
-use mesh_core::shift::Shares;
 
 use super::prelude::*;
 

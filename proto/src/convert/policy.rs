@@ -1,9 +1,9 @@
 //! The state of automatic decisions (why a run began, freezes, notes, losses), and their rules in the manifest.
 
-use mesh_core::fleet::Freeze;
+use mesh_core::controller::schedule::Scheduled;
 use mesh_core::manifest::{LossPolicy, RuleScope, SafetyRule};
-use mesh_core::run::{Cause, MeasuredLoss, Release};
-use mesh_core::schedule::Scheduled;
+use mesh_core::state::Freeze;
+use mesh_core::state::run::{Cause, MeasuredLoss, Release};
 
 use super::prelude::*;
 use crate::v1::measured_loss::Loss;

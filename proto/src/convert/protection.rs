@@ -1,6 +1,6 @@
 //! Could a standby take over?
 
-use mesh_core::protection::{Cause, Protection};
+use mesh_core::controller::readiness::{Cause, Protection};
 
 use super::prelude::*;
 

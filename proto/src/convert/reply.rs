@@ -1,4 +1,4 @@
-use mesh_core::fleet::{Refusal, RefusalCode, Reply};
+use mesh_core::state::{Refusal, RefusalCode, Reply};
 
 use super::prelude::*;
 

@@ -1,4 +1,4 @@
-use mesh_core::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
+use mesh_core::controller::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
 
 use super::prelude::*;
 use super::soak::SOAK;

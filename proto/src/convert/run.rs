@@ -1,4 +1,4 @@
-use mesh_core::run::{Need, Pause, Run, RunState, TimelineEntry, Unwind};
+use mesh_core::state::run::{Need, Pause, Run, RunState, TimelineEntry, Unwind};
 
 use super::prelude::*;
 

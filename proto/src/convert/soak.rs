@@ -1,4 +1,4 @@
-use mesh_core::soak::{GateResult, SoakTimer};
+use mesh_core::state::soak::{GateResult, SoakTimer};
 
 use super::prelude::*;
 

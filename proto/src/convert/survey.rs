@@ -1,12 +1,12 @@
 use std::collections::BTreeMap;
 
-use mesh_core::manifest::keys::Written;
-use mesh_core::survey::shares::Measure;
-use mesh_core::survey::{
+use mesh_core::diagnostics::shares::Measure;
+use mesh_core::diagnostics::{
     Answer, CLUSTERS_MAX, Cluster, DATABASES_MAX, DEPLOYMENTS_MAX, Database, Depth, Examination, FINDING_TEXT_MAX,
     FINDINGS_MAX, Finding, Inventory, Level, NAMES_MAX, NAMESPACES_MAX, NODE_GROUPS_MAX, NodeGroup, Question, SETS_MAX,
     Sight, TAGS_MAX, THINGS_MAX, TOPICS_MAX, Thing, ZONES_MAX, Zone, ZoneName,
 };
+use mesh_core::manifest::keys::Written;
 
 use super::kinds::{decode_keys, encode_keys};
 use super::prelude::*;

@@ -1,4 +1,5 @@
-use mesh_core::run::{Direction, Intent, Outcome, OutcomeResult, StepRun, Work, WorkState};
+use mesh_core::plan::Direction;
+use mesh_core::state::run::{Intent, Outcome, OutcomeResult, StepRun, Work, WorkState};
 
 use super::prelude::*;
 use super::soak::SOAK;

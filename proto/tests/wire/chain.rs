@@ -1,6 +1,6 @@
 //! Invariant AuditChain: any edit, drop, swap or truncation below a known head is found.
 
-use mesh_core::audit::AuditNote;
+use mesh_core::state::audit::AuditNote;
 use mesh_proto::audit::{ChainHead, is_without_content, next_record, remove_content, verify_chain_beyond};
 use mesh_proto::v1::AuditRecord;
 use mesh_proto::{ChainBreak, audit_hash, sha256, verify_chain};

@@ -4,10 +4,10 @@
 
 use std::path::PathBuf;
 
-use mesh_core::audit::AuditNote;
-use mesh_core::fleet::Command;
-use mesh_core::ids::IntentSeq;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::IntentSeq;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
+use mesh_core::state::audit::AuditNote;
 use mesh_proto::audit::{ChainHead, next_record};
 use mesh_proto::{call_ended, log_command, v1};
 use prost::Message;

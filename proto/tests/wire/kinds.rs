@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{Sight, Thing};
 use mesh_core::kinds::{Declared, FIELDS, keys_of};
 use mesh_core::manifest::keys::{Kind, Record, Written};
 use mesh_core::manifest::{Resource, ResourceKind};
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
-use mesh_core::survey::{Sight, Thing};
 
 use super::{findings, id};
 

@@ -1,13 +1,13 @@
 //! What no core value could have produced is refused, and the error names the field.
 
-use mesh_core::execute::{CallResult, Job};
-use mesh_core::fleet::{Command, EnrolledKey, Reply, Service};
+use mesh_core::diagnostics::{Answer, Inventory, Question};
+use mesh_core::health::signal::Signal;
 use mesh_core::manifest::{Fence, Manifest, Vantage};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job};
 use mesh_core::plan::{Action, Plan};
-use mesh_core::run::{Approval, Outcome, Run};
-use mesh_core::signal::Signal;
-use mesh_core::survey::{Answer, Inventory, Question};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Approval, Outcome, Run};
+use mesh_core::state::{Command, EnrolledKey, Reply, Service};
 use mesh_proto::{DecodeError, bounds, v1};
 
 use crate::values;

@@ -1,11 +1,11 @@
 use std::fmt::Debug;
 
-use mesh_core::execute::CallResult;
-use mesh_core::fleet::{AgentRecord, Command, EnrolledKey, Service};
-use mesh_core::ids::{AgentId, IntentSeq, KeyId, ServiceId};
 use mesh_core::manifest::{Manifest, Steer, TrafficRecord};
-use mesh_core::run::Work;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, IntentSeq, KeyId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::CallResult;
+use mesh_core::state::run::Work;
+use mesh_core::state::{AgentRecord, Command, EnrolledKey, Service};
 use mesh_proto::{DecodeError, call_ended, log_command, plan_hash, v1};
 use prost::Message;
 
@@ -140,13 +140,13 @@ fn any_change_of_a_plan_changes_its_hash() {
 /// An agent whose report nobody accepts would repeat it for ever.
 #[test]
 fn an_outcome_is_cut_to_what_its_receiver_accepts() {
-    let large = mesh_core::run::Outcome {
+    let large = mesh_core::state::run::Outcome {
         detail: "ä".repeat(100_000),
         read_back: format!("[{}]", "1,".repeat(100_000)),
         before: "x".repeat(1_000_000),
         ..values::outcomes().remove(0)
     };
-    let back = mesh_core::run::Outcome::try_from(v1::Outcome::from(&large)).expect("it is accepted");
+    let back = mesh_core::state::run::Outcome::try_from(v1::Outcome::from(&large)).expect("it is accepted");
     assert!(large.detail.starts_with(&back.detail) && back.detail.len() > 8_000);
     assert_eq!(back.before, r#"{"omitted_bytes":1000000}"#);
     assert_eq!(back.result, large.result);
@@ -164,7 +164,7 @@ fn what_decides_and_what_was_lost_comes_back_as_it_was() {
 #[test]
 fn what_was_written_before_the_mesh_decided_by_itself_loads_as_it_was_meant() {
     use mesh_core::manifest::{LossPolicy, Manifest, Policy};
-    use mesh_core::run::{Cause, Run};
+    use mesh_core::state::run::{Cause, Run};
     let older = v1::Run {
         cause: None,
         loss: None,

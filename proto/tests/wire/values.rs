@@ -4,23 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::access::Role;
-use mesh_core::access::denied::{Denial, Holder};
-use mesh_core::attention::wait::Then;
-use mesh_core::attention::{Item, Kind, Remedy, Wait};
-use mesh_core::aws_event::{AwsEvent, AwsFacts, MissedChannel, SentBy};
-use mesh_core::clients::{Clients, Moved};
-use mesh_core::decide::{Conclusion, JudgementRecord, RuleRecord, RuleState};
-use mesh_core::detect::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
-use mesh_core::drill::{self, Drill, DrillPolicy};
-use mesh_core::execute::{CallResult, Job};
-use mesh_core::fleet::{
-    AgentRecord, Authority, AuthorityState, Closing, Command, EnrolledKey, Freeze, LeftBehind, NewerHeard, OpenCall,
-    Reconciled, Refusal, RefusalCode, Reply, Service,
+use mesh_core::alerts::notification::{Episode, Episodes, RefusedAttempt, Telling};
+use mesh_core::alerts::wait::Then;
+use mesh_core::alerts::{Item, Kind, Remedy, Wait};
+use mesh_core::auth::Role;
+use mesh_core::auth::denied::{Denial, Holder};
+use mesh_core::controller::drill::{self, Drill, DrillPolicy};
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleRecord, RuleState};
+use mesh_core::controller::readiness::{self, Protection};
+use mesh_core::controller::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
+use mesh_core::controller::schedule::{Scheduled, Ttls};
+use mesh_core::diagnostics::shares::Measure;
+use mesh_core::diagnostics::{
+    self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Level, NodeGroup, Sight, Zone, ZoneName,
 };
-use mesh_core::ids::{
-    AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId, Token,
-};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
 use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
 use mesh_core::lease::{AskList, LEASE_DEFAULT, MergedAsks, Proof};
 use mesh_core::manifest::infrastructure::{self as deployed, Bucket, Environment, Infrastructure};
@@ -34,26 +33,27 @@ use mesh_core::manifest::{
     RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource, ResourceKind, Routing, RuleScope, SafetyRule,
     Severity, Standby, StandbyServes, Steer, Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
 };
-use mesh_core::notice::{Episode, Episodes, RefusedAttempt, Telling};
+use mesh_core::model::ids::{
+    AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId, Token,
+};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::clients::{Clients, Moved};
+use mesh_core::plan::job::{CallResult, Job};
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{
-    Action, Again, Alert, DnsStep, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program, RdsStep,
-    Retry, Reversibility, SecurityGroupPurpose, StageStep, Step,
+    Action, Again, Alert, Direction, DnsStep, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program,
+    RdsStep, Retry, Reversibility, SecurityGroupPurpose, StageStep, Step,
 };
-use mesh_core::protection::{self, Protection};
-use mesh_core::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
-use mesh_core::run::{
-    Approval, Cause, Direction, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Pause, Release, Run, RunState,
-    Stall, StallKind, StepRun, TimelineEntry, Unwind, Work, WorkState,
+use mesh_core::state::aws_event::{AwsEvent, AwsFacts, MissedChannel, SentBy};
+use mesh_core::state::run::{
+    Approval, Cause, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Pause, Release, Run, RunState, Stall,
+    StallKind, StepRun, TimelineEntry, Unwind, Work, WorkState,
 };
-use mesh_core::schedule::{Scheduled, Ttls};
-use mesh_core::shift::Shares;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::soak::{GateResult, SoakTimer};
-use mesh_core::survey::shares::Measure;
-use mesh_core::survey::{
-    self, Answer, Cluster, Database, Depth, Examination, Finding, Inventory, Level, NodeGroup, Sight, Zone, ZoneName,
+use mesh_core::state::soak::{GateResult, SoakTimer};
+use mesh_core::state::{
+    AgentRecord, Authority, AuthorityState, Closing, Command, EnrolledKey, Freeze, LeftBehind, NewerHeard, OpenCall,
+    Reconciled, Refusal, RefusalCode, Reply, Service,
 };
-use mesh_core::time::Timestamp;
 
 #[path = "kinds.rs"]
 pub mod kinds;
@@ -1014,7 +1014,7 @@ pub fn items() -> Vec<Item> {
 pub fn protections() -> Vec<Protection> {
     let unprotected =
         |cause| Protection::Unprotected { to: region("us-west-2"), cause, text: "it has no replica".to_owned() };
-    let mut all: Vec<Protection> = protection::Cause::ALL.into_iter().map(unprotected).collect();
+    let mut all: Vec<Protection> = readiness::Cause::ALL.into_iter().map(unprotected).collect();
     all.push(Protection::Protected { by: region("us-west-2") });
     all.push(Protection::Unknown { text: "throttled".to_owned() });
     all
@@ -1300,7 +1300,7 @@ pub fn signals() -> Vec<Signal> {
         Reading::ReplicaLag { lag: ms(14) },
         Reading::Unknown { reason: "no answer".to_owned() },
         Reading::Items { from: region("us-east-1"), there: 120, here: 118 },
-        Reading::Fence { state: mesh_core::signal::FenceState::Partial, open_for: ms(15) },
+        Reading::Fence { state: mesh_core::health::signal::FenceState::Partial, open_for: ms(15) },
         Reading::Drift { reason: "it answers us-east-1".to_owned(), leads_to: Some(region("us-east-1")) },
     ];
     let signal = |reading| Signal {
@@ -1516,7 +1516,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 service: id("maip"),
                 to: region("us-west-2"),
                 since: at(11),
-                cause: protection::Cause::Replica,
+                cause: readiness::Cause::Replica,
                 text: "it has no replica".to_owned(),
             },
         ),
@@ -1526,7 +1526,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 service: id("maip"),
                 kind: Kind::SecondWriter,
                 region: region("us-east-1"),
-                phase: mesh_core::episode::DriftPhase::Correcting,
+                phase: mesh_core::state::alert::DriftPhase::Correcting,
                 text: "two databases accept writes".to_owned(),
             },
         ),
@@ -1569,7 +1569,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 region: region("us-west-2"),
                 facts: aws_event().facts,
                 sent_by: Some(SentBy { missed_all: true, ..SentBy::complete("usw2-a") }),
-                asks: vec![mesh_core::aws_event::Ask {
+                asks: vec![mesh_core::state::aws_event::Ask {
                     service: id("maip"),
                     step: id("notify-chat"),
                     topic: "chat (slack)".to_owned(),
@@ -1657,10 +1657,10 @@ pub fn hash(byte: u8) -> Hash32 {
     Hash32([byte; 32])
 }
 
-pub fn survey_questions() -> Vec<survey::Question> {
+pub fn survey_questions() -> Vec<diagnostics::Question> {
     let examination = |depth, names, armed, probe| {
         let manifest = manifest();
-        survey::Question::Examine(Box::new(Examination {
+        diagnostics::Question::Examine(Box::new(Examination {
             manifest,
             active: region("us-east-1"),
             depth,
@@ -1670,12 +1670,12 @@ pub fn survey_questions() -> Vec<survey::Question> {
         }))
     };
     vec![
-        survey::Question::Discover { names: true, service: "maip".to_owned() },
-        survey::Question::Discover { names: false, service: String::new() },
+        diagnostics::Question::Discover { names: true, service: "maip".to_owned() },
+        diagnostics::Question::Discover { names: false, service: String::new() },
         examination(Depth::Agent, true, false, false),
         examination(Depth::Region, false, true, false),
         examination(Depth::Region, false, false, true),
-        survey::Question::Measure(Box::new(Measure { manifest: manifest(), shares: shares() })),
+        diagnostics::Question::Measure(Box::new(Measure { manifest: manifest(), shares: shares() })),
     ]
 }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::RegionId;
 use mesh_demo::child::{Process, Processes};
 use mesh_demo::configs::{Layout, MESH};
 use mesh_demo::ports;

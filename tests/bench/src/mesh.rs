@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use mesh_core::fleet::Command;
 use mesh_core::manifest::Manifest;
+use mesh_core::state::Command;
 use mesh_demo::child::{Process, Processes};
 use mesh_demo::configs::Layout;
 use mesh_demo::maip::World;

@@ -8,10 +8,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, ensure};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{PlanKind, Role};
-use mesh_core::run::Run;
-use mesh_core::shift::Shares;
+use mesh_core::state::run::Run;
 use mesh_demo::maip::{NEW, OLD};
 use mesh_demo::ports;
 use mesh_support::name_server::{self, KEY, Kind, NameServer};

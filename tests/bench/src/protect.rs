@@ -6,9 +6,9 @@
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::plan::{Action, PlanKind, RdsStep, Step};
-use mesh_core::run::Run;
+use mesh_core::state::run::Run;
 use mesh_demo::child::Processes;
 use mesh_demo::double::{Activity, Double};
 use mesh_demo::floor::floor_ms;

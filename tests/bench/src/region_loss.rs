@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use mesh_core::diagnostics::profile::Profile;
 use mesh_core::lease::stretched;
-use mesh_core::profile::Profile;
-use mesh_core::run::Run;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::state::run::Run;
 use mesh_demo::child::Programs;
 use mesh_runtime::clock::unix_now;
 use mesh_suite::orders::{Fast, Orders, PRIMARY, REGIONS, STANDBY, Setting};

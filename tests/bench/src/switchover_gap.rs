@@ -5,9 +5,9 @@
 //! write a row every 5 ms, commits on disk. They connect to their region's server, as the peer's application does.
 //! `switchover_gap_proxied` puts a proxy between them that asks for the lease: the grant waits for its declared reaction time.
 
+use mesh_core::model::time::duration_millis;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::RunState;
-use mesh_core::time::duration_millis;
+use mesh_core::state::run::RunState;
 use mesh_demo::child::Programs;
 use mesh_suite::orders::{Fast, Orders, PRIMARY, SERVICE, STANDBY, Setting};
 use mesh_suite::rig::describe;

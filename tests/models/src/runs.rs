@@ -1,7 +1,7 @@
 //! A run carried out under faults, every one of them at every place.
 //!
-//! What decides is the core's own code: [`mesh_core::fleet`] applies commands, [`mesh_core::engine`] proposes them,
-//! [`mesh_core::execute`] leads each call. Around them stand a leader that may change, agents with a journal that may
+//! What decides is the core's own code: [`mesh_core::state`] applies commands, [`mesh_core::controller::engine`] proposes them,
+//! [`mesh_core::agent::execute`] leads each call. Around them stand a leader that may change, agents with a journal that may
 //! crash or stand still, and a provider that may lose calls and answers or carry a call out late. One [`Fault`] strikes one
 //! step at one [`Point`] of its carrying out.
 

@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh_core::fleet::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Reply, Service};
-use mesh_core::ids::{AgentId, Generation, KeyId, RegionId, RunId, ServiceId};
+use mesh_core::controller::leases::closing::{Case, Closing, FenceSeen, closing};
+use mesh_core::controller::leases::continuity::{Continuity, Limits};
+use mesh_core::controller::leases::due::{case_of_returned, givers};
+use mesh_core::controller::leases::naming::{Naming, naming};
+use mesh_core::controller::leases::{Ledger, floor};
 use mesh_core::lease::{Ack, Ask, AskList, Holder, MergedAsks, News, Proof, Refused, Stamp, StandingKind, Terms};
-use mesh_core::ledger::closing::{Case, Closing, FenceSeen, closing};
-use mesh_core::ledger::continuity::{Continuity, Limits};
-use mesh_core::ledger::due::{case_of_returned, givers};
-use mesh_core::ledger::naming::{Naming, naming};
-use mesh_core::ledger::{Ledger, floor};
 use mesh_core::manifest::{Fence, Fencing};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, Generation, KeyId, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Reply, Service};
 
 use crate::rules::Rules;
 

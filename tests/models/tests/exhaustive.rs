@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use mesh_core::ids::StepId;
-use mesh_core::plan::{Action, Plan, RdsStep, Reversibility};
-use mesh_core::run::{Direction, RunState};
+use mesh_core::model::ids::StepId;
+use mesh_core::plan::{Action, Direction, Plan, RdsStep, Reversibility};
+use mesh_core::state::run::RunState;
 use mesh_models::runs::{Abort, Armed, Broken, Call, Fault, Mesh, judge, places, protect, runbook, switchover};
 
 const MANIFEST: &str = include_str!("../../../examples/maip.yaml");

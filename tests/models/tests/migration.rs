@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::migration::{CUTOVER, FINISH};
-use mesh_core::run::{Direction, RunState};
+use mesh_core::plan::Direction;
+use mesh_core::policy::migration::{CUTOVER, FINISH};
+use mesh_core::state::run::RunState;
 use mesh_models::runs::fault::POINTS;
 use mesh_models::runs::{Abort, Call, Fault, Mesh, Place, Point, Who, migration};
 
@@ -34,7 +35,7 @@ fn played(mut mesh: Mesh, until: Option<&str>) -> Mesh {
     loop {
         let ended = mesh.play();
         assert_eq!(ended, Ok(()), "under {:?}", mesh.faults);
-        let asked = mesh_core::migration::asked(mesh.the_run());
+        let asked = mesh_core::policy::migration::asked(mesh.the_run());
         let Some(step) = asked.first().map(|asked| asked.step.clone()).filter(|step| Some(step.as_str()) != until)
         else {
             return mesh;
@@ -119,7 +120,7 @@ fn killed_everywhere(
 }
 
 fn asks(mesh: &Mesh, step: &str) -> bool {
-    mesh_core::migration::asked(mesh.the_run()).iter().any(|asked| asked.step.as_str() == step)
+    mesh_core::policy::migration::asked(mesh.the_run()).iter().any(|asked| asked.step.as_str() == step)
 }
 
 fn assert_among(steps: &BTreeSet<String>, beginnings: &[&str]) {

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use mesh_core::emergency::Known;
-use mesh_core::engine;
-use mesh_core::execute::{self, CallResult, Job, Next, Observation, Progress};
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{AgentId, Generation, IntentSeq};
+use mesh_core::agent::emergency::Known;
+use mesh_core::agent::execute::{self, Next, Progress};
+use mesh_core::controller::engine;
 use mesh_core::lease::{Ack, Holder, Stamp};
-use mesh_core::run::{Outcome, Stall, StallKind};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::state::run::{Outcome, Stall, StallKind};
+use mesh_core::state::{Command, Fleet};
 
 use crate::judge::Call;
 use crate::providers;

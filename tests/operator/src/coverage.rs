@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::mem::{Discriminant, discriminant};
 
-use mesh_core::fleet::{Command, Fleet};
 use mesh_core::plan::PlanKind;
-use mesh_core::run::Cause;
+use mesh_core::state::run::Cause;
+use mesh_core::state::{Command, Fleet};
 
 use crate::people::verb;
 use crate::world::{Link, World};

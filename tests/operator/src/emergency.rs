@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use mesh_core::attention::stall;
-use mesh_core::emergency::{self, Known, Order, Refused};
-use mesh_core::engine::{self, View};
-use mesh_core::execute::Job;
-use mesh_core::fleet::{AuthorityState, Command, Fleet, Reply};
-use mesh_core::guard::Health;
-use mesh_core::run::Approval;
-use mesh_core::time::duration_millis;
+use mesh_core::agent::emergency::{self, Known, Order, Refused};
+use mesh_core::alerts::stall;
+use mesh_core::controller::engine::{self, View};
+use mesh_core::model::time::duration_millis;
+use mesh_core::plan::job::Job;
+use mesh_core::policy::guard::Health;
+use mesh_core::state::run::Approval;
+use mesh_core::state::{AuthorityState, Command, Fleet, Reply};
 
 use crate::leader::{AGENT_SILENCE, hash, offer, presence};
 use crate::setup::{ORDERS, region_id, region_of};

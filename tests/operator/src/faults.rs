@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mesh_core::apply::report_of_aws_event;
-use mesh_core::aws_event::AwsFacts;
-use mesh_core::fleet::Command;
+use mesh_core::state::Command;
+use mesh_core::state::aws_event::AwsFacts;
 
 use crate::agent::CallFault;
 use crate::setup::{ORDERS, SERVICES, region_id, region_in};

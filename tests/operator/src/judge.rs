@@ -13,9 +13,10 @@ mod truthful;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use mesh_core::execute::Job;
-use mesh_core::fleet::{Command, Entity, Fleet, Service};
-use mesh_core::run::{Direction, Run};
+use mesh_core::plan::Direction;
+use mesh_core::plan::job::Job;
+use mesh_core::state::run::Run;
+use mesh_core::state::{Command, Entity, Fleet, Service};
 
 use crate::setup::service_id;
 use crate::world::{Notification, World};

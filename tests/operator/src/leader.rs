@@ -10,21 +10,21 @@ use std::collections::BTreeMap;
 
 use std::time::Duration;
 
-use mesh_core::attention::stall;
-use mesh_core::decide::{self, Judgement, last_look};
-use mesh_core::detect::{self, Evidence};
+use mesh_core::alerts::stall;
+use mesh_core::controller::evaluation::{self, Judgement, last_look};
+use mesh_core::health::{self, Evidence};
 
-use mesh_core::engine::{self, AgentPresence, View, procedures};
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::guard::Health;
-use mesh_core::ids::{Hash32, ServiceId};
-use mesh_core::ledger::Ledger;
-use mesh_core::ledger::continuity::Continuity;
-use mesh_core::notice::{self, Telling};
-use mesh_core::outage::Monitor;
+use mesh_core::alerts::notification::{self, Telling};
+use mesh_core::controller::engine::{self, AgentPresence, View, procedures};
+use mesh_core::controller::leases::Ledger;
+use mesh_core::controller::leases::continuity::Continuity;
+use mesh_core::controller::outage::Monitor;
+use mesh_core::controller::{drift, drill, rollout};
+use mesh_core::model::ids::{Hash32, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Action, Plan};
-use mesh_core::time::Timestamp;
-use mesh_core::{drift, drill, rollout};
+use mesh_core::policy::guard::Health;
+use mesh_core::state::{Command, Fleet};
 
 use crate::agent::Agent;
 use crate::plant::Bug;
@@ -82,12 +82,16 @@ impl Simulation {
         });
         due.extend(stall::due(&self.fleet, &self.stalls(|agent| self.is_connected(agent)), view.now));
         let leader = self.leader.as_ref().expect("it leads");
-        let mut leases =
-            mesh_core::ledger::due::due(&self.fleet, &view, &leader.ledger, Duration::from_millis(self.world.now));
+        let mut leases = mesh_core::controller::leases::due::due(
+            &self.fleet,
+            &view,
+            &leader.ledger,
+            Duration::from_millis(self.world.now),
+        );
         last_look::check(&self.fleet, &evidence, &mut leases);
         due.extend(leases.commands);
         due.extend(leader.continuity.due(&self.fleet, leases::LIMITS, Duration::from_millis(self.world.now)));
-        due.extend(notice::due(&self.fleet, &view));
+        due.extend(notification::due(&self.fleet, &view));
         due.into_iter().for_each(|command| self.propose(command));
         self.run_timers(&evidence);
         let connected: Vec<bool> = (0..self.agents.len()).map(|agent| self.is_connected(agent)).collect();
@@ -96,10 +100,11 @@ impl Simulation {
     }
 
     fn evaluate(&mut self, evidence: &Evidence) {
-        let judge = |(id, service)| decide::judge(&self.fleet, id, &detect::assess(service, evidence), evidence);
+        let judge = |(id, service)| evaluation::judge(&self.fleet, id, &health::assess(service, evidence), evidence);
         let judgements: Vec<Judgement> = self.fleet.services.iter().map(judge).collect();
-        let acting: Vec<&Judgement> = judgements.iter().filter(|one| decide::may_command(&self.fleet, one)).collect();
-        let mut due = decide::commands(&self.fleet, &acting, evidence, &hash);
+        let acting: Vec<&Judgement> =
+            judgements.iter().filter(|one| evaluation::may_command(&self.fleet, one)).collect();
+        let mut due = evaluation::commands(&self.fleet, &acting, evidence, &hash);
         due.extend(rollout::due(&self.fleet, evidence, &hash));
         due.extend(procedures::gates(&self.fleet, evidence));
         let leader = self.leader.as_mut().expect("it leads");
@@ -141,9 +146,9 @@ impl Simulation {
 
     /// Connected agents deliver the notifications that they were assigned.
     fn notify(&mut self) {
-        for (agent, job) in notice::jobs(&self.fleet, self.now()) {
+        for (agent, job) in notification::jobs(&self.fleet, self.now()) {
             let is_connected = (0..self.agents.len()).any(|at| self.agents[at].id == agent && self.is_connected(at));
-            let asked = notice::asked(&self.fleet, &job.service, job.token.intent).filter(|_| is_connected);
+            let asked = notification::asked(&self.fleet, &job.service, job.token.intent).filter(|_| is_connected);
             let (Some((noted, _, Telling::Asked { topic, .. })), Action::Notify { alert, .. }) = (asked, &job.action)
             else {
                 continue;

@@ -7,16 +7,16 @@ mod advice;
 
 use std::time::Duration;
 
-use mesh_core::access;
-use mesh_core::drill::{Kind, Outcome};
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{KeyId, RunId, StepId};
-use mesh_core::migration;
+use mesh_core::auth;
+use mesh_core::controller::drill::{Kind, Outcome};
+use mesh_core::controller::request::RunRequest;
+use mesh_core::controller::rollout::Order;
+use mesh_core::model::ids::{KeyId, RunId, StepId};
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind};
-use mesh_core::request::RunRequest;
-use mesh_core::rollout::Order;
-use mesh_core::run::{Approval, Cause, Need, Run, RunState};
-use mesh_core::shift::Shares;
+use mesh_core::policy::migration;
+use mesh_core::state::run::{Approval, Cause, Need, Run, RunState};
+use mesh_core::state::{Command, Fleet};
 
 use crate::setup::{ORDERS, SERVICES, Setup, region_id, region_in, region_of, service_id, service_of};
 use crate::simulation::Simulation;
@@ -145,7 +145,7 @@ impl Simulation {
 
     fn failback(&mut self, service: usize) -> Result<(), String> {
         let name = SERVICES[service];
-        if !self.service(service).is_some_and(mesh_core::fleet::has_databases) {
+        if !self.service(service).is_some_and(mesh_core::state::has_databases) {
             return self.command(&format!("switchover {name} --to us-east-1"));
         }
         self.command(&format!("protect {name} --in us-east-1"))?;
@@ -169,7 +169,7 @@ impl Simulation {
 
     fn answer(&mut self, service: usize, step: &str) -> Result<(), String> {
         let run = self.migration(service)?;
-        let subject = access::step_subject(&run.id, &StepId::new(step).expect("a name"), &run.plan_hash);
+        let subject = auth::step_subject(&run.id, &StepId::new(step).expect("a name"), &run.plan_hash);
         self.sign(&run.id.clone(), &subject)
     }
 
@@ -183,23 +183,23 @@ impl Simulation {
         let step = |flag: &str| line.value(flag).and_then(|name| StepId::new(name).ok()).or_else(|| held_at.cloned());
         let asks = matches!(run.state, RunState::Held { need: Need::Approval { .. }, .. });
         if line.has("--skip") {
-            self.sign(id, &access::skip_subject(id, &step("--skip").ok_or("no step to skip")?, hash))?;
+            self.sign(id, &auth::skip_subject(id, &step("--skip").ok_or("no step to skip")?, hash))?;
             // In an aborted run, the signers state that a silent target accepts no writes.
             let target = region_of(&run.plan.to);
             let is_silent = !self.agents_of(target).any(|agent| self.is_connected(agent));
             self.world.regions[target].given_up |= run.unwind.is_some() && is_silent;
             Ok(())
         } else if let RunState::Held { need: Need::Discard { region, since, .. }, .. } = &run.state {
-            self.sign(id, &access::discard_subject(id, hash, region, *since))?;
+            self.sign(id, &auth::discard_subject(id, hash, region, *since))?;
             let region = region_of(region);
             self.world.discarded = self.world.discarded | self.world.stored(region) | self.world.regions[region].kept;
             Ok(())
         } else if run.plan.kind == PlanKind::Procedure {
-            self.sign(id, &access::step_subject(id, &step("--step").ok_or("nothing is asked")?, hash))
+            self.sign(id, &auth::step_subject(id, &step("--step").ok_or("nothing is asked")?, hash))
         } else if asks {
-            self.sign(id, &access::proceed_subject(id, hash, &run.loss))
+            self.sign(id, &auth::proceed_subject(id, hash, &run.loss))
         } else {
-            self.sign(id, &access::loss_subject(id, hash, &run.loss))?;
+            self.sign(id, &auth::loss_subject(id, hash, &run.loss))?;
             let has_data = service_of(&run.plan.service) != crate::setup::FRONT;
             self.world.regions[region_of(&run.plan.from)].given_up |= has_data && run.plan.kind.moves();
             Ok(())

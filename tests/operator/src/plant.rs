@@ -2,12 +2,12 @@
 //!
 //! A bug changes the model, or the input or output of the core. The core has no switches for bugs.
 
-use mesh_core::detect::Sight;
-use mesh_core::engine::View;
-use mesh_core::execute::{Job, Observation};
-use mesh_core::fleet::Command;
+use mesh_core::controller::engine::View;
+use mesh_core::health::Sight;
+use mesh_core::health::signal::Reading;
 use mesh_core::plan::Role;
-use mesh_core::signal::Reading;
+use mesh_core::plan::job::{Job, Observation};
+use mesh_core::state::Command;
 
 use crate::setup::region_id;
 use crate::simulation::Simulation;

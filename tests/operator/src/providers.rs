@@ -5,11 +5,11 @@
 mod postgres;
 mod rds;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::findings::Findings;
 use mesh_core::manifest::{RecordData, RecordSet, Routing};
-use mesh_core::migration::BEGINS_COPY_BACK;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep, Program};
+use mesh_core::policy::migration::BEGINS_COPY_BACK;
 
 use crate::setup::{region_in, region_of, service_of};
 use crate::world::{Name, World};

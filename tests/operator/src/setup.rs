@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::Manifest;
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 pub const REGIONS: [&str; 3] = ["us-east-1", "us-west-2", "eu-central-1"];
 

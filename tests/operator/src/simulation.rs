@@ -4,11 +4,11 @@
 //! step of each intent. A round is a second after the previous one while anything happens. Idle rounds are further and
 //! further apart, so that an hour costs a dozen of them.
 
-use mesh_core::drift;
-use mesh_core::fleet::{Command, Fleet, Reply, Service};
-use mesh_core::ids::{JournalId, RunId};
-use mesh_core::rollout::Order;
-use mesh_core::time::Timestamp;
+use mesh_core::controller::drift;
+use mesh_core::controller::rollout::Order;
+use mesh_core::model::ids::{JournalId, RunId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Fleet, Reply, Service};
 
 use crate::agent::{Agent, CallFault};
 use crate::coverage::Coverage;

@@ -3,7 +3,7 @@
 mod database;
 mod writes;
 
-use mesh_core::ids::Token;
+use mesh_core::model::ids::Token;
 
 pub use database::Database;
 pub use writes::Writes;

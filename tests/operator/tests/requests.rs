@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::detect::Evidence;
-use mesh_core::fleet::{Command, Fleet};
+use mesh_core::controller::request;
+use mesh_core::health::Evidence;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Plan, PredictedLoss};
-use mesh_core::time::Timestamp;
-use mesh_core::{planner, request};
+use mesh_core::planner;
+use mesh_core::state::{Command, Fleet};
 use mesh_operator::setup::{ORDERS, Setup, region_id, service_id};
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::fleet::Command;
+use mesh_core::state::Command;
 use mesh_operator::generate;
 use mesh_operator::plant::Bug;
 use mesh_operator::script::Script;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use mesh_core::ids::{RunId, ServiceId};
+use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::plan::PlanKind;
 use mesh_demo::child::{Processes, Programs};
 use mesh_demo::configs::Layout;

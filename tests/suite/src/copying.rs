@@ -93,7 +93,7 @@ impl Site {
 
     /// A line as a person copies it into a shell: `aws` or `meshctl`. Files are in [`Self::home`].
     pub async fn shell(&self, line: &str) -> Said {
-        let words = mesh_core::words::split(line).unwrap_or_else(|why| panic!("{line}: {why}"));
+        let words = mesh_core::model::command_line::split(line).unwrap_or_else(|why| panic!("{line}: {why}"));
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let mut command = match words.as_slice() {
             ["meshctl", args @ ..] => self.command(args),

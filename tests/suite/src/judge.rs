@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::run::{Run, RunState};
+use mesh_core::state::run::{Run, RunState};
 use serde_json::Value;
 
 use crate::Rig;

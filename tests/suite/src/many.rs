@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use mesh_core::ids::RunId;
-use mesh_core::run::{Run, RunState};
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::{Run, RunState};
 use serde_json::{Value, json};
 
 use crate::Rig;

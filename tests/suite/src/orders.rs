@@ -10,8 +10,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::Run;
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::state::run::Run;
 use mesh_demo::child::{Processes, Programs};
 use mesh_demo::configs::Layout;
 use mesh_demo::double::Ready;

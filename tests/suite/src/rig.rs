@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::{Run, RunState};
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::state::run::{Run, RunState};
 use mesh_demo::child::{Processes, Programs, tail};
 use mesh_demo::configs::Layout;
 use mesh_demo::stand::{Stand, Story};

@@ -8,12 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mesh_agent::agent::Outside;
 use mesh_agent::prober::Probes;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::diagnostics;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep, PostgresStep};
-use mesh_core::survey;
-use mesh_core::time::Timestamp;
 use mesh_providers::{Provider, Surveys, permit, probe};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -326,7 +326,7 @@ impl Probes for Hand {
 
 #[async_trait]
 impl Surveys for Hand {
-    async fn survey(&self, _: &survey::Question) -> Result<survey::Answer, String> {
+    async fn survey(&self, _: &diagnostics::Question) -> Result<diagnostics::Answer, String> {
         Err("nobody surveys this cloud".to_owned())
     }
 }

@@ -11,7 +11,7 @@ use mesh_coordinator::peers::Peers;
 use mesh_coordinator::serve;
 use mesh_coordinator::store::StoreOptions;
 use mesh_coordinator::store::fatal::Fatal;
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_runtime::grpc;
 use mesh_runtime::shutdown::Shutdown;
 use mesh_runtime::tls::Identities;

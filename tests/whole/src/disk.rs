@@ -14,8 +14,8 @@ use std::time::Duration;
 use mesh_coordinator::store::history::Entry;
 use mesh_coordinator::store::snapshot::{self, Snapshots};
 use mesh_coordinator::store::wal::Disk;
-use mesh_core::fleet::AgentRecord;
-use mesh_core::ids::{AgentId, Hash32};
+use mesh_core::model::ids::{AgentId, Hash32};
+use mesh_core::state::AgentRecord;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

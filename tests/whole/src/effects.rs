@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_agent::journal::{Book, IntentId};
-use mesh_core::execute::Job;
-use mesh_core::fleet::{Authority, AuthorityState, Fleet, Service};
-use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, Token};
+use mesh_core::alerts::notification::{self, Telling};
 use mesh_core::lease::Proof;
 use mesh_core::manifest::{RecordSet, Routing};
-use mesh_core::notice::{self, Telling};
-use mesh_core::plan::{Action, DnsStep, PostgresStep};
-use mesh_core::run::{Direction, Intent, OutcomeResult, Run};
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, Token};
+use mesh_core::plan::job::Job;
+use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep};
+use mesh_core::state::run::{Intent, OutcomeResult, Run};
+use mesh_core::state::{Authority, AuthorityState, Fleet, Service};
 
 use crate::cloud::{Published, Shown};
 use crate::judge::Judge;
@@ -109,7 +109,7 @@ impl Judge {
     fn look_at_notices(&mut self, at: Duration, id: &ServiceId, service: &Service) {
         for (kind, episode) in &service.episodes {
             for (step, telling) in &episode.told {
-                self.look_at_notice(at, id, &notice::key(id, *kind, step, episode), telling);
+                self.look_at_notice(at, id, &notification::key(id, *kind, step, episode), telling);
             }
         }
     }
@@ -208,7 +208,7 @@ impl Judge {
         let sent = self.effects.calls.entry((agent.clone(), id.clone())).or_default();
         *sent += 1;
         let sent = *sent;
-        if !notice::is_beside_runs(job) {
+        if !notification::is_beside_runs(job) {
             let floor = self.effects.floors.entry((agent.clone(), job.service.clone())).or_default();
             *floor = job.token.generation.max(*floor);
         }

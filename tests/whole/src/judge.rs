@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_coordinator::consensus::Consensus;
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::{Hash32, RunId, ServiceId};
+use mesh_core::model::ids::{Hash32, RunId, ServiceId};
+use mesh_core::state::Fleet;
 
 use crate::effects::Effects;
 use crate::outages::Outages;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::ids::{RegionId, RunId};
-use mesh_core::run::{Cause, Run, RunState};
+use mesh_core::model::ids::{RegionId, RunId};
+use mesh_core::state::run::{Cause, Run, RunState};
 
 use crate::judge::Judge;
 use crate::service::SUSTAINED;

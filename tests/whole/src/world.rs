@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use mesh_coordinator::consensus::Consensus;
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_runtime::blocking;
 use mesh_runtime::client::MeshClient;
 use rand::rngs::StdRng;

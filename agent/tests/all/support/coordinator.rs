@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_server::{AgentSession, AgentSessionServer};
 use mesh_runtime::grpc;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mesh_agent::agent::Outside;
 use mesh_agent::prober::Probes;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{Answer, Finding, Question};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::survey::{Answer, Finding, Question};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_providers::{Provider, Surveys, probe};
 
 #[derive(Default)]

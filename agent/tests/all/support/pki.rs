@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
+use mesh_core::auth::{Identity, Role};
 use mesh_runtime::pki::{Authority, write_pair};
 use mesh_runtime::tls::{Identities, TlsFiles};
 

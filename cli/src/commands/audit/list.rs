@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-use mesh_core::ids::ServiceId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1::AuditRecord;
 use mesh_view::audit;
 

@@ -5,9 +5,9 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use mesh_core::ids::RunId;
-use mesh_core::run::Run;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RunId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::Run;
 
 use crate::mesh::Seen;
 use crate::output::Output;
@@ -108,8 +108,8 @@ impl<'a> Screen<'a> {
     /// Like `milestones`, but also reports steps that begin or wait, because there is no frame to show them.
     fn changes(&self, before: Option<&Seen>, now: &Seen) -> Vec<String> {
         let mut lines = progress::changes(before.map(|seen| &seen.run), &now.run, self.output.paint);
-        let is_new = |wait: &&mesh_core::attention::Wait| {
-            let same = |known: &mesh_core::attention::Wait| (&known.step, &known.reason) == (&wait.step, &wait.reason);
+        let is_new = |wait: &&mesh_core::alerts::Wait| {
+            let same = |known: &mesh_core::alerts::Wait| (&known.step, &known.reason) == (&wait.step, &wait.reason);
             !before.is_some_and(|before| before.waits.iter().any(same))
         };
         let waits = now.waits.iter().filter(is_new);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::ids::RunId;
+use mesh_core::model::ids::RunId;
 use mesh_runtime::clock::unix_now;
 use mesh_view::deed::{self, Deed, Offer};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};

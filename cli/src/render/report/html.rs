@@ -1,8 +1,8 @@
 //! The report as one HTML file: without scripts and without anything that a browser would fetch. It fits a phone, and prints.
 
-use mesh_core::attention::Remedy;
-use mesh_core::run::{Work, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::Remedy;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::{Work, WorkState};
 
 use crate::render::text;
 use crate::report::{self, Bar, Report};

@@ -1,6 +1,6 @@
 //! The report for programs: the run as everywhere, and what the other forms say in words. Durations are whole milliseconds.
 
-use mesh_core::time::duration_millis;
+use mesh_core::model::time::duration_millis;
 use serde_json::{Value, json};
 
 use crate::render::json as shapes;

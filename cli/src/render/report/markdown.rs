@@ -2,7 +2,7 @@
 //!
 //! External text (reasons, evidence, titles) is put in code spans, so that no renderer treats it as markup or a link.
 
-use mesh_core::attention::Remedy;
+use mesh_core::alerts::Remedy;
 
 use crate::render::text;
 use crate::report::{self, Bar, Report};
@@ -55,7 +55,8 @@ fn picture(report: &Report) -> String {
 /// Where a bar begins, and how long it is: at least one column.
 fn columns(report: &Report, bar: &Bar<'_>) -> (usize, usize) {
     let whole = report.until().since(report.run.started_at).as_millis().max(1);
-    let column = |at: mesh_core::time::Timestamp| at.since(report.run.started_at).as_millis().min(whole) * BAR_WIDTH;
+    let column =
+        |at: mesh_core::model::time::Timestamp| at.since(report.run.started_at).as_millis().min(whole) * BAR_WIDTH;
     let before = (column(bar.began) / whole).min(BAR_WIDTH - 1);
     let after = column(bar.ended).div_ceil(whole).clamp(before + 1, BAR_WIDTH);
     (usize::try_from(before).unwrap_or_default(), usize::try_from(after - before).unwrap_or(1))

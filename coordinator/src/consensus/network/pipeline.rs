@@ -166,7 +166,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use hyper_util::rt::TokioIo;
-    use mesh_core::time::Timestamp;
+    use mesh_core::model::time::Timestamp;
     use tokio::net::TcpStream;
     use tonic::transport::Endpoint;
 

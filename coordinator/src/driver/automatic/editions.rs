@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::fleet::{Fleet, Freeze, Service};
-use mesh_core::ids::{Generation, RegionId, RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Generation, RegionId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Fleet, Freeze, Service};
 
 /// Everything that a judgement reads from a service, except signals.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use mesh_core::decide::Judgement;
-use mesh_core::detect::RegionVerdict;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::controller::evaluation::Judgement;
+use mesh_core::health::RegionVerdict;
+use mesh_core::model::ids::{RegionId, ServiceId};
 use opentelemetry::metrics::{Counter, Histogram};
 use opentelemetry::{KeyValue, global};
 

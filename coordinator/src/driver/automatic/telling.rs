@@ -1,8 +1,8 @@
 //! Logs each change of a verdict or a conclusion once.
 
-use mesh_core::decide::{Conclusion, Judgement, RuleState};
-use mesh_core::detect::{RegionVerdict, Verdict};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::controller::evaluation::{Conclusion, Judgement, RuleState};
+use mesh_core::health::{RegionVerdict, Verdict};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use tracing::{info, warn};
 
 use super::meters;

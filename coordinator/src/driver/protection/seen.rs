@@ -3,9 +3,9 @@
 //! A failover is more lenient: it waits for a replica that is being changed, and promotes one whose replication broke, since the
 //! loss of its primary looks the same.
 
-use mesh_core::findings::Findings;
+use mesh_core::controller::readiness::Seen;
+use mesh_core::model::step_output::Findings;
 use mesh_core::plan::{Action, PostgresStep, RdsStep};
-use mesh_core::protection::Seen;
 use mesh_proto::v1::CheckVerdict;
 
 pub fn interpret(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::access::Identity;
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::Run;
-use mesh_core::time::duration_millis;
+use mesh_core::auth::Identity;
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::model::time::duration_millis;
+use mesh_core::state::run::Run;
+use mesh_core::state::{Command, Fleet};
 use mesh_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mesh_core::detect::held::Age;
-use mesh_core::detect::wanted_for;
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::signal::{Reading, Signal};
+use mesh_core::health::held::Age;
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::wanted_for;
+use mesh_core::model::ids::{RegionId, ServiceId};
 use tokio::sync::Notify;
 
 /// The regions that are failing but not yet down. Bounded by the number of the services' regions.

@@ -1,8 +1,8 @@
 //! Selects the signals to show when there are too many for one answer: the same number for each subject, unhealthy ones
 //! first.
 
-use mesh_core::detect::held::Held;
-use mesh_core::signal::{Reading, Signal};
+use mesh_core::health::held::Held;
+use mesh_core::health::signal::{Reading, Signal};
 
 use super::{Signals, Subject};
 

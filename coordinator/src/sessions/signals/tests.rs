@@ -1,5 +1,5 @@
-use mesh_core::detect;
-use mesh_core::time::duration_millis;
+use mesh_core::health;
+use mesh_core::model::time::duration_millis;
 
 use super::*;
 
@@ -188,7 +188,7 @@ fn an_observers_doubt_stands_until_its_next_report() {
     let doubt = |signals: &Signals| signals.doubts().get(&observer).copied();
     assert_eq!(doubt(&signals), None);
     signals.note_self(&observer, SelfReport { timer_slip: Duration::from_secs(9), peers: 2, peers_dead: 0 });
-    assert_eq!(doubt(&signals), Some(detect::Doubt::TimersSlip));
+    assert_eq!(doubt(&signals), Some(health::Doubt::TimersSlip));
     signals.note_self(&observer, SelfReport::default());
     assert_eq!(doubt(&signals), None);
 }

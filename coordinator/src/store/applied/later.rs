@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
 
 use super::super::StoreError;
 use super::super::fatal::Fatal;

@@ -1,6 +1,6 @@
 //! A place between two segments of the history.
 
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
 use mesh_proto::{ChainHead, v1};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use mesh_core::fleet::Erased;
+use mesh_core::state::Erased;
 use mesh_proto::v1;
 
 use super::super::StoreError;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use mesh_coordinator::consensus::ConsensusError;
 use mesh_coordinator::store::history::Entry;
 use mesh_coordinator::store::snapshot::{self, Snapshots};
-use mesh_core::attention::Kind;
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{AgentId, Hash32, RegionId};
+use mesh_core::alerts::Kind;
+use mesh_core::model::ids::{AgentId, Hash32, RegionId};
+use mesh_core::state::{Command, Fleet};
 
 use super::cluster::{Cluster, address, wait_for};
 use crate::fixture;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::fleet::Command;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 
 use super::cluster::{Cluster, wait_for};
 

@@ -10,9 +10,9 @@ use mesh_coordinator::consensus::{Consensus, ConsensusConfig, ConsensusError, Di
 use mesh_coordinator::store::StoreOptions;
 use mesh_coordinator::store::fatal::Fatal;
 use mesh_coordinator::store::history::Cut;
-use mesh_core::access::{Identity, Role};
-use mesh_core::fleet::{Command, Reply};
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_core::state::{Command, Reply};
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::grpc;
 use mesh_runtime::pki::{Authority, write_pair};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use mesh_coordinator::consensus::Surroundings;
 use mesh_coordinator::store::fatal::{EXIT_CONSENSUS, Fatal};
 use mesh_coordinator::store::wal::Disk;
-use mesh_core::fleet::Command;
+use mesh_core::state::Command;
 use mesh_runtime::telemetry::{self, LogConfig};
 
 use super::cluster::{Cluster, wait_for};

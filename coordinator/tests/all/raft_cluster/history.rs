@@ -2,8 +2,8 @@
 //! was restored from a backup goes on with it.
 
 use mesh_coordinator::store::backup::{self, NewMember, Restore};
-use mesh_core::fleet::Command;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 
 use super::cluster::{Cluster, address, wait_for};
 

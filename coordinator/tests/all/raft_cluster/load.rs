@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_coordinator::consensus::Consensus;
-use mesh_core::fleet::{Command, Reply};
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_core::state::{Command, Reply};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mesh_coordinator::consensus::{ConsensusError, MembershipChange, Overdue, Surroundings};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::cluster::{Cluster, address, wait_for};
 

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use mesh_coordinator::consensus::{Consensus, ConsensusError, Surroundings};
-use mesh_core::fleet::level::LEVEL;
-use mesh_core::fleet::{Command, Reply};
-use mesh_core::ids::{AgentId, RegionId};
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_core::state::level::LEVEL;
+use mesh_core::state::{Command, Reply};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::{Cluster, address, wait_for};

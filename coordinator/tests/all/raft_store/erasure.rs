@@ -5,9 +5,9 @@ use std::path::Path;
 
 use mesh_coordinator::store::history::{Cut, Entry, History};
 use mesh_coordinator::store::machine::{self, Changes, Machine};
-use mesh_core::fleet::{Command, Erased};
-use mesh_core::ids::RunId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RunId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Erased};
 use mesh_proto::v1;
 use mesh_proto::v1::raft_entry::Payload;
 

@@ -8,7 +8,7 @@ use mesh_coordinator::store::backup::{self, NewMember, Restore};
 use mesh_coordinator::store::history::{Cut, Entry, History};
 use mesh_coordinator::store::machine::{Changes, Machine};
 use mesh_coordinator::store::snapshot;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 
 use super::fixture::{Disk, OPTIONS, entry, lend, oracle, position};

@@ -6,9 +6,9 @@ use mesh_coordinator::store::StoreError;
 use mesh_coordinator::store::history::{Entry, Point};
 use mesh_coordinator::store::machine;
 use mesh_coordinator::store::snapshot::{self, Snapshots};
-use mesh_core::fleet::Command;
-use mesh_core::fleet::level::LEVEL;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
+use mesh_core::state::level::LEVEL;
 use mesh_proto::v1;
 use mesh_proto::v1::raft_entry::Payload;
 

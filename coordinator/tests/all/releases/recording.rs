@@ -10,15 +10,15 @@ use mesh_coordinator::store::fatal::Fatal;
 use mesh_coordinator::store::position::{Ballot, LogPosition};
 use mesh_coordinator::store::wal::{Synced, Wal};
 use mesh_coordinator::store::{Store, StoreError, machine};
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::fleet::level::LEVEL;
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{AgentId, RunId, ServiceId};
+use mesh_core::controller::engine::{self, AgentPresence, View};
 use mesh_core::lease::Proof;
 use mesh_core::manifest::{Fence, Fencing};
+use mesh_core::model::ids::{AgentId, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::planner::{Evidence, plan_failover};
-use mesh_core::run::{Cause, Outcome, OutcomeResult};
-use mesh_core::time::Timestamp;
+use mesh_core::state::level::LEVEL;
+use mesh_core::state::run::{Cause, Outcome, OutcomeResult};
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1;
 use mesh_proto::v1::raft_entry::Payload;
 
@@ -180,7 +180,7 @@ impl Recorder {
 }
 
 fn view(fleet: &Fleet) -> View {
-    let present = |(id, record): (&AgentId, &mesh_core::fleet::AgentRecord)| {
+    let present = |(id, record): (&AgentId, &mesh_core::state::AgentRecord)| {
         (id.clone(), AgentPresence { region: record.region.clone(), last_heard: fleet.now, load: 0 })
     };
     View {

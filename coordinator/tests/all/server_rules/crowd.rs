@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use mesh_core::access::Role;
-use mesh_core::fleet::Command;
+use mesh_core::auth::Role;
 use mesh_core::manifest::AutomaticMode;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use v1::from_agent::Message as Say;
 use v1::to_agent::Message as Hear;

@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh_core::fleet::Command;
-use mesh_core::run::RunState;
+use mesh_core::state::Command;
+use mesh_core::state::run::RunState;
 use mesh_proto::v1;
 use v1::from_agent::Message as Say;
 use v1::to_agent::Message as Hear;

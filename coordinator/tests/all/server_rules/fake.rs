@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use mesh_coordinator::consensus::{Backup, ConsensusError, Leadership, MembershipChange};
 use mesh_coordinator::replicated::Replicated;
-use mesh_core::fleet::{Command, Fleet, Reply};
-use mesh_core::ids::{Hash32, RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Hash32, RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Fleet, Reply};
 use mesh_proto::v1;
 use mesh_runtime::clock;
 use tokio::sync::watch;

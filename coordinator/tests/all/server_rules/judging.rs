@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::access::Role;
-use mesh_core::fleet::Command;
-use mesh_core::ids::ServiceId;
+use mesh_core::auth::Role;
 use mesh_core::manifest::{AutomaticMode, Check, Manifest, Probe, Vantage, WriterMode};
-use mesh_core::run::Cause;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::state::Command;
+use mesh_core::state::run::Cause;
 use mesh_proto::v1;
 use tonic::Code;
 use v1::from_agent::Message as Say;
@@ -134,7 +134,7 @@ fn verdict(judged: &v1::Judgement, place: &str) -> v1::Verdict {
 }
 
 fn web_runs(world: &World) -> Vec<Cause> {
-    let of_web = |run: &&mesh_core::run::Run| run.plan.service.as_str() == "web";
+    let of_web = |run: &&mesh_core::state::run::Run| run.plan.service.as_str() == "web";
     world.shared.with_fleet(|fleet| fleet.runs.values().filter(of_web).map(|run| run.cause.clone()).collect())
 }
 
@@ -155,7 +155,7 @@ async fn what_a_quorum_saw_for_long_enough_starts_a_run_that_says_why() {
     }
     let causes = web_runs(&world);
     let [Cause::Automatic { judgement }] = causes.as_slice() else { panic!("{causes:?}") };
-    assert_eq!(judgement.regions[&region(EAST)].verdict, mesh_core::detect::Verdict::Down);
+    assert_eq!(judgement.regions[&region(EAST)].verdict, mesh_core::health::Verdict::Down);
     let request = v1::WhyRequest { run: "web-g1".to_owned() };
     let answer = world.operator(1, Role::Viewer, "vic").why(request).await.expect("an answer").into_inner();
     let told = answer.run.and_then(|run| run.cause).expect("a cause");

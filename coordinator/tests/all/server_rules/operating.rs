@@ -1,7 +1,7 @@
 use mesh_coordinator::consensus::MembershipChange;
-use mesh_core::access::Role;
-use mesh_core::fleet::Command;
+use mesh_core::auth::Role;
 use mesh_core::plan::{Action, PredictedLoss, RdsStep};
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use tonic::Code;
 use tonic_health::pb::health_client::HealthClient;

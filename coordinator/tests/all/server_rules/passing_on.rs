@@ -1,5 +1,5 @@
-use mesh_core::access::Role;
-use mesh_core::run::RunState;
+use mesh_core::auth::Role;
+use mesh_core::state::run::RunState;
 use mesh_proto::v1;
 use tonic::Code;
 
@@ -76,9 +76,9 @@ async fn a_watch_on_a_follower_shows_each_change_and_outlives_the_leader() {
     let state = |shown: Option<v1::GetRunResponse>| shown.and_then(|shown| shown.run).expect("a run");
     assert!(state(watch.message().await.expect("shown")).paused.is_none());
     world.shared.elect(3);
-    world.shared.apply(&mesh_core::fleet::Command::Pause { run: run("maip-g1"), by: "ann".to_owned() });
+    world.shared.apply(&mesh_core::state::Command::Pause { run: run("maip-g1"), by: "ann".to_owned() });
     while state(watch.message().await.expect("shown")).paused.is_none() {}
-    world.shared.apply(&mesh_core::fleet::Command::Abort {
+    world.shared.apply(&mesh_core::state::Command::Abort {
         run: run("maip-g1"),
         by: "ann".to_owned(),
         reason: "test".to_owned(),

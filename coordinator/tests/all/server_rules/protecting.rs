@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use mesh_coordinator::node::Timing;
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_core::manifest::AutomaticMode;
 use mesh_proto::v1;
 use v1::CheckVerdict;

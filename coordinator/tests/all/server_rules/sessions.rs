@@ -2,12 +2,12 @@ use std::sync::Arc;
 
 use mesh_coordinator::driver::certificate;
 use mesh_coordinator::evidence::Snapshot;
-use mesh_core::access::Role;
-use mesh_core::detect::Doubt;
-use mesh_core::fleet::{Command, Reply};
+use mesh_core::auth::Role;
+use mesh_core::health::Doubt;
+use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::manifest::{RecordData, Steer};
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::{Command, Reply};
 use mesh_proto::v1;
 use mesh_proto::v1::agent_session_client::AgentSessionClient;
 use tonic::Code;

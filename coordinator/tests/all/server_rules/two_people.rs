@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use mesh_core::access::{Role, enroll_subject, loss_subject};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{Hash32, KeyId};
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Role, enroll_subject, loss_subject};
+use mesh_core::model::ids::{Hash32, KeyId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 use mesh_proto::v1;
 use mesh_proto::v1::pki_client::PkiClient;
 use mesh_runtime::clock::unix_now;

@@ -12,7 +12,7 @@ use aws_sdk_dynamodb::types::{
     BatchStatementError, BatchStatementRequest, ConsumedCapacity, ReturnConsumedCapacity,
     ReturnValuesOnConditionCheckFailure, TimeToLiveStatus,
 };
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use super::{Aws, CallError, RESPONSE_WITHIN, client};
 use crate::plan::condition::Condition;

@@ -11,7 +11,7 @@ use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_types::body::SdkBody;
 use aws_types::sdk_config::Builder;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use super::Aws;
 

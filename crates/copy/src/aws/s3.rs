@@ -14,7 +14,7 @@ use aws_sdk_s3::types::{
     self, ChecksumMode, CompletedMultipartUpload, CompletedPart, EncodingType, ServerSideEncryption, StorageClass,
 };
 use aws_types::service_config::ServiceConfigKey;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use aws_sdk_secretsmanager::primitives::{Blob, DateTime};
 use aws_sdk_secretsmanager::types::{
     Filter, FilterNameStringType, ReplicaRegionType, ReplicationStatusType, SecretListEntry, Tag,
 };
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use super::{Aws, CallError, client};
 

@@ -3,7 +3,7 @@
 use aws_sdk_dynamodbstreams::Client;
 use aws_sdk_dynamodbstreams::primitives::DateTime;
 use aws_sdk_dynamodbstreams::types::{self, OperationType, ShardIteratorType};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use super::dynamodb::items::from_stream;
 use super::{Aws, CallError, client, unix_ms};

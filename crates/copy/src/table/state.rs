@@ -1,6 +1,6 @@
 //! The saved state of a copy.
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use serde::{Deserialize, Serialize};
 
 use super::Changes;

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use super::notices::changed;
 use super::{Outcome, invalid};
-use crate::episode::{Episode, Kind};
-use crate::fleet::{Fleet, Service};
-use crate::ids::{RegionId, RunId, ServiceId};
-use crate::notice;
+use crate::alerts::notification;
+use crate::model::ids::{RegionId, RunId, ServiceId};
+use crate::model::text::{quoted, words};
+use crate::model::time::Timestamp;
+use crate::plan::shift::Shares;
 use crate::plan::{Plan, PlanKind};
-use crate::run::{BY_MESH, RunState};
-use crate::shift::Shares;
-use crate::time::Timestamp;
-use crate::wording::{quoted, words};
+use crate::state::alert::{Episode, Kind};
+use crate::state::run::{BY_MESH, RunState};
+use crate::state::{Fleet, Service};
 
 impl Fleet {
     /// Opens an alert. People are notified again only of a subject that the current alert does not have.
@@ -39,7 +39,7 @@ impl Fleet {
             Some(known) => {
                 (known.subject, known.to, known.text, known.ended) = (subject, to.clone(), text.to_owned(), None)
             }
-            None => notice::begin(service, kind, Episode::new(kind, now, &subject, to, text, &service.manifest)),
+            None => notification::begin(service, kind, Episode::new(kind, now, &subject, to, text, &service.manifest)),
         }
         Ok(changed(id, text.to_owned()))
     }
@@ -84,7 +84,7 @@ impl Fleet {
             _ => return,
         };
         if !episode.told.is_empty() {
-            notice::begin(service, kind, episode);
+            notification::begin(service, kind, episode);
         }
     }
 }
@@ -95,7 +95,7 @@ impl Service {
         let to = shares.weights().keys().find_map(|name| self.manifest.region_of(name)).unwrap_or(&self.active);
         let episode = Episode::event(Kind::TrafficReverted, now, "", to, text, &self.manifest);
         let episode = episode.for_every_receiver(&self.manifest, automatic);
-        notice::begin(self, Kind::TrafficReverted, episode);
+        notification::begin(self, Kind::TrafficReverted, episode);
     }
 
     /// The outage is over. If people were notified of it, they are notified of its end.
@@ -107,7 +107,7 @@ impl Service {
         let text = format!("The checks of {id} pass in every region that serves, {lasted} after people were notified.");
         if !alert.is_unheard() {
             let episode = Episode::event(Kind::Recovered, now, "", active, &text, &self.manifest);
-            notice::begin(self, Kind::Recovered, episode);
+            notification::begin(self, Kind::Recovered, episode);
         }
         text
     }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use super::replicas::carriers;
 use super::{Change, Outcome, conflict, invalid, precondition};
-use crate::attention::Kind;
-use crate::aws_event::{
+use crate::alerts::Kind;
+use crate::alerts::notification::{self, Episode};
+use crate::controller::engine::View;
+use crate::model::ids::{RegionId, ServiceId};
+use crate::model::time::Timestamp;
+use crate::state::aws_event::{
     Ask, AwsEvent, AwsFacts, CARRIERS_MAX, EVENTS_MAX, ID_LEN_MAX, SentBy, TEXT_LEN_MAX, WORD_LEN_MAX,
 };
-use crate::engine::View;
-use crate::fleet::{Command, Entity, Fleet, Refusal, Reply};
-use crate::ids::{RegionId, ServiceId};
-use crate::notice::{self, Episode};
-use crate::time::Timestamp;
+use crate::state::{Command, Entity, Fleet, Refusal, Reply};
 
 /// What the leader proposes when an agent of `region` reports an event.
 pub fn report_of_aws_event(
@@ -24,7 +24,7 @@ pub fn report_of_aws_event(
 ) -> Command {
     let asks = match fleet.events.contains_key(&id) {
         true => Vec::new(),
-        false => notice::first_asks(fleet, view, &notes(fleet, &id, sent_by.as_ref(), view.now)),
+        false => notification::first_asks(fleet, view, &notes(fleet, &id, sent_by.as_ref(), view.now)),
     };
     Command::NoteAwsEvent { id, region, facts, sent_by, asks }
 }
@@ -64,7 +64,7 @@ impl Fleet {
         self.events.insert(id.to_owned(), event);
         touched.push(id.to_owned());
         let mut change = changed(touched, format!("{region} reports: {}", facts.subject()));
-        for Ask { service, step, topic, agent } in notice::with_room(self, asks) {
+        for Ask { service, step, topic, agent } in notification::with_room(self, asks) {
             if let Ok(asked) = self.ask_notice(service, (Kind::Health, Some(id), step), now, topic, agent) {
                 change.touched.extend(asked.touched);
                 change.text = format!("{}; {}", change.text, asked.text);

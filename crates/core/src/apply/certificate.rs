@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::replicas::{carriers, changed, open};
 use super::{Outcome, conflict};
-use crate::attention::Kind;
-use crate::fleet::{Command, Fleet};
-use crate::notice::{self, Episode};
-use crate::time::Timestamp;
+use crate::alerts::Kind;
+use crate::alerts::notification::{self, Episode};
+use crate::model::time::Timestamp;
+use crate::state::{Command, Fleet};
 
 /// How early people are warned: enough time to find the person who keeps the root key.
 const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -67,7 +67,7 @@ impl Fleet {
             let (to, manifest) = (service.active.clone(), &service.manifest);
             let mut episode = Episode::new(Kind::Certificate, now, subject(programs), &to, &text, manifest);
             episode.told.retain(|step, _| steps.contains(step));
-            notice::begin(service, Kind::Certificate, episode);
+            notification::begin(service, Kind::Certificate, episode);
         }
         changed(carriers.into_keys().collect(), text)
     }

@@ -1,4 +1,4 @@
-//! Invariant FenceStays: the alerts about drift, and the runs that close a fence again. [`crate::drift`] decides what is
+//! Invariant FenceStays: the alerts about drift, and the runs that close a fence again. [`crate::controller::drift`] decides what is
 //! due.
 
 use std::collections::BTreeSet;
@@ -9,16 +9,16 @@ use super::returns::begun_by;
 use super::runs::note;
 use super::yields::STOPS_WITHIN;
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::drift::{kind_of, obstacle, open_alert};
-use crate::episode::{DriftPhase, Episode, Kind};
-use crate::fleet::{Closing, Entity, Fleet, LeftBehind, Refusal, Reply, Service};
-use crate::ids::{Generation, Hash32, IntentSeq, RegionId, RunId, ServiceId, StepId};
-use crate::notice;
+use crate::alerts::notification;
+use crate::controller::drift::{kind_of, obstacle, open_alert};
+use crate::model::ids::{Generation, Hash32, IntentSeq, RegionId, RunId, ServiceId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::shift::Shares;
 use crate::plan::{Plan, PlanKind, PredictedLoss, Step, System};
 use crate::planner::fence_steps;
-use crate::run::{BY_MESH, Cause, Run, RunState, WorkState};
-use crate::shift::Shares;
-use crate::time::Timestamp;
+use crate::state::alert::{DriftPhase, Episode, Kind};
+use crate::state::run::{BY_MESH, Cause, Run, RunState, WorkState};
+use crate::state::{Closing, Entity, Fleet, LeftBehind, Refusal, Reply, Service};
 
 /// A fence that a program keeps reopening pages people at most this often.
 const PAGES_APART: Duration = Duration::from_secs(60);
@@ -49,9 +49,11 @@ impl Fleet {
                 (alert.subject, alert.to, alert.text) = (phase.name().to_owned(), region.clone(), text.to_owned())
             }
             None if is_corrected => return Err(conflict(format!("{id}: {} is over already", kind.name()))),
-            None => {
-                notice::begin(service, kind, Episode::new(kind, now, phase.name(), region, text, &service.manifest))
-            }
+            None => notification::begin(
+                service,
+                kind,
+                Episode::new(kind, now, phase.name(), region, text, &service.manifest),
+            ),
         }
         let has_data = kind == Kind::SecondWriter || (kind == Kind::Unfenced && service.manifest.copies_data());
         let is_listed = |left: &LeftBehind| left.region == *region && left.closed_at.is_none();

@@ -1,13 +1,14 @@
-//! Drills: how one starts and ends. The stages in between are derived from the service's runs ([`crate::drill`]).
+//! Drills: how one starts and ends. The stages in between are derived from the service's runs ([`crate::controller::drill`]).
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::detect;
-use crate::drill::{self, DRILLS_KEPT, Drill, Kind, Stage, WITHIN_MAX};
-use crate::fleet::{Entity, Fleet, Refusal, Reply, Service};
-use crate::ids::{RegionId, ServiceId};
-use crate::soak::GateResult;
-use crate::time::Timestamp;
-use crate::wording::{quoted, words};
+use crate::alerts::drills::unnoted;
+use crate::controller::drill::{self, DRILLS_KEPT, Drill, Kind, Stage, WITHIN_MAX};
+use crate::health;
+use crate::model::ids::{RegionId, ServiceId};
+use crate::model::text::{quoted, words};
+use crate::model::time::Timestamp;
+use crate::state::soak::GateResult;
+use crate::state::{Entity, Fleet, Refusal, Reply, Service};
 
 impl Fleet {
     pub(super) fn start_drill(
@@ -38,7 +39,7 @@ impl Fleet {
             return Err(precondition(format!("{id} is frozen until {}: {}", freeze.until, quoted(&freeze.reason))));
         }
         check_is_quiet(service)?;
-        if kind == Kind::Switchover && detect::decisive(&service.manifest, to).is_empty() {
+        if kind == Kind::Switchover && health::decisive(&service.manifest, to).is_empty() {
             return Err(precondition(format!(
                 "no check of {id} covers {to}, so a drill could not show that it works there: add one under `checks`, \
                  or run `meshctl drill {id} --rehearse`"
@@ -82,7 +83,7 @@ impl Fleet {
     }
 
     pub(super) fn note_overdue_drill(&mut self, id: &ServiceId) -> Outcome {
-        if !drill::unnoted(self, self.now).contains(id) {
+        if !unnoted(self, self.now).contains(id) {
             return Err(conflict(format!("no drill of {id} is overdue, or people were notified already")));
         }
         // The episode is derived from the state, which is evaluated again after this change.

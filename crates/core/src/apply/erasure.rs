@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{Change, ENDED_RUNS_KEPT, Outcome, invalid, precondition};
-use crate::access;
-use crate::fleet::{Fleet, Reply};
-use crate::ids::RunId;
-use crate::run::Approval;
+use crate::auth;
+use crate::model::ids::RunId;
+use crate::state::run::Approval;
+use crate::state::{Fleet, Reply};
 
 /// The most records that one command erases, so that people can read what they sign.
 pub const ERASED_AT_ONCE: usize = 100;
@@ -26,7 +26,7 @@ impl Fleet {
         if self.erased.records.union(records).count() > ERASED_MAX {
             return Err(precondition(format!("a mesh erases at most {ERASED_MAX} records")));
         }
-        self.require_two(&access::erase_subject(records), approvals)?;
+        self.require_two(&auth::erase_subject(records), approvals)?;
         self.erased.records.extend(records);
         self.erased.runs.extend(runs.iter().cloned());
         let indexes = records.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::precondition;
-use crate::fleet::{Fleet, Refusal};
 use crate::kinds::Declared;
 use crate::manifest::Manifest;
+use crate::state::{Fleet, Refusal};
 
 impl Fleet {
     pub(super) fn check_exclusive(&self, manifest: &Manifest) -> Result<(), Refusal> {
@@ -57,10 +57,10 @@ fn exclusive(manifest: &Manifest) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use crate::fixtures::{EAST, WEST, at, maip, region, service};
-    use crate::fleet::{Command, Fleet, Reply};
     use crate::kinds::Declared;
     use crate::kinds::aurora::Aurora;
     use crate::manifest::{Manifest, PostgresInstance, RdsInstance, Resource, ResourceKind};
+    use crate::state::{Command, Fleet, Reply};
 
     fn rds([east, west]: [&str; 2]) -> ResourceKind {
         let one = |name: &str| RdsInstance {

@@ -1,21 +1,21 @@
-//! What the decisions of [`crate::guard`] change in the state: repeated reads, runs that wait for two people to give up
+//! What the decisions of [`crate::policy::guard`] change in the state: repeated reads, runs that wait for two people to give up
 //! writes, and the record of which region has writes of its own.
 
 use super::orders::make_room;
 use super::runs::note;
 use super::{Change, Outcome, conflict, not_found};
-use crate::access::APPROVALS_NEEDED;
-use crate::findings::Findings;
-use crate::fleet::{Entity, Fleet, Reply, Service};
-use crate::guard::{self, Decision};
-use crate::ids::{RegionId, RunId, StepId};
-use crate::plan::{Action, PlanKind, Role, Step, System};
-use crate::progress::consent::{Approved, keys};
-use crate::progress::fence::{before_grant, was_given_up};
-use crate::progress::{shows_standby, successors, was_seen_promoted};
-use crate::run::{Direction, Need, OutcomeResult, Run, RunState, Work, WorkState};
-use crate::shift::Shares;
-use crate::time::Timestamp;
+use crate::auth::APPROVALS_NEEDED;
+use crate::model::ids::{RegionId, RunId, StepId};
+use crate::model::step_output::Findings;
+use crate::model::time::Timestamp;
+use crate::plan::shift::Shares;
+use crate::plan::{Action, Direction, PlanKind, Role, Step, System};
+use crate::policy::guard::{self, Decision};
+use crate::policy::progress::consent::{Approved, keys};
+use crate::policy::progress::fence::{before_grant, was_given_up};
+use crate::policy::progress::{shows_standby, successors, was_seen_promoted};
+use crate::state::run::{Need, OutcomeResult, Run, RunState, Work, WorkState};
+use crate::state::{Entity, Fleet, Reply, Service};
 
 impl Fleet {
     /// The guard's decision, as far as the replicated state shows it.

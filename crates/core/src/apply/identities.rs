@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Change, Outcome, conflict, invalid, precondition};
-use crate::access::Role;
-use crate::access::denied::{Denial, Holder};
-use crate::fleet::{Command, Entity, Fleet, Reply};
+use crate::auth::Role;
+use crate::auth::denied::{Denial, Holder};
+use crate::state::{Command, Entity, Fleet, Reply};
 
 /// The most names that administrators may deny. Retired agents and removed coordinators are denied in addition.
 pub const DENIED_MAX: usize = 10_000;

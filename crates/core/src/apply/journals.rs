@@ -2,9 +2,9 @@
 //! journal under the same name would know of neither.
 
 use super::{Change, Outcome, not_found, precondition};
-use crate::fleet::{Entity, Fleet, Refusal, Reply};
-use crate::ids::{AgentId, JournalId, ServiceId};
-use crate::time::Timestamp;
+use crate::model::ids::{AgentId, JournalId, ServiceId};
+use crate::model::time::Timestamp;
+use crate::state::{Entity, Fleet, Refusal, Reply};
 
 impl Fleet {
     /// Checks that `journal` is the one bound to the agent's name. Returns `Ok(false)` if no journal is bound yet.

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{Change, KEYS_MAX, Outcome, conflict, invalid, not_found, precondition, refuse};
-use crate::access;
-use crate::fleet::spent::SPENT_MAX;
-use crate::fleet::{EnrolledKey, Entity, Fleet, Refusal, RefusalCode, Reply};
-use crate::ids::KeyId;
-use crate::run::Approval;
+use crate::auth;
+use crate::model::ids::KeyId;
+use crate::state::run::Approval;
+use crate::state::spent::SPENT_MAX;
+use crate::state::{EnrolledKey, Entity, Fleet, Refusal, RefusalCode, Reply};
 
 impl Fleet {
     pub(super) fn enroll_key(
@@ -38,7 +38,7 @@ impl Fleet {
             return Err(precondition(format!("a mesh keeps at most {KEYS_MAX} keys")));
         }
         let hex = hex::encode(public_key);
-        self.require_two(&access::enroll_subject(id, owner, &hex), approvals)?;
+        self.require_two(&auth::enroll_subject(id, owner, &hex), approvals)?;
         let key = EnrolledKey {
             owner: owner.to_owned(),
             public_key: public_key.to_vec(),
@@ -57,7 +57,7 @@ impl Fleet {
         if !self.keys.contains_key(id) {
             return Err(not_found(format!("no key {id}: `meshctl keys list`")));
         }
-        self.require_two(&access::revoke_subject(id), approvals)?;
+        self.require_two(&auth::revoke_subject(id), approvals)?;
         self.keys.remove(id);
         let mut touched = vec![Entity::Key(id.clone())];
         touched.extend(self.withdraw_consents(id));
@@ -82,12 +82,13 @@ impl Fleet {
 
     /// Withdraws the releases that the key signed, unless a released step has already started.
     fn withdraw_releases(&mut self, key: &KeyId) -> Vec<Entity> {
-        let by_key = |run: &&mut crate::run::Run| run.released.as_ref().is_some_and(|known| known.keys.contains(key));
+        let by_key =
+            |run: &&mut crate::state::run::Run| run.released.as_ref().is_some_and(|known| known.keys.contains(key));
         let mut held = Vec::new();
         for run in self.runs.values_mut().filter(|run| !run.state.is_terminal()).filter(by_key) {
             let released = run.released.take();
             let begun = run.plan.steps.iter().filter(|step| run.awaits_release(step)).any(|step| {
-                run.steps.get(&step.id).is_some_and(|work| work.forward.state != crate::run::WorkState::Waiting)
+                run.steps.get(&step.id).is_some_and(|work| work.forward.state != crate::state::run::WorkState::Waiting)
             });
             if begun {
                 run.released = released;
@@ -99,7 +100,7 @@ impl Fleet {
     }
 
     pub(super) fn note_membership(&mut self, text: &str, approvals: &[Approval]) -> Outcome {
-        let subject = access::membership_subject(text);
+        let subject = auth::membership_subject(text);
         self.require_two(&subject, approvals)?;
         self.spent.last_membership = Some(subject);
         Ok(Change { reply: Reply::Ok, touched: Vec::new(), text: format!("membership: {text}") })
@@ -126,14 +127,14 @@ impl Fleet {
         let counted: Vec<&Approval> = approvals.iter().filter(|approval| approval.subject == subject).collect();
         let owners = counted.iter().map(|approval| self.check_approval(approval));
         let owners: BTreeSet<String> = owners.collect::<Result<_, _>>()?;
-        if owners.len() >= access::APPROVALS_NEEDED {
+        if owners.len() >= auth::APPROVALS_NEEDED {
             return Ok(counted);
         }
         Err(refuse(
             RefusalCode::NeedsApproval,
             format!(
                 "{subject:?} needs approvals of {} people, and has {}: `meshctl approval sign`",
-                access::APPROVALS_NEEDED,
+                auth::APPROVALS_NEEDED,
                 owners.len()
             ),
         ))

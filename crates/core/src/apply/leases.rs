@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::runs::note;
 use super::{Change, Outcome, invalid, not_found, precondition};
-use crate::fleet::{Authority, AuthorityState, Entity, Fleet, Refusal, Reply, Service};
-use crate::ids::{AgentId, Generation, RegionId, RunId, ServiceId, StepId};
 use crate::lease::{ASK_LISTS_MAX, ASK_MEMBERS_MAX, AskList, MergedAsks, Proof};
 use crate::manifest::LossPolicy;
-use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Step};
-use crate::progress::fence::{closes_old_region, declared_fences_seen, fence_seen, looks_done, stops_requests};
-use crate::run::{Direction, Need, Run, RunState, WorkState};
+use crate::model::ids::{AgentId, Generation, RegionId, RunId, ServiceId, StepId};
+use crate::plan::{Action, Direction, Plan, PlanKind, PredictedLoss, Step};
+use crate::policy::progress::fence::{closes_old_region, declared_fences_seen, fence_seen, looks_done, stops_requests};
+use crate::state::run::{Need, Run, RunState, WorkState};
+use crate::state::{Authority, AuthorityState, Entity, Fleet, Refusal, Reply, Service};
 
 /// Longest address of an agent: a DNS name and a port.
 const ADDRESS_MAX: usize = 262;
@@ -213,7 +213,7 @@ pub(super) fn go_on_without_fence(
     fenced: bool,
     bearable: bool,
     reason: &str,
-    now: crate::time::Timestamp,
+    now: crate::model::time::Timestamp,
 ) {
     // The agents that fenced the region can also stop its requests.
     let stopped = fenced || !skip(run, reason, now, stops_requests);
@@ -242,7 +242,7 @@ pub(super) fn go_on_without_fence(
 }
 
 /// Skips the selected steps that are not done. Returns true if there were any.
-fn skip(run: &mut Run, reason: &str, now: crate::time::Timestamp, which: impl Fn(&Plan, &Step) -> bool) -> bool {
+fn skip(run: &mut Run, reason: &str, now: crate::model::time::Timestamp, which: impl Fn(&Plan, &Step) -> bool) -> bool {
     let mut any = false;
     let skipped = run.plan.steps.iter().filter(|step| which(&run.plan, step)).map(|step| step.id.clone());
     for id in skipped.collect::<Vec<StepId>>() {

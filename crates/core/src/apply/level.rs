@@ -1,7 +1,7 @@
 //! The level that every coordinator supports is committed.
 
 use crate::apply::{Change, Outcome, conflict};
-use crate::fleet::{Fleet, Reply};
+use crate::state::{Fleet, Reply};
 
 impl Fleet {
     pub(crate) fn raise_level(&mut self, level: u32) -> Outcome {

@@ -6,13 +6,13 @@
 
 use super::returns::{begun_by, closing_id, shows_closed};
 use super::{Change, Outcome, invalid, not_found, precondition};
-use crate::fleet::{Entity, Fleet, LeftBehind, Reconciled, Reply, Service, has_databases};
-use crate::ids::{RegionId, RunId};
+use crate::model::ids::{RegionId, RunId};
+use crate::model::time::Timestamp;
 use crate::plan::{PlanKind, Step};
-use crate::progress::fence::closing_steps;
-use crate::progress::measured::{bytes_beyond, kept, kept_directories};
-use crate::run::{MeasuredLoss, Run, WorkState, run_id};
-use crate::time::Timestamp;
+use crate::policy::progress::fence::closing_steps;
+use crate::policy::progress::measured::{bytes_beyond, kept, kept_directories};
+use crate::state::run::{MeasuredLoss, Run, WorkState, run_id};
+use crate::state::{Entity, Fleet, LeftBehind, Reconciled, Reply, Service, has_databases};
 
 /// Longest note on what was done with lost writes.
 const NOTE_MAX: usize = 1024;

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::{AGENTS_MAX, Change, Outcome, SERVICES_MAX, conflict, invalid, not_found, precondition};
-use crate::access::Role;
-use crate::access::denied::Holder;
-use crate::fleet::{AgentRecord, Authority, AuthorityState, Entity, Fleet, Refusal, Removed, Reply, Service};
-use crate::ids::{AgentId, RegionId, ServiceId};
+use crate::auth::Role;
+use crate::auth::denied::Holder;
+use crate::controller::rollout::{Rollout, RolloutSpec};
+use crate::controller::routing;
 use crate::manifest::{Manifest, Resource, Steer, TrafficRecord, WriterMode};
-use crate::rollout::{Rollout, RolloutSpec};
-use crate::run::{Run, RunState};
-use crate::{check, shift, steer};
+use crate::model::ids::{AgentId, RegionId, ServiceId};
+use crate::plan::shift;
+use crate::planner::validation;
+use crate::state::run::{Run, RunState};
+use crate::state::{AgentRecord, Authority, AuthorityState, Entity, Fleet, Refusal, Removed, Reply, Service};
 
 impl Fleet {
     pub(super) fn name_mesh(&mut self, mesh: &str) -> Outcome {
@@ -29,7 +31,7 @@ impl Fleet {
         by: &str,
         expected_version: u64,
     ) -> Outcome {
-        if let Some(problem) = check::check(manifest).first() {
+        if let Some(problem) = validation::check(manifest).first() {
             return Err(invalid(format!("{}: {} ({})", problem.path, problem.message, problem.hint)));
         }
         let id = manifest.service.clone();
@@ -235,8 +237,8 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
         version: removed.version,
         source: String::new(),
         applied_by: String::new(),
-        applied_at: crate::time::Timestamp::default(),
-        checks_since: crate::time::Timestamp::default(),
+        applied_at: crate::model::time::Timestamp::default(),
+        checks_since: crate::model::time::Timestamp::default(),
         generation: removed.generation,
         intent: removed.intent,
         active: primary,
@@ -301,8 +303,8 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
     if manifest.writer != service.manifest.writer {
         return Err(precondition(format!("the `writer` of {id} cannot change: give the service a new name")));
     }
-    if !steer::follows_health(manifest)
-        && let Some(why) = steer::needs_agents(service, run)
+    if !routing::follows_health(manifest)
+        && let Some(why) = routing::needs_agents(service, run)
     {
         return Err(precondition(why));
     }

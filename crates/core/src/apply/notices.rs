@@ -1,16 +1,15 @@
 //! Episodes: when they begin and end, and who publishes their notifications.
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::attention::{self, Kind};
-use crate::episode;
-use crate::fleet::{Entity, Fleet, Refusal, Service};
-use crate::ids::{AgentId, IntentSeq, RegionId, RunId, ServiceId, StepId};
+use crate::alerts::notification::{self, Episode, Telling};
+use crate::alerts::{self, Kind};
 use crate::manifest::AutomaticMode;
-use crate::notice::{self, Episode, Telling};
+use crate::model::ids::{AgentId, IntentSeq, RegionId, RunId, ServiceId, StepId};
+use crate::model::text::{quoted, words};
+use crate::model::time::Timestamp;
 use crate::plan::Plan;
-use crate::run::{BY_MESH, Cause, RunState};
-use crate::time::Timestamp;
-use crate::wording::{quoted, words};
+use crate::state::run::{BY_MESH, Cause, RunState};
+use crate::state::{Entity, Fleet, Refusal, Service, alert};
 
 impl Fleet {
     /// Starts and ends the episodes that follow from the state, after every change. Returns true if any started or
@@ -18,10 +17,10 @@ impl Fleet {
     pub(super) fn follow_episodes(&mut self, id: &ServiceId) -> bool {
         let now = self.now;
         let Some(service) = self.services.get(id) else { return false };
-        let items = attention::derived(self, service, now);
+        let items = alerts::derived(self, service, now);
         let (runs, observed) = (self.moving(service).is_some(), !service.armed);
         let Some(service) = self.services.get_mut(id) else { return false };
-        let mut changed = notice::follow(service, &items, now);
+        let mut changed = notification::follow(service, &items, now);
         // A run that moves the service ends the episodes that called for it, and `Began` ends with that run. A service
         // that is only observed is not monitored for these conditions.
         let over = [
@@ -62,7 +61,7 @@ impl Fleet {
         if service.episodes.get(&Kind::Recovered).is_some_and(Episode::is_unheard) {
             service.episodes.remove(&Kind::Recovered);
         }
-        notice::begin(service, kind, Episode::new(kind, now, "", to, &text, &service.manifest));
+        notification::begin(service, kind, Episode::new(kind, now, "", to, &text, &service.manifest));
         Ok(changed(id, text))
     }
 
@@ -126,7 +125,7 @@ impl Fleet {
         if !automatic && (episode.told.is_empty() || !plan.kind.moves()) {
             return;
         }
-        notice::begin(service, Kind::Began, episode);
+        notification::begin(service, Kind::Began, episode);
     }
 
     /// How a run that moves a service ended.
@@ -155,7 +154,7 @@ impl Fleet {
         if episode.told.is_empty() {
             return;
         }
-        notice::begin(service, kind, episode);
+        notification::begin(service, kind, episode);
     }
 
     /// Sends a test notice through every channel of a service.
@@ -169,7 +168,7 @@ impl Fleet {
         let to = service.active.clone();
         let mut episode = Episode::new(Kind::Test, now, by, &to, &text, &service.manifest);
         episode.ended = Some(now);
-        notice::begin(service, Kind::Test, episode);
+        notification::begin(service, Kind::Test, episode);
         Ok(changed(id, format!("{by} sends a test notice about {id} through each channel")))
     }
 
@@ -186,10 +185,10 @@ impl Fleet {
             return Err(not_found(format!("no agent {agent}")));
         }
         let service = self.noting(id)?;
-        let Some(notice) = notice::sent_as(&service.manifest, step) else {
+        let Some(notice) = notification::sent_as(&service.manifest, step) else {
             return Err(invalid(format!("{id} has no notice {step}")));
         };
-        if !episode::may_go_to(notice, topic) {
+        if !alert::may_go_to(notice, topic) {
             return Err(invalid(format!("{id} has no topic {topic}")));
         }
         let (seq, manifest) = (IntentSeq(service.intent.0.saturating_add(1)), service.manifest.clone());
@@ -211,7 +210,7 @@ impl Fleet {
     pub(super) fn close_notice(&mut self, id: &ServiceId, number: IntentSeq, outcome: &Telling) -> Outcome {
         let now = self.now;
         let service = self.services.get(id).ok_or_else(|| not_found(format!("no service {id}")))?;
-        let asked = notice::asked(self, id, number).and_then(|(noted, step, telling)| match telling {
+        let asked = notification::asked(self, id, number).and_then(|(noted, step, telling)| match telling {
             Telling::Asked { topic, agent, .. } => {
                 let event = noted.event.map(|(event, _)| event.to_owned());
                 Some((noted.kind, event, step.clone(), topic.clone(), agent.clone()))
@@ -227,7 +226,7 @@ impl Fleet {
             Telling::Failed { reason } => format!("a notice about {id} failed: {reason}"),
             Telling::Due | Telling::Asked { .. } => return Err(invalid("this is not a valid outcome of a notice")),
         };
-        let by_topic = notice::sent_as(&service.manifest, &step).is_none_or(|notice| notice.topics().is_some());
+        let by_topic = notification::sent_as(&service.manifest, &step).is_none_or(|notice| notice.topics().is_some());
         self.change_episode(id, kind, event.as_deref(), |episode| {
             let outcome = if let Telling::Failed { reason } = outcome
                 && event.is_some()
@@ -274,13 +273,13 @@ fn recovered(service: &mut Service, kind: Kind, now: Timestamp) -> String {
     if !over.is_unheard() {
         let mut again = Episode::new(Kind::Recovered, now, "", &active, &text, &service.manifest);
         again.ended = Some(now);
-        notice::begin(service, Kind::Recovered, again);
+        notification::begin(service, Kind::Recovered, again);
     }
     text
 }
 
 pub(super) fn changed(id: &ServiceId, text: String) -> Change {
-    Change { reply: crate::fleet::Reply::Ok, touched: vec![Entity::Service(id.clone())], text }
+    Change { reply: crate::state::Reply::Ok, touched: vec![Entity::Service(id.clone())], text }
 }
 
 /// The name in `spiffe://MESH/region/REGION/ROLE/NAME`.

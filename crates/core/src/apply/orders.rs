@@ -5,23 +5,22 @@ use std::time::Duration;
 use super::runs::{go_on_by_consent, note};
 use super::steps::{CALL_LIFETIME, calls_left_open};
 use super::{Change, Outcome, not_found, precondition, refuse};
-use crate::access;
-use crate::engine::first_change;
-use crate::fleet::{Authority, AuthorityState, Entity, Fleet, Refusal, RefusalCode, Reply};
-use crate::guard;
-use crate::ids::{RegionId, RunId, StepId};
-use crate::migration;
-use crate::plan::{Action, PlanKind, Step, System};
-use crate::progress::consent::{Approved, approved};
-use crate::progress::fence::opens_target_hook;
-use crate::progress::{
+use crate::auth;
+use crate::controller::engine::first_change;
+use crate::model::ids::{RegionId, RunId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::{Action, Direction, PlanKind, Step, System};
+use crate::policy::progress::consent::{Approved, approved};
+use crate::policy::progress::fence::opens_target_hook;
+use crate::policy::progress::{
     can_be_skipped, essential_left, one_way_step_taken, predecessors_settled, stalled, was_seen_promoted,
 };
-use crate::run::{
-    Approval, BY_MESH, Direction, Intent, Need, Outcome as StepOutcome, OutcomeResult, Pause, Run, RunState, Unwind,
-    Work, WorkState,
+use crate::policy::{guard, migration};
+use crate::state::run::{
+    Approval, BY_MESH, Intent, Need, Outcome as StepOutcome, OutcomeResult, Pause, Run, RunState, Unwind, Work,
+    WorkState,
 };
-use crate::time::Timestamp;
+use crate::state::{Authority, AuthorityState, Entity, Fleet, Refusal, RefusalCode, Reply};
 
 /// Attempts of a step that a retry keeps: enough to see what happened last.
 const INTENTS_KEPT: usize = 8;
@@ -56,7 +55,7 @@ impl Fleet {
         let own_move = self.own_move(id);
         let taken_over = self.taken_over(id);
         let is_ahead = |(service, run)| first_change::is_ahead(service, run) && run.id == *id;
-        let gives_back = |run: &Run| crate::engine::gives_back::may(run);
+        let gives_back = |run: &Run| crate::controller::engine::gives_back::may(run);
         if by == BY_MESH && !self.live_runs().any(is_ahead) && !self.runs.get(id).is_some_and(gives_back) {
             return Err(precondition(format!("run {id} has begun to change something")));
         }
@@ -121,7 +120,7 @@ impl Fleet {
         self.keep_open_calls(&service_id, open_calls);
         let is_dead_man = self.services.get(&service_id).is_some_and(|it| it.manifest.fence.closes_without_agents());
         let mut reopened = Vec::new();
-        let regained = |service: &crate::fleet::Service| {
+        let regained = |service: &crate::state::Service| {
             service.authority.get(&from).is_some_and(|authority| authority.state == AuthorityState::Granted)
         };
         if kind.moves() && self.services.get(&service_id).is_some_and(regained) {
@@ -215,7 +214,7 @@ impl Fleet {
             return Err(precondition(format!("run {id} is already being undone")));
         }
         let service = run.plan.service.clone();
-        if let Some(region) = self.services.get(&service).and_then(crate::fleet::Service::ending) {
+        if let Some(region) = self.services.get(&service).and_then(crate::state::Service::ending) {
             return Err(precondition(format!("{region} is not proven closed yet, and until then nobody may write")));
         }
         let run = self.live_run(id)?;
@@ -375,7 +374,7 @@ impl Fleet {
     }
 
     /// Checks that an approval is still valid, and returns the owner of its key.
-    pub(super) fn check_approval(&self, approval: &Approval) -> Result<String, crate::fleet::Refusal> {
+    pub(super) fn check_approval(&self, approval: &Approval) -> Result<String, crate::state::Refusal> {
         let key = self.keys.get(&approval.key).ok_or_else(|| {
             refuse(RefusalCode::NeedsApproval, format!("key {} is not enrolled: `meshctl keys list`", approval.key))
         })?;
@@ -409,14 +408,14 @@ fn skip_step(run: &mut Run, id: &StepId, now: Timestamp) {
     let endless = run.is_endless(Direction::Forward) && run.state == RunState::Running;
     let waits = endless || stalled(run, id).is_some();
     let held = waits || matches!(&run.state, RunState::Held { need: Need::Decision { step }, .. } if step == id);
-    let subject = access::skip_subject(&run.id, id, &run.plan_hash);
+    let subject = auth::skip_subject(&run.id, id, &run.plan_hash);
     let keys: Vec<&str> = run
         .approvals
         .iter()
         .filter(|approval| approval.subject == subject && approval.expires_at > now)
         .map(|approval| approval.key.as_str())
         .collect();
-    if !held || keys.len() < access::APPROVALS_NEEDED {
+    if !held || keys.len() < auth::APPROVALS_NEEDED {
         return;
     }
     let reason = format!("skipped by consent of {}", keys.join(" and "));

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::runs::note;
-use crate::fleet::{Entity, Fleet, Service, drill};
-use crate::ids::{RegionId, RunId, ServiceId, StepId};
-use crate::plan::{Action, Plan, PlanKind, STEPS_MAX};
-use crate::progress::other_runs::{Wanted, wanted};
-use crate::run::{Direction, Run, RunState, WorkState};
+use crate::model::ids::{RegionId, RunId, ServiceId, StepId};
+use crate::plan::{Action, Direction, Plan, PlanKind, STEPS_MAX};
+use crate::policy::progress::other_runs::{Wanted, wanted};
+use crate::state::run::{Run, RunState, WorkState};
+use crate::state::{Entity, Fleet, Service, drill};
 
 /// Runs that one step remembers: enough to see what happened last.
 const RUNS_KEPT: usize = 8;

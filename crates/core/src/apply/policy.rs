@@ -4,15 +4,16 @@
 use std::time::Duration;
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::decide::rules::replicated;
-use crate::decide::{RuleRecord, RuleState, order};
-use crate::fleet::{Entity, Fleet, Freeze, Refusal, RefusalCode, Reply, Service};
-use crate::ids::{Hash32, RunId, ServiceId};
+use crate::auth;
+use crate::controller::evaluation::rules::replicated;
+use crate::controller::evaluation::{RuleRecord, RuleState, order};
 use crate::manifest::{AutomaticMode, LossPolicy};
+use crate::model::ids::{Hash32, RunId, ServiceId};
+use crate::model::time::Timestamp;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
-use crate::run::{Approval, Cause};
-use crate::time::Timestamp;
-use crate::{access, safety};
+use crate::policy::safety;
+use crate::state::run::{Approval, Cause};
+use crate::state::{Entity, Fleet, Freeze, Refusal, RefusalCode, Reply, Service};
 
 /// Longest freeze: one that is forgotten must not outlive its reason by much.
 pub const FREEZE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -107,7 +108,7 @@ impl Fleet {
     pub(super) fn note_loss(&mut self, id: &RunId, loss: &PredictedLoss) -> Outcome {
         let now = self.now;
         let run = self.live_run(id)?;
-        if !crate::decide::next::loss_decides(run, now) {
+        if !crate::controller::evaluation::next::loss_decides(run, now) {
             return Err(conflict(format!("run {id} asks nobody to accept a loss")));
         }
         if !loss.exceeds(&run.loss) {
@@ -189,8 +190,8 @@ impl Fleet {
             } else {
                 contradicted.iter().find(|(known, _)| known.name == rule.name).map(|(_, why)| why.clone())
             };
-            let subject = access::override_subject(&rule.name, &service.manifest.service, &plan_hash);
-            let overridden = self.owners(&subject, approvals)? >= access::APPROVALS_NEEDED;
+            let subject = auth::override_subject(&rule.name, &service.manifest.service, &plan_hash);
+            let overridden = self.owners(&subject, approvals)? >= auth::APPROVALS_NEEDED;
             match broken {
                 Some(why) if !overridden => {
                     let message = format!(
@@ -221,9 +222,9 @@ impl Fleet {
 pub(super) fn people_to_proceed(service: &Service, loss: &PredictedLoss) -> usize {
     let accepted = service.manifest.policy.loss == LossPolicy::Accept;
     if *loss == PredictedLoss::Nothing || accepted || loss.within(service.manifest.objectives.rpo) {
-        access::APPROVALS_TO_PROCEED
+        auth::APPROVALS_TO_PROCEED
     } else {
-        access::APPROVALS_NEEDED
+        auth::APPROVALS_NEEDED
     }
 }
 

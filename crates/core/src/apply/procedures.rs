@@ -6,16 +6,16 @@
 use super::runs::note;
 use super::steps::{may_open, work_mut};
 use super::{Change, Outcome, conflict, invalid, precondition};
-use crate::engine;
-use crate::fleet::{Entity, Fleet, Refusal, Reply};
-use crate::ids::{RunId, ServiceId, StepId};
+use crate::controller::engine;
 use crate::manifest::steps::{OnFailure, Question};
-use crate::plan::{Action, PlanKind, Step};
-use crate::progress::consent::Approved;
-use crate::progress::{due, predecessors_settled, questions};
-use crate::run::{Direction, Need, Run, RunState, Work, WorkState};
-use crate::soak::GateResult;
-use crate::time::Timestamp;
+use crate::model::ids::{RunId, ServiceId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::{Action, Direction, PlanKind, Step};
+use crate::policy::progress::consent::Approved;
+use crate::policy::progress::{due, predecessors_settled, questions};
+use crate::state::run::{Need, Run, RunState, Work, WorkState};
+use crate::state::soak::GateResult;
+use crate::state::{Entity, Fleet, Refusal, Reply};
 
 impl Fleet {
     pub(super) fn finish_wait(&mut self, id: &RunId, step_id: &StepId) -> Outcome {
@@ -180,7 +180,8 @@ pub(super) fn approved(run: &mut Run, id: &StepId, owner: &str, now: Timestamp) 
     let Some((_, question)) = questions(run).find(|(step, _)| *step == id) else { return };
     let wanted = usize::try_from(question.people).unwrap_or(usize::MAX);
     let answered =
-        crate::progress::consent::keys(run, now, |what| matches!(what, Approved::Step { step } if step == id)).len();
+        crate::policy::progress::consent::keys(run, now, |what| matches!(what, Approved::Step { step } if step == id))
+            .len();
     note(run, now, Some(id.clone()), format!("approved by {owner}"));
     let Some(work) = run.steps.get_mut(id).filter(|_| answered >= wanted) else { return };
     work.forward.state = WorkState::Done;

@@ -2,16 +2,16 @@
 
 use super::notices::changed;
 use super::{Outcome, conflict, precondition};
-use crate::attention::Kind;
-use crate::fitness::RECHECK;
-use crate::fleet::{Fleet, Service};
-use crate::ids::{RegionId, ServiceId};
-use crate::notice::{self, Episode};
+use crate::alerts::Kind;
+use crate::alerts::notification::{self, Episode};
+use crate::controller::readiness::{Cause, is_overdue};
+use crate::model::ids::{RegionId, ServiceId};
+use crate::model::text::words;
+use crate::model::time::Timestamp;
 use crate::plan::PlanKind;
-use crate::protection::{Cause, is_overdue};
-use crate::run::{Run, RunState};
-use crate::time::Timestamp;
-use crate::wording::words;
+use crate::state::readiness::RECHECK;
+use crate::state::run::{Run, RunState};
+use crate::state::{Fleet, Service};
 
 impl Fleet {
     /// People are notified when the service becomes unprotected, and again when that has lasted longer than the
@@ -79,7 +79,7 @@ fn note(service: &mut Service, kind: Kind, at: Timestamp, (to, cause): (&RegionI
         episode.in_doubt = known.in_doubt.clone();
         episode.acknowledged = known.acknowledged.clone();
     }
-    notice::begin(service, kind, episode);
+    notification::begin(service, kind, episode);
 }
 
 /// The service is protected again. If people were notified that it was not, they are notified of this, too.
@@ -94,7 +94,7 @@ pub(super) fn protected_again(service: &mut Service, now: Timestamp) -> String {
     if !over.is_unheard() {
         let mut again = Episode::new(Kind::ProtectedAgain, now, "", &over.to, &text, &service.manifest);
         again.ended = Some(now);
-        notice::begin(service, Kind::ProtectedAgain, again);
+        notification::begin(service, Kind::ProtectedAgain, again);
     }
     text
 }

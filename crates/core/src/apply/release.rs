@@ -4,23 +4,23 @@
 use super::orders::begin_windows;
 use super::policy::people_to_proceed;
 use super::runs::note;
-use crate::access;
-use crate::fleet::Service;
-use crate::ids::{KeyId, StepId};
+use crate::auth;
 use crate::manifest::AutomaticMode;
-use crate::run::{Need, Release, Run, RunState, WorkState};
-use crate::time::Timestamp;
+use crate::model::ids::{KeyId, StepId};
+use crate::model::time::Timestamp;
+use crate::state::Service;
+use crate::state::run::{Need, Release, Run, RunState, WorkState};
 
-use crate::progress::consent::{Approved, keys};
-use crate::progress::predecessors_settled;
-use crate::run::Direction;
+use crate::plan::Direction;
+use crate::policy::progress::consent::{Approved, keys};
+use crate::policy::progress::predecessors_settled;
 
 /// Keys that let a run of mode `fence` continue, if they are enough. Two people who accepted the loss have released it
 /// too.
 fn releasing(run: &Run, people: usize, now: Timestamp) -> Option<Vec<KeyId>> {
     let proceed = keys(run, now, |what| matches!(what, Approved::Proceed { bound } if run.covers(Some(bound))));
-    let consent = crate::progress::consent::consenting_keys(run, now);
-    [(proceed, people), (consent, access::APPROVALS_NEEDED)]
+    let consent = crate::policy::progress::consent::consenting_keys(run, now);
+    [(proceed, people), (consent, auth::APPROVALS_NEEDED)]
         .into_iter()
         .find(|(keys, needed)| keys.len() >= *needed)
         .map(|(keys, _)| keys)

@@ -1,12 +1,12 @@
 //! Removes a service from the mesh. No external resource is changed, and its runs move to the history.
 
 use super::{Change, Outcome, conflict, not_found, precondition};
-use crate::fleet::{Entity, Fleet, Refusal, Reply, Service};
-use crate::ids::{Generation, ServiceId};
+use crate::controller::routing;
 use crate::manifest::{Steer, TrafficRecord};
-use crate::run::Run;
-use crate::steer;
-use crate::time::Timestamp;
+use crate::model::ids::{Generation, ServiceId};
+use crate::model::time::Timestamp;
+use crate::state::run::Run;
+use crate::state::{Entity, Fleet, Refusal, Reply, Service};
 
 impl Fleet {
     pub(super) fn remove_service(&mut self, id: &ServiceId) -> Outcome {
@@ -60,7 +60,7 @@ fn may_leave(service: &Service, now: Timestamp) -> Result<(), Refusal> {
              it, apply a manifest without {name} under `traffic`, then remove {id}"
         )));
     }
-    if let Some(why) = steer::needs_agents(service, None) {
+    if let Some(why) = routing::needs_agents(service, None) {
         return Err(precondition(why));
     }
     if let Some(call) = service.open_calls.iter().find(|call| call.until > now) {

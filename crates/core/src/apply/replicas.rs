@@ -6,12 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Change, Outcome, conflict};
-use crate::attention::Kind;
-use crate::episode;
-use crate::fleet::{Command, Entity, Fleet, Reply};
-use crate::ids::{ServiceId, StepId};
-use crate::notice::{self, Episode};
-use crate::time::Timestamp;
+use crate::alerts::Kind;
+use crate::alerts::notification::{self, Episode};
+use crate::model::ids::{ServiceId, StepId};
+use crate::model::time::Timestamp;
+use crate::state::{Command, Entity, Fleet, Reply, alert};
 
 /// What the leader proposes when `differing` are the coordinators whose state differs, or did a moment ago.
 pub fn replicas_due(fleet: &Fleet, differing: &BTreeSet<u64>, unclear: bool, now: Timestamp) -> Option<Command> {
@@ -48,7 +47,7 @@ impl Fleet {
             let (to, manifest) = (service.active.clone(), &service.manifest);
             let mut episode = Episode::new(Kind::Replica, now, &subject(differing), &to, &text, manifest);
             episode.told.retain(|step, _| steps.contains(step));
-            notice::begin(service, Kind::Replica, episode);
+            notification::begin(service, Kind::Replica, episode);
         }
         changed(carriers.into_keys().collect(), text)
     }
@@ -57,7 +56,7 @@ impl Fleet {
 /// The services that carry the notification, each with the notices that send it.
 pub(super) fn carriers(fleet: &Fleet, kind: Kind) -> BTreeMap<ServiceId, BTreeSet<StepId>> {
     let mut carriers: BTreeMap<ServiceId, BTreeSet<StepId>> = BTreeMap::new();
-    for (manifest, notice) in episode::channels(fleet.services.values().map(|service| &service.manifest), kind) {
+    for (manifest, notice) in alert::channels(fleet.services.values().map(|service| &service.manifest), kind) {
         carriers.entry(manifest.service.clone()).or_default().extend(notice.step());
     }
     carriers

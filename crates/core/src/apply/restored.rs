@@ -7,16 +7,15 @@ use std::collections::BTreeMap;
 
 use super::steps::calls_left_open;
 use super::{CALL_LIFETIME, Change, Outcome, invalid, not_found, precondition};
-use crate::drill;
-use crate::episode::Kind;
-use crate::fleet::{Authority, AuthorityState, Entity, Fleet, NewerHeard, OpenCall, Reply, Service};
-use crate::ids::{AgentId, Generation, Hash32, IntentSeq, NameError, RegionId, RunId, ServiceId};
+use crate::controller::{drill, routing};
 use crate::lease::Proof;
 use crate::manifest::WriterMode;
-use crate::plan::{Plan, PlanKind};
-use crate::run::{Direction, Outcome as StepOutcome, OutcomeResult, Run, RunState};
-use crate::steer;
-use crate::time::Timestamp;
+use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, NameError, RegionId, RunId, ServiceId};
+use crate::model::time::Timestamp;
+use crate::plan::{Direction, Plan, PlanKind};
+use crate::state::alert::Kind;
+use crate::state::run::{Outcome as StepOutcome, OutcomeResult, Run, RunState};
+use crate::state::{Authority, AuthorityState, Entity, Fleet, NewerHeard, OpenCall, Reply, Service};
 
 /// More generations than a service can go through between two backups: each is at least one run.
 pub const GENERATION_MARGIN: u64 = 1_000;
@@ -236,7 +235,7 @@ impl Service {
     fn begin_unconfirmed(&mut self, reason: &str, now: Timestamp) -> Vec<RunId> {
         self.armed = false;
         // Agents direct clients according to this state, and the service may have moved since.
-        self.unconfirmed = self.manifest.writer == WriterMode::Single || steer::follows_health(&self.manifest);
+        self.unconfirmed = self.manifest.writer == WriterMode::Single || routing::follows_health(&self.manifest);
         self.named = false;
         self.unheard = None;
         // The scheduled switchover may have been cancelled or carried out since.

@@ -11,15 +11,15 @@ use super::orders::{make_room, prepare_undo};
 use super::runs::note;
 use super::steps::{blocking_call, calls_left_open};
 use super::{Change, Outcome, not_found, precondition};
-use crate::episode::{DriftPhase, Kind};
-use crate::fleet::{AuthorityState, Closing, Entity, Fleet, Refusal, Reply, Service};
-use crate::ids::{Generation, Hash32, RegionId, RunId, ServiceId, StepId};
 use crate::lease::Proof;
-use crate::plan::{Plan, PlanKind, Step};
+use crate::model::ids::{Generation, Hash32, RegionId, RunId, ServiceId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::{Direction, Plan, PlanKind, Step};
 use crate::planner::closing::{LOOK, closing_plan};
-use crate::progress::fence::{closing_steps, leaves_old_region, needs_a_proof};
-use crate::run::{BY_MESH, Cause, Direction, Intent, OutcomeResult, Run, RunState, Unwind, Work, WorkState};
-use crate::time::Timestamp;
+use crate::policy::progress::fence::{closing_steps, leaves_old_region, needs_a_proof};
+use crate::state::alert::{DriftPhase, Kind};
+use crate::state::run::{BY_MESH, Cause, Intent, OutcomeResult, Run, RunState, Unwind, Work, WorkState};
+use crate::state::{AuthorityState, Closing, Entity, Fleet, Refusal, Reply, Service};
 
 /// Longest pause after an attempt that failed at once: a refusal that lasts for days must not fill the log.
 const AGAIN_MAX: Duration = Duration::from_secs(60);

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::fleet::{Entity, Fleet, Reply, Service};
-use crate::ids::{RunId, ServiceId};
-use crate::plan::{Plan, PlanKind};
-use crate::rollout::{Order, Phase, Rollout};
-use crate::run::{Pause, Run, RunState};
-use crate::shift;
-use crate::soak::{GateResult, SoakTimer};
-use crate::time::Timestamp;
-use crate::wording::quoted;
+use crate::controller::rollout::{Order, Phase, Rollout};
+use crate::model::ids::{RunId, ServiceId};
+use crate::model::text::quoted;
+use crate::model::time::Timestamp;
+use crate::plan::{Plan, PlanKind, shift};
+use crate::state::run::{Pause, Run, RunState};
+use crate::state::soak::{GateResult, SoakTimer};
+use crate::state::{Entity, Fleet, Reply, Service};
 
 /// Longest text of an order: a reason, or what a gate says.
 const TEXT_MAX: usize = 1024;
@@ -41,7 +40,7 @@ impl Fleet {
     }
 }
 
-type Said = Result<String, crate::fleet::Refusal>;
+type Said = Result<String, crate::state::Refusal>;
 
 impl Service {
     fn start_rollout(&mut self, name: &str, by: &str, now: Timestamp) -> Said {
@@ -98,7 +97,7 @@ impl Service {
         Ok(format!("rollout {name} begins"))
     }
 
-    fn going(&mut self) -> Result<&mut Rollout, crate::fleet::Refusal> {
+    fn going(&mut self) -> Result<&mut Rollout, crate::state::Refusal> {
         let id = self.manifest.service.clone();
         let rollout = self.rollout.as_mut().filter(|rollout| !rollout.phase.has_ended());
         rollout.ok_or_else(|| precondition(format!("no rollout of {id} is in progress")))

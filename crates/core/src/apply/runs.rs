@@ -2,19 +2,18 @@
 
 use super::steps::calls_left_open;
 use super::{Change, ENDED_RUNS_KEPT, Outcome, conflict, invalid, not_found, precondition};
-use crate::access;
-use crate::decide::RuleRecord;
-use crate::fleet::{Entity, Fleet, Refusal, Reply};
-use crate::guard::writer::third_writer;
-use crate::ids::{Hash32, RegionId, RunId, StepId};
-use crate::plan::{Plan, PlanKind, PredictedLoss, Role};
-use crate::progress::consent::{consenting_keys, consents_missing};
-use crate::progress::fence::{closes_old_region, leaves_old_region, unanswered_fence, was_given_up};
-use crate::run::{
-    Approval, Cause, Direction, Need, Run, RunState, TIMELINE_FIRST_KEPT, TIMELINE_MAX, TimelineEntry, WorkState,
-    run_id,
+use crate::auth;
+use crate::controller::evaluation::RuleRecord;
+use crate::model::ids::{Hash32, RegionId, RunId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::{Direction, Plan, PlanKind, PredictedLoss, Role};
+use crate::policy::guard::writer::third_writer;
+use crate::policy::progress::consent::{consenting_keys, consents_missing};
+use crate::policy::progress::fence::{closes_old_region, leaves_old_region, unanswered_fence, was_given_up};
+use crate::state::run::{
+    Approval, Cause, Need, Run, RunState, TIMELINE_FIRST_KEPT, TIMELINE_MAX, TimelineEntry, WorkState, run_id,
 };
-use crate::time::Timestamp;
+use crate::state::{Entity, Fleet, Refusal, Reply};
 
 /// What the leader measured for a start.
 #[derive(Clone, Copy)]
@@ -191,12 +190,12 @@ impl Fleet {
         self.note_closed(id);
         let Some(run) = self.runs.get_mut(id) else { return touched };
         let service = self.services.get(&run.plan.service);
-        let unproven = service.and_then(crate::fleet::Service::ending).is_some();
+        let unproven = service.and_then(crate::state::Service::ending).is_some();
         super::procedures::keep_repeats(run, now);
         let unclosed = service.is_some_and(|service| service.unclosed().any(|(_, closing)| closing.run == *id));
-        crate::progress::measured::measure(run, service, now);
+        crate::policy::progress::measured::measure(run, service, now);
         let ended = match run.state {
-            RunState::Running if unclosed && crate::progress::fence::needs_a_proof(&run.plan) => false,
+            RunState::Running if unclosed && crate::policy::progress::fence::needs_a_proof(&run.plan) => false,
             RunState::Running => {
                 let ended = settle_forward(run, unproven, now);
                 super::release::stop(run, service, now);
@@ -303,7 +302,7 @@ fn check_loss(plan: &Plan, expected: &PredictedLoss) -> Result<(), Refusal> {
     )))
 }
 
-fn service_is_in(service: Option<&crate::fleet::Service>, region: &RegionId) -> bool {
+fn service_is_in(service: Option<&crate::state::Service>, region: &RegionId) -> bool {
     service.is_some_and(|service| service.active == *region)
 }
 
@@ -385,7 +384,7 @@ pub(super) fn hold(run: &mut Run, step: &StepId, reason: &str, unproven: bool, n
     let can_lose = run.plan.kind != PlanKind::Switchover;
     let closes =
         can_lose && run.plan.step(step).is_some_and(|step| closes_old_region(&run.plan, step) || is_grant(step));
-    if closes && consenting_keys(run, now).len() >= access::APPROVALS_NEEDED {
+    if closes && consenting_keys(run, now).len() >= auth::APPROVALS_NEEDED {
         skip_by_consent(run, now);
         return;
     }

@@ -1,10 +1,10 @@
 //! Switchovers that people schedule.
 
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::fleet::{Entity, Fleet, Reply, Service};
-use crate::ids::{RegionId, ServiceId};
-use crate::schedule::{AHEAD_MAX, Scheduled, Ttls};
-use crate::time::Timestamp;
+use crate::controller::schedule::{AHEAD_MAX, Scheduled, Ttls};
+use crate::model::ids::{RegionId, ServiceId};
+use crate::model::time::Timestamp;
+use crate::state::{Entity, Fleet, Reply, Service};
 
 /// Longest reason that is kept.
 const REASON_MAX: usize = 500;
@@ -69,7 +69,7 @@ impl Fleet {
         Ok(changed(id, format!("the TTLs of {id} {why}")))
     }
 
-    fn scheduling(&mut self, id: &ServiceId) -> Result<&mut Service, crate::fleet::Refusal> {
+    fn scheduling(&mut self, id: &ServiceId) -> Result<&mut Service, crate::state::Refusal> {
         self.services.get_mut(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))
     }
 }

@@ -1,8 +1,8 @@
 //! Records the result of a traffic shift.
 
-use crate::fleet::Service;
 use crate::manifest::WriterMode;
-use crate::shift::Shares;
+use crate::plan::shift::Shares;
+use crate::state::Service;
 
 impl Service {
     /// Records a finished shift. If all clients go to the active region, the shares are cleared. If all go to another

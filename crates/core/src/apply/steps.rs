@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 
 use super::runs::note;
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::fleet::{Authority, AuthorityState, Entity, Fleet, OpenCall, Refusal, Reply};
-use crate::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId};
 use crate::manifest::WriterMode;
+use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId};
+use crate::model::time::Timestamp;
 pub use crate::plan::CALL_LIFETIME;
-use crate::plan::{Action, PlanKind, Step, System};
-use crate::progress::predecessors_settled;
-use crate::run::{
-    Direction, INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, Work, WorkState,
-    effect_key,
+use crate::plan::{Action, Direction, PlanKind, Step, System};
+use crate::policy::progress::predecessors_settled;
+use crate::policy::safety;
+use crate::state::run::{
+    INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, Work, WorkState, effect_key,
 };
-use crate::safety;
-use crate::time::Timestamp;
+use crate::state::{Authority, AuthorityState, Entity, Fleet, OpenCall, Refusal, Reply};
 
 impl Fleet {
     pub(crate) fn open_intent(
@@ -277,8 +276,8 @@ impl Fleet {
         let is_look = step.as_ref().is_some_and(|step| step.action.looks_at_name());
         // For a `multi` service, a failure to stop requests in the lost region must not keep clients without service.
         let is_lost = everywhere && run.plan.kind == PlanKind::Failover && direction == Direction::Forward;
-        let is_left =
-            is_lost && step.as_ref().is_some_and(|step| crate::progress::fence::stops_requests(&run.plan, step));
+        let is_left = is_lost
+            && step.as_ref().is_some_and(|step| crate::policy::progress::fence::stops_requests(&run.plan, step));
         let work = work_mut(run, step_id, direction)?;
         let in_vain = is_look && work.is_unanswered();
         match work.state {
@@ -319,8 +318,8 @@ impl Fleet {
         let leased = service.manifest.fence.is_leased();
         let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
         let closed = closing_proof(run, service.authority.get(&from).filter(|_| leased), now)?;
-        let closes =
-            leased || run.plan.steps.iter().any(|step| crate::progress::fence::closes_old_region(&run.plan, step));
+        let closes = leased
+            || run.plan.steps.iter().any(|step| crate::policy::progress::fence::closes_old_region(&run.plan, step));
         let service =
             self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
         if !closes && from != to && service.authority.get(&from).is_some_and(|old| old.state == AuthorityState::Granted)
@@ -357,7 +356,8 @@ impl Fleet {
 fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Result<AuthorityState, Refusal> {
     let mut unproven = leased.is_some_and(|old| old.state.may_write());
     let mut by_consent = unproven;
-    for step in run.plan.steps.iter().filter(|step| crate::progress::fence::closes_old_region(&run.plan, step)) {
+    for step in run.plan.steps.iter().filter(|step| crate::policy::progress::fence::closes_old_region(&run.plan, step))
+    {
         match run.steps.get(&step.id).map(|work| &work.forward.state) {
             Some(WorkState::Done) => {}
             Some(WorkState::Skipped { .. }) => {
@@ -377,8 +377,8 @@ fn closing_proof(run: &Run, leased: Option<&Authority>, now: Timestamp) -> Resul
         return Ok(proven.clone());
     }
     if by_consent {
-        let keys = crate::progress::consent::consenting_keys(run, now);
-        if keys.len() < crate::access::APPROVALS_NEEDED {
+        let keys = crate::policy::progress::consent::consenting_keys(run, now);
+        if keys.len() < crate::auth::APPROVALS_NEEDED {
             return Err(precondition(format!(
                 "the consent to treat {} as closed has expired or was withdrawn: two people must approve {} again",
                 run.plan.from, run.id
@@ -458,7 +458,7 @@ fn state_after(work: &Work, step: &Step, outcome: &StepOutcome, now: Timestamp) 
 pub(crate) fn blocking_call<'c>(
     calls: &'c [OpenCall],
     resource: &str,
-    generation: crate::ids::Generation,
+    generation: crate::model::ids::Generation,
     now: Timestamp,
 ) -> Option<&'c OpenCall> {
     calls.iter().find(|call| call.bars(resource, generation) && call.until > now)

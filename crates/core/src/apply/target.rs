@@ -10,15 +10,15 @@ use super::orders::{begin_windows, make_room};
 use super::runs::note;
 use super::steps::calls_left_open;
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
-use crate::decide::RuleRecord;
-use crate::fleet::{AuthorityState, Entity, Fleet, Refusal, Reply, Service};
-use crate::ids::{AgentId, Hash32, IntentSeq, RunId, ServiceId, StepId};
+use crate::controller::evaluation::RuleRecord;
 use crate::lease::Proof;
 use crate::manifest::LossPolicy;
-use crate::plan::{Plan, Role, Step};
-use crate::progress::standby::{bears, may_change_target};
-use crate::run::{Cause, Direction, Intent, Run, RunState, StepRun, Work, WorkState};
-use crate::time::Timestamp;
+use crate::model::ids::{AgentId, Hash32, IntentSeq, RunId, ServiceId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::{Direction, Plan, Role, Step};
+use crate::policy::progress::standby::{bears, may_change_target};
+use crate::state::run::{Cause, Intent, Run, RunState, StepRun, Work, WorkState};
+use crate::state::{AuthorityState, Entity, Fleet, Refusal, Reply, Service};
 
 impl Fleet {
     pub(super) fn change_target(

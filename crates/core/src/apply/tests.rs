@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use crate::access;
-use crate::engine;
+use crate::auth;
+use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, maip as fleet_manifest, region, service, start, view};
-use crate::fleet::{Command, Fleet, RefusalCode, Reply};
-use crate::ids::{KeyId, RunId, StepId};
 use crate::manifest::Manifest;
-use crate::plan::{Action, DnsStep, RdsStep, SecurityGroupPurpose};
-use crate::run::{
-    Approval, Direction, INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, Stall, StallKind, WorkState,
+use crate::model::ids::{KeyId, RunId, StepId};
+use crate::plan::{Action, Direction, DnsStep, RdsStep, SecurityGroupPurpose};
+use crate::state::run::{
+    Approval, INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, Stall, StallKind, WorkState,
 };
+use crate::state::{Command, Fleet, RefusalCode, Reply};
 
 fn id() -> RunId {
     RunId::new("maip-g1").expect("a valid name")
@@ -114,7 +114,7 @@ fn approval(key: &str, subject: &str) -> Approval {
 }
 
 fn consent(key: &str) -> Command {
-    let subject = access::loss_subject(&id(), &HASH, &crate::plan::PredictedLoss::Unknown);
+    let subject = auth::loss_subject(&id(), &HASH, &crate::plan::PredictedLoss::Unknown);
     Command::Approve { run: id(), approval: approval(key, &subject), by: "x".to_owned() }
 }
 
@@ -140,7 +140,7 @@ fn a_consent_given_with_a_key_that_was_revoked_since_does_not_count() {
     accept(&mut fleet, 2, &consent("k1"));
     accept(&mut fleet, 2, &consent("k2"));
     let key = KeyId::new("k2").expect("a valid name");
-    let subject = access::revoke_subject(&key);
+    let subject = auth::revoke_subject(&key);
     let approvals = vec![approval("k1", &subject), approval("k2", &subject)];
     accept(&mut fleet, 3, &Command::RevokeKey { key, approvals, by: "admin".to_owned() });
     turns(&mut fleet, 4, &[EAST], &done, &held);
@@ -307,7 +307,7 @@ fn a_retry_can_always_try_however_many_attempts_there_were() {
 }
 
 fn skip(name: &str, step: &str) -> Command {
-    let subject = access::skip_subject(&id(), &StepId::new(step).expect("a step"), &HASH);
+    let subject = auth::skip_subject(&id(), &StepId::new(step).expect("a step"), &HASH);
     Command::Approve { run: id(), approval: approval(name, &subject), by: name.to_owned() }
 }
 
@@ -364,7 +364,7 @@ fn two_people_need_not_wait_for_what_keeps_clients_from_the_new_region() {
     let stall = Some(Stall { kind: StallKind::Unanswered, reason: "no answer".to_owned(), since: at(now) });
     let (run_id, direction) = (id(), Direction::Forward);
     accept(&mut fleet, now, &Command::NoteStall { run: run_id, step: step.clone(), direction, seq, stall });
-    let items = |second| crate::attention::of_run(&fleet, &id(), at(second));
+    let items = |second| crate::alerts::of_run(&fleet, &id(), at(second));
     assert!(items(now + 59).is_empty(), "some time is normal");
     let found = items(now + 60);
     let [item] = found.as_slice() else { panic!("somebody has to know: {found:?}") };
@@ -433,7 +433,7 @@ fn two_people_erase_what_the_mesh_no_longer_uses_and_sign_each_record() {
     accept(&mut fleet, 1, &enroll("k1", "ann", 1, Vec::new()));
     accept(&mut fleet, 1, &enroll("k2", "bob", 2, Vec::new()));
     let erase = |records: &[u64], signed: &[u64], runs: &[&str]| {
-        let subject = access::erase_subject(&signed.iter().copied().collect());
+        let subject = auth::erase_subject(&signed.iter().copied().collect());
         let runs = runs.iter().map(|run| RunId::new(*run).expect("a valid name")).collect();
         let approvals = vec![approval("k1", &subject), approval("k2", &subject)];
         Command::Erase { records: records.iter().copied().collect(), runs, approvals, by: "admin".to_owned() }

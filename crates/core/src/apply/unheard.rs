@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::{Change, Outcome, not_found, precondition};
-use crate::access;
-use crate::fleet::{Entity, Fleet, Reply, Unheard};
-use crate::ids::{AgentId, RegionId, ServiceId};
-use crate::run::Approval;
+use crate::auth;
+use crate::model::ids::{AgentId, RegionId, ServiceId};
+use crate::state::run::Approval;
+use crate::state::{Entity, Fleet, Reply, Unheard};
 
 impl Fleet {
     pub(super) fn note_unheard(&mut self, id: &ServiceId, agents: &BTreeSet<AgentId>) -> Outcome {
@@ -40,7 +40,7 @@ impl Fleet {
     }
 
     pub(super) fn accept_writer(&mut self, id: &ServiceId, writer: &RegionId, approvals: &[Approval]) -> Outcome {
-        let subject = access::writer_subject(id, writer);
+        let subject = auth::writer_subject(id, writer);
         let counted = self.check_two(&subject, approvals)?;
         let change = self.set_armed(id, true, Some(writer))?;
         self.spent.record(counted);

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::orders::may_have_had_effect;
 use super::runs::note;
-use crate::drill;
-use crate::fleet::{Entity, Fleet, Service};
-use crate::ids::{RunId, ServiceId, StepId};
+use crate::controller::drill;
+use crate::model::ids::{RunId, ServiceId, StepId};
 use crate::plan::{Action, Plan, PlanKind, Role, Step};
-use crate::run::{Run, RunState, WorkState};
+use crate::state::run::{Run, RunState, WorkState};
+use crate::state::{Entity, Fleet, Service};
 
 /// How long an agent that has not learned of its step's end may still start a call: 5 s after its last answered ping,
 /// plus a margin.

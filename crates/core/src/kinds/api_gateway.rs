@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::writer::Draft;
 use super::{Arn, Change, Permissions};
-use crate::ids::{RegionId, StepId};
 use crate::manifest::keys::{Kind, Record, Words, default, record, required};
 use crate::manifest::problems::{FENCE_NAME_MAX, Problems};
 use crate::manifest::{Manifest, WriterMode};
+use crate::model::ids::{RegionId, StepId};
+use crate::model::role::Role;
 use crate::plan::Action;
-use crate::role::Role;
 
 /// The longest API identifier and stage name that API Gateway accepts.
 const API_ID_MAX: usize = 64;

@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::ids::RegionId;
 use crate::manifest::problems::{Problems, check_in_every_region, check_text};
 use crate::manifest::{Manifest, WriterMode};
-use crate::role::Role;
+use crate::model::ids::RegionId;
+use crate::model::role::Role;
 
 keys! {
     /// The global cluster, and its DB cluster in each region of the service.

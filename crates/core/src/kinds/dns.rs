@@ -2,9 +2,9 @@
 
 use super::writer::Draft;
 use super::{Arn, Change, Permissions};
-use crate::facts::partition;
-use crate::ids::RegionId;
 use crate::manifest::{Manifest, RecordData, RecordSet, Steer, TrafficRecord};
+use crate::model::aws::partition;
+use crate::model::ids::RegionId;
 use crate::plan::Action;
 
 mod check;

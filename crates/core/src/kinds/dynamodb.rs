@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
-use crate::ids::RegionId;
 use crate::manifest::Manifest;
 use crate::manifest::problems::{Problems, check_regions, check_text};
-use crate::role::Role;
+use crate::model::ids::RegionId;
+use crate::model::role::Role;
 
 keys! {
     /// The table has the same name in all regions.

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
-use crate::ids::RegionId;
 use crate::manifest::Manifest;
 use crate::manifest::problems::{Problems, check_regions, check_text};
-use crate::role::Role;
+use crate::model::ids::RegionId;
+use crate::model::role::Role;
 
 const DEPLOYMENTS_MAX: usize = 64;
 

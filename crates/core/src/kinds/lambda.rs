@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::ids::RegionId;
 use crate::manifest::Manifest;
 use crate::manifest::problems::{Problems, check_regions, check_text};
-use crate::role::Role;
+use crate::model::ids::RegionId;
+use crate::model::role::Role;
 
 /// The most mappings in one region. One step changes all of them.
 const MAPPINGS_MAX: usize = 16;

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
 use crate::manifest::Manifest;
 use crate::manifest::keys::{Kind, Record, default, optional, record, required};
 use crate::manifest::problems::{Problems, check_regions, check_text};
+use crate::model::ids::RegionId;
 
 mod step;
 mod writer;

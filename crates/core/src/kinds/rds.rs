@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
 use crate::manifest::Manifest;
 use crate::manifest::keys::{Kind, Record, default, optional, record, required};
 use crate::manifest::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
+use crate::model::ids::RegionId;
 
 mod step;
 mod writer;

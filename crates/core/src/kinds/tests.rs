@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::fleet::Service;
-use crate::ids::StepId;
 use crate::manifest::{RegionRole, Resource, WriterMode};
+use crate::model::ids::StepId;
 use crate::plan::{Action, Plan, PredictedLoss, Reversibility};
+use crate::planner::validation::check;
 use crate::planner::{Evidence, plan_closing, plan_failover, plan_protect, plan_switchover};
+use crate::state::Service;
 
 fn both(east: &str, west: &str) -> BTreeMap<RegionId, String> {
     BTreeMap::from([(region(EAST), east.to_owned()), (region(WEST), west.to_owned())])

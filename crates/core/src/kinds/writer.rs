@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use crate::ids::Generation;
 use crate::manifest::Manifest;
+use crate::model::ids::Generation;
 use crate::plan::Action;
 
 /// A database of the manifest, or why it cannot be moved between these regions.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Ack, Ask, AskList, News, Stamp, stretched};
-use crate::ids::{AgentId, Generation};
+use crate::model::ids::{AgentId, Generation};
 
 /// What must survive a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

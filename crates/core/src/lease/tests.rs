@@ -1,9 +1,9 @@
 //! The rules of the lease that need no history; histories are explored by `tests/models`.
 
 use super::*;
-use crate::ids::{RegionId, ServiceId};
-use crate::ledger::Ledger;
-use crate::ledger::closing::{Case, Closing, FenceSeen, closing};
+use crate::controller::leases::Ledger;
+use crate::controller::leases::closing::{Case, Closing, FenceSeen, closing};
+use crate::model::ids::{RegionId, ServiceId};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
 use crate::kinds::api_gateway::ApiStage;
 use crate::lease::{LEASE_DEFAULT, MARGIN_DEFAULT, Terms};
+use crate::model::ids::RegionId;
 
 /// The `fence` list of a manifest and the terms of the leases. A service without fences has no leases: its old region
 /// is closed by the fence steps of a run, or by the consent of two people.

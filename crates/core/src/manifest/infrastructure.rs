@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::steps::{Does, Procedure};
-use crate::ids::RegionId;
+use crate::model::ids::RegionId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Infrastructure {

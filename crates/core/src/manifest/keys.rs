@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
+use crate::model::ids::RegionId;
 
 /// The type of a key's value.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Text,
-    /// A name by the rules of [`crate::ids`].
+    /// A name by the rules of [`crate::model::ids`].
     Name,
     Integer {
         min: u32,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Manifest;
 use super::steps::ProcedureStep;
-use crate::ids::RegionId;
+use crate::model::ids::RegionId;
 
 /// Resolvers keep an answer for its old TTL. No runbook has a longer one than a day.
 pub const TTL_AHEAD_DEFAULT: Duration = Duration::from_secs(24 * 3600);

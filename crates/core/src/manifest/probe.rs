@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ResourceKind};
-use crate::ids::RegionId;
+use crate::model::ids::RegionId;
 
 mod decimal;
 

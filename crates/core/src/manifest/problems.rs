@@ -1,10 +1,10 @@
-//! What can be wrong with a manifest: its bounds, and the rules that all kinds of resources share. [`crate::check`] applies
+//! What can be wrong with a manifest: its bounds, and the rules that all kinds of resources share. [`crate::planner::validation`] applies
 //! all rules.
 
 use std::collections::BTreeMap;
 
-use crate::ids::RegionId;
 use crate::manifest::Manifest;
+use crate::model::ids::RegionId;
 
 /// Bounds that keep a plan and a log entry small. No runbook seen so far has a third of them.
 pub const REGIONS_MAX: usize = 8;

@@ -54,9 +54,9 @@ impl Manifest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::check;
     use crate::fixtures::{maip, steered};
     use crate::manifest::steps::{CustomStep, OnFailure, Place, STEP_TIMEOUT_DEFAULT, Side, Task};
+    use crate::planner::validation::check;
 
     #[track_caller]
     fn needs(risk: Risk, mut manifest: Manifest, path: &str) {

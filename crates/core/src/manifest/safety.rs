@@ -119,7 +119,7 @@ fn parse(text: &str) -> Option<Predicate> {
     }
     if let Some(rest) = text.strip_prefix("lag(") {
         let (resource, rest) = rest.split_once(')')?;
-        let below = crate::time::parse_duration(rest.trim().strip_prefix('<')?.trim())?;
+        let below = crate::model::time::parse_duration(rest.trim().strip_prefix('<')?.trim())?;
         return Some(Predicate::Lag { resource: name(resource)?, below });
     }
     if let Some(rest) = text.strip_prefix("items-equal(").or_else(|| text.strip_prefix("items_equal(")) {
@@ -137,7 +137,7 @@ fn parse(text: &str) -> Option<Predicate> {
 
 fn name(text: &str) -> Option<String> {
     let text = text.trim();
-    crate::ids::StepId::new(text).ok().map(|name| name.to_string())
+    crate::model::ids::StepId::new(text).ok().map(|name| name.to_string())
 }
 
 /// `orders` or `public.orders`, in the letters that PostgreSQL takes without quotes.

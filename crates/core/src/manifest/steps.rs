@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
+use crate::model::ids::RegionId;
 
 /// How long a command may take if its step does not say.
 pub const STEP_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);

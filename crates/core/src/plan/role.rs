@@ -5,7 +5,7 @@
 
 use super::Action;
 
-pub use crate::role::Role;
+pub use crate::model::role::Role;
 
 /// The names that manifests use for groups of steps, with their rank. In every plan, a lower rank comes first.
 pub const KINDS: &[(&str, u8)] = &[

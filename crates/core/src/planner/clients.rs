@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, step_id, unfit};
-use crate::clients::{drops_packets, forecast, longest_ttl, ttl};
-use crate::facts::elb;
-use crate::ids::{RegionId, StepId};
 use crate::kinds::dns;
 use crate::manifest::steps::CustomStep;
 use crate::manifest::{Manifest, Predicate, RecordData, RecordSet, Routing, StandbyServes, TrafficRecord, WriterMode};
+use crate::model::aws::elb;
+use crate::model::ids::{RegionId, StepId};
 use crate::plan::Action;
+use crate::plan::clients::{drops_packets, forecast, longest_ttl, ttl};
 
 /// Resolvers that keep an answer for longer are not waited for.
 const FORGOTTEN_MAX: Duration = Duration::from_secs(300);
@@ -169,14 +169,14 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use crate::check::check;
     use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-    use crate::fleet::Service;
-    use crate::ids::StepId;
     use crate::manifest::clients::{Clients, Moved};
     use crate::manifest::{Manifest, RecordData, StandbyServes};
+    use crate::model::ids::StepId;
     use crate::plan::{Action, Plan, Role, Step};
+    use crate::planner::validation::check;
     use crate::planner::{Evidence, plan_failover, plan_switchover};
+    use crate::state::Service;
 
     fn of(manifest: Manifest) -> Service {
         assert_eq!(check(&manifest), Vec::new());

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::ids::{RegionId, StepId};
 use crate::manifest::Manifest;
+use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Role, Step};
-use crate::progress::fence::leaves_old_region;
+use crate::policy::progress::fence::leaves_old_region;
 
 /// How often a silent region is asked. After the region returns, its writer stays open for at most this pause plus the
 /// time that the provider needs.

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::custom::{Ends, step};
 use super::{Builder, PlanError};
-use crate::ids::{RegionId, StepId};
 use crate::manifest::Manifest;
 use crate::manifest::migration::Copied;
 use crate::manifest::steps::{OnFailure, Side, Task};
-use crate::migration::BEGINS_COPY_BACK;
+use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Again, LAST_COPY, Reversibility, Step};
+use crate::policy::migration::BEGINS_COPY_BACK;
 
 /// DynamoDB keeps the changes of a table for 24 hours. Several copies fit into that time, in case one fails.
 const AGAIN_EVERY: Duration = Duration::from_secs(6 * 3600);

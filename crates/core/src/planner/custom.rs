@@ -6,15 +6,15 @@ use std::time::Duration;
 use super::clients::forgotten_after;
 use super::migration::migration_steps;
 use super::{PlanError, RETRY, finish, unfit};
-use crate::fleet::Service;
-use crate::ids::{RegionId, StepId};
 use crate::manifest::steps::{CustomStep, Does, Place, Procedure, ProcedureStep, Side, Task};
 use crate::manifest::{Manifest, RegionRole};
+use crate::model::command_line;
+use crate::model::ids::{RegionId, StepId};
 use crate::plan::{
     Action, BEFORE_DRAIN, KINDS, Plan, PlanKind, PredictedLoss, Program, Retry, Reversibility, Role, STEPS_MAX, Step,
     System,
 };
-use crate::words;
+use crate::state::Service;
 
 /// A failed command is repeated only if it is declared repeatable.
 const RETRY_PROGRAM: Retry = Retry { attempts_max: 4, ..RETRY };
@@ -364,13 +364,13 @@ pub(super) fn step(
     };
     let split = |key: &str, line: &Option<String>| -> Result<Vec<String>, PlanError> {
         let Some(line) = line else { return Ok(Vec::new()) };
-        let words = words::split(line).map_err(|reason| wrong(key, reason))?;
+        let words = command_line::split(line).map_err(|reason| wrong(key, reason))?;
         words.into_iter().map(&put_in).collect()
     };
     let (run, check, undo) = (split("run", &task.run)?, split("check", &task.check)?, split("undo", &task.undo)?);
     let expect = task.expect.clone().map(&put_in).transpose()?;
     let program = |run: Vec<String>, undoes: bool| -> Result<Program, PlanError> {
-        let wanted = words::names(&run).into_iter().chain(words::names(&check));
+        let wanted = command_line::names(&run).into_iter().chain(command_line::names(&check));
         let inputs = wanted.map(|wanted| {
             let from = saved.get(&wanted).cloned();
             from.map(|from| (wanted.clone(), from))
@@ -390,7 +390,8 @@ pub(super) fn step(
         })
     };
     let undo = if undo.is_empty() { None } else { Some(Action::RunProgram { program: program(undo, true)? }) };
-    let shown = if run.is_empty() { format!("wait until {}", words::join(&check)) } else { words::join(&run) };
+    let shown =
+        if run.is_empty() { format!("wait until {}", command_line::join(&check)) } else { command_line::join(&run) };
     let action = Action::RunProgram { program: program(run, false)? };
     let reversibility = match &undo {
         Some(_) => Reversibility::Reversible,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError};
-use crate::ids::StepId;
 use crate::kinds::writer::Draft;
+use crate::model::ids::StepId;
 use crate::plan::Action;
 
 impl Builder<'_> {
@@ -30,13 +30,13 @@ fn both(hook: &str) -> (Action, Action) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::check::check;
     use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-    use crate::fleet::Service;
-    use crate::ids::StepId;
     use crate::manifest::{Fence, Fencing, Manifest};
+    use crate::model::ids::StepId;
     use crate::plan::{Plan, Reversibility, Step};
+    use crate::planner::validation::check;
     use crate::planner::{Evidence, plan_failover};
+    use crate::state::Service;
 
     fn manifest(hook: &str) -> Manifest {
         let fences = vec![Fence::Hook { name: hook.to_owned() }];

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::ids::{RegionId, StepId};
 use crate::kinds::{Act, Declared, Facts, PartOf};
 use crate::manifest::{Policy, Resource, ResourceKind, WriterMode};
+use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Role};
 
 impl Builder<'_> {

@@ -1,6 +1,6 @@
 //! A migration: a procedure that takes weeks and has the service's own switchover as one step.
 //!
-//! Its steps are named after their phases, `build.network`: [`crate::migration`] reads a run by them.
+//! Its steps are named after their phases, `build.network`: [`crate::policy::migration`] reads a run by them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use super::copies::{copy, copy_again};
 use super::custom::{Ends, in_words, of_mesh, procedure_step};
 use super::{PlanError, finish, moving, plan_switchover, unfit};
-use crate::fleet::Service;
-use crate::ids::{RegionId, StepId};
 use crate::manifest::migration::Migration;
 use crate::manifest::steps::{ProcedureStep, Question};
 use crate::manifest::{Manifest, RecordData, promotes};
-use crate::migration::{BUILD, CLEAN_UP, CUTOVER, FINISH, MOVE};
+use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, MIGRATION, Plan, PlanKind, PredictedLoss, Reversibility, STEPS_MAX, Step};
+use crate::policy::migration::{BUILD, CLEAN_UP, CUTOVER, FINISH, MOVE};
+use crate::state::Service;
 
 /// Removing a region needs two people.
 const PEOPLE_TO_FINISH: u32 = 2;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, finish, unfit};
-use crate::fleet::Service;
-use crate::ids::StepId;
 use crate::kinds::dns;
 use crate::kinds::writer::Draft;
 use crate::manifest::TrafficRecord;
+use crate::model::ids::StepId;
 use crate::plan::{Plan, PlanKind, PredictedLoss, Role, Step};
+use crate::state::Service;
 
 /// A DNS control plane answers in less than a second. If it is silent for this long, it has an outage: then people
 /// decide whether to close a writer for a move that no client would see.

@@ -1,11 +1,11 @@
 //! A region that was left becomes a standby again: each of its databases follows the active region's.
 
 use super::{Builder, PlanError, finish};
-use crate::fleet::{AuthorityState, Service, has_databases};
-use crate::ids::{Generation, RegionId};
 use crate::kinds::writer::Past;
 use crate::kinds::writers;
+use crate::model::ids::{Generation, RegionId};
 use crate::plan::{Plan, PlanKind, PredictedLoss};
+use crate::state::{AuthorityState, Service, has_databases};
 
 /// Makes the databases of `region` replicas of the active ones. The default is the region that the service left last.
 pub fn plan_protect(service: &Service, region: Option<&RegionId>) -> Result<Plan, PlanError> {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError, RETRY_NOTICE, finish, kinds, step_id, unfit};
-use crate::fleet::{Service, shares};
-use crate::ids::{RegionId, StepId};
 use crate::kinds::dns;
 use crate::kinds::writer::Draft;
 use crate::manifest::{Severity, StandbyServes, TrafficRecord, WriterMode};
+use crate::model::ids::{RegionId, StepId};
+use crate::plan::shift::{self, Shares};
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Step};
-use crate::shift::{self, Shares};
+use crate::state::{Service, shares};
 
 pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError> {
     let service = &*service.published();

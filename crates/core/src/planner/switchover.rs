@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::writers::Moved;
 use super::{Builder, PlanError, RETRY, finish, moving, step_id, warnings};
-use crate::clients::{stay_connected, ttl};
-use crate::fleet::Service;
-use crate::ids::{RegionId, ServiceId, StepId};
+use crate::model::ids::{RegionId, ServiceId, StepId};
+use crate::plan::clients::{stay_connected, ttl};
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Role, Step};
-use crate::progress::fence::closes_old_region;
-use crate::verdict::Verdict;
+use crate::policy::progress::fence::closes_old_region;
+use crate::state::Service;
+use crate::state::health::Verdict;
 
 /// The old writer is closed only when its replica is at most this far behind.
 pub const LAG_MAX: Duration = Duration::from_millis(999);

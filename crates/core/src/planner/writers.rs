@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::ids::StepId;
 use crate::kinds::writer::{Draft, Rebuild, Writer};
 use crate::kinds::writers;
 use crate::manifest::WriterMode;
+use crate::model::ids::StepId;
 use crate::plan::Retry;
 
 impl<'m> Builder<'m> {

@@ -1,5 +1,5 @@
-use mesh_core::ids::RegionId;
 use mesh_core::manifest::infrastructure::{Bucket, Environment, Infrastructure, Table};
+use mesh_core::model::ids::RegionId;
 
 use super::{Fields, Value};
 

@@ -75,7 +75,7 @@ mod tests {
         for (millis, text) in expected {
             let duration = Duration::from_millis(millis);
             assert_eq!(Text::new(duration).as_str(), text);
-            assert_eq!(mesh_core::time::parse_duration(text), Some(duration));
+            assert_eq!(mesh_core::model::time::parse_duration(text), Some(duration));
         }
     }
 }

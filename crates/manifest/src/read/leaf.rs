@@ -2,9 +2,9 @@
 
 use std::str::FromStr;
 
-use mesh_core::ids::StepId;
 use mesh_core::manifest::{Predicate, Window};
-use mesh_core::time::parse_duration;
+use mesh_core::model::ids::StepId;
+use mesh_core::model::time::parse_duration;
 
 use super::Value;
 use crate::fields::{Kind, Words};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::support::{example, examples, schema_problems, yaml_to_json};
-use mesh_core::clients::Moved;
-use mesh_core::drill::Kind;
+use mesh_core::controller::drill::Kind;
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{Policy, Probe, ProtectPolicy, RecordData, Routing, WriterMode};
+use mesh_core::plan::clients::Moved;
 use mesh_manifest::{json_schema, parse};
 
 #[test]
@@ -77,7 +77,7 @@ fn the_runbook_service_is_read_as_it_is_written() {
 #[test]
 fn standbys_have_a_rank_and_the_writer_a_name() {
     let manifest = parse(&example("three-regions.yaml"), "three-regions.yaml").expect("it is accepted");
-    let region = |name: &str| mesh_core::ids::RegionId::new(name).expect("a region");
+    let region = |name: &str| mesh_core::model::ids::RegionId::new(name).expect("a region");
     let (uae, europe, bahrain) = (region("me-central-1"), region("eu-central-1"), region("me-south-1"));
     assert!(manifest.rank(&europe) < manifest.rank(&bahrain) && manifest.rank(&bahrain) < manifest.rank(&uae));
     assert!(manifest.share_fate(&uae, &bahrain) && !manifest.share_fate(&uae, &europe));

@@ -6,7 +6,7 @@ use aws_config::SdkConfig;
 use aws_sdk_apigatewayv2::Client;
 use aws_sdk_apigatewayv2::types::RouteSettings;
 use futures::TryFutureExt;
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 use serde::{Deserialize, Serialize};
 
 use super::error::{Codes, ReadError};

@@ -10,8 +10,8 @@ use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, 
 use aws_sigv4::sign::v4;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use mesh_core::facts::partition;
-use mesh_core::ids::RegionId;
+use mesh_core::model::aws::partition;
+use mesh_core::model::ids::RegionId;
 use tokio::sync::Mutex;
 
 use super::error::ReadError;

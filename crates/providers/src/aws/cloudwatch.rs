@@ -6,8 +6,8 @@ use aws_config::SdkConfig;
 use aws_sdk_cloudwatch::Client;
 use aws_sdk_cloudwatch::operation::get_metric_statistics::builders::GetMetricStatisticsFluentBuilder;
 use aws_sdk_cloudwatch::types::{Datapoint, Dimension, Statistic};
-use mesh_core::ids::RegionId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 
 use super::config::elsewhere;
 use super::date::{date_time, timestamp};

@@ -7,8 +7,8 @@ use aws_config::sts::AssumeRoleProvider;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_credential_types::provider::SharedCredentialsProvider;
-use mesh_core::facts::partition;
-use mesh_core::ids::RegionId;
+use mesh_core::model::aws::partition;
+use mesh_core::model::ids::RegionId;
 
 use crate::config::AwsConfig;
 

@@ -9,7 +9,7 @@ use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use aws_smithy_types::DateTime;
 use aws_smithy_types::config_bag::ConfigBag;
 use aws_smithy_types::date_time::Format;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 /// Give one clone to one operation; read the other after it.
 #[derive(Clone, Debug, Default)]

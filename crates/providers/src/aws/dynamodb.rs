@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::types::{AttributeValue, MultiRegionConsistency, ReplicaDescription, Select};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use super::error::{Codes, ReadError};
 

@@ -3,7 +3,7 @@
 use aws_config::SdkConfig;
 use aws_sdk_ecs::Client;
 use aws_sdk_ecs::types::{self, SchedulingStrategy};
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 
 use super::error::{Codes, ReadError};
 use super::reply::{call_result, count, required, signed};

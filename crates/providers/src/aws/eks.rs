@@ -3,7 +3,7 @@
 use aws_config::SdkConfig;
 use aws_sdk_eks::Client;
 use aws_sdk_eks::types::{self, NodegroupScalingConfig};
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 use serde::{Deserialize, Serialize};
 
 use super::error::{Codes, ReadError, call_failure};

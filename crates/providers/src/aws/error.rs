@@ -10,7 +10,7 @@ use aws_credential_types::provider::error::CredentialsError;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use mesh_core::execute::{CallResult, Observation};
+use mesh_core::plan::job::{CallResult, Observation};
 
 use super::http::NoAuthorities;
 use crate::permit::PermissionEnded;

@@ -2,7 +2,7 @@
 
 use aws_config::SdkConfig;
 use aws_sdk_kafka::{Client, types};
-use mesh_core::survey::CLUSTERS_MAX;
+use mesh_core::diagnostics::CLUSTERS_MAX;
 
 use super::error::{Codes, ReadError};
 use super::lists::Listed;

@@ -6,7 +6,7 @@ pub(crate) mod eks;
 pub(crate) mod rds;
 pub(crate) mod sns;
 
-use mesh_core::survey::Finding;
+use mesh_core::diagnostics::Finding;
 
 use super::error::ReadError;
 

@@ -6,9 +6,9 @@ use aws_config::SdkConfig;
 use aws_sdk_rds::Client;
 use aws_sdk_rds::operation::RequestId;
 use aws_sdk_rds::types::{DbInstance, SourceType};
-use mesh_core::execute::CallResult;
-use mesh_core::resource_id::ResourceId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::resource_id::ResourceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::CallResult;
 
 use super::date::{ResponseDate, date_time, timestamp};
 use super::error::{Codes, ReadError, call_failure};

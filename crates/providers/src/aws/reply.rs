@@ -7,7 +7,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use aws_types::request_id::RequestId;
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 
 use super::error::{Codes, ReadError, call_failure};
 

@@ -11,8 +11,8 @@ use aws_sdk_route53::types::{AcceleratedRecoveryStatus as Recovery, ChangeStatus
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use mesh_core::execute::CallResult;
 use mesh_core::manifest::{RecordData, RecordSet};
+use mesh_core::plan::job::CallResult;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

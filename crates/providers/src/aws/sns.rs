@@ -3,7 +3,7 @@
 use aws_config::SdkConfig;
 use aws_sdk_sns::Client;
 use aws_sdk_sns::types::MessageAttributeValue;
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 
 use super::error::{Codes, ReadError, call_failure};
 

@@ -2,7 +2,7 @@
 
 use aws_config::SdkConfig;
 use aws_sdk_sts::Client;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::date::ResponseDate;
 use super::error::{Codes, ReadError};

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aws_config::SdkConfig;
-use mesh_core::execute::CallResult;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::CallResult;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::execute::{CallResult, Job, Observation};
+use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, StageStep};
-use mesh_core::signal::FenceState;
 use serde_json::json;
 
 use crate::aws::apigateway::{ApiGateway, Change, Limits, Stage};

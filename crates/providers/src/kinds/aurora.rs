@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
-use mesh_core::facts::rds::DbStatus;
-use mesh_core::findings::Findings;
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{THINGS_MAX, Thing};
+use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::aurora::{Aurora, Does};
+use mesh_core::model::aws::rds::DbStatus;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::step_output::Findings;
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use mesh_core::planner::LAG_MAX;
-use mesh_core::signal::FenceState;
-use mesh_core::survey::{THINGS_MAX, Thing};
-use mesh_core::time::{Timestamp, duration_millis};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

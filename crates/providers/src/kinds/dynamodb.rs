@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::Thing;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
-use mesh_core::survey::Thing;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{Job, Observation};
 
 use super::{Aws, Provided};
 use crate::aws::cloudwatch::Latency;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::Thing;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
-use mesh_core::survey::Thing;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use serde::Deserialize;
 use serde_json::json;
 

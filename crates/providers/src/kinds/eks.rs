@@ -1,12 +1,12 @@
 //! EKS clusters: what is observed of a node group, for each step on it. The decisions are functions of plain values. The steps
 //! on deployments are in [`pods`].
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::facts::states::{State, of_eks_issue, of_eks_nodegroup};
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::Finding;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::eks::{Does, Eks, EksCluster, Nodes};
-use mesh_core::survey::Finding;
+use mesh_core::model::aws::states::{State, of_eks_issue, of_eks_nodegroup};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

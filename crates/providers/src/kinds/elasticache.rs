@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use aws_sdk_elasticache::Client;
 use aws_sdk_elasticache::types::{GlobalReplicationGroup, GlobalReplicationGroupMember};
-use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{THINGS_MAX, Thing};
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::elasticache::{Does, Elasticache};
-use mesh_core::survey::{THINGS_MAX, Thing};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use serde_json::json;
 
 use super::{Aws, Provided, blocked, pending, ready, satisfied};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_lambda::Client;
 use futures::future::join_all;
-use mesh_core::execute::{CallResult, Job, Observation, WARNINGS};
+use mesh_core::diagnostics::{THINGS_MAX, Thing};
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::lambda::{Does, LambdaEventSource};
-use mesh_core::survey::{THINGS_MAX, Thing};
+use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use serde_json::json;
 
 use super::{Aws, Provided, blocked, pending, ready, satisfied};

@@ -1,11 +1,11 @@
 //! MSK clusters: is the one of this region active?
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::facts::states::{State, of_msk_cluster};
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::Thing;
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::msk::{Does, Msk};
-use mesh_core::survey::Thing;
+use mesh_core::model::aws::states::{State, of_msk_cluster};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{Job, Observation};
 use serde_json::json;
 
 use super::{Aws, AwsResource, Provided, blocked, pending, satisfied, unnamed};

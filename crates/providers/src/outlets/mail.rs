@@ -6,9 +6,9 @@ use std::time::Duration;
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
 use lettre::{Address, Message};
-use mesh_core::execute::CallResult;
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
 use mesh_core::plan::Alert;
+use mesh_core::plan::job::CallResult;
 
 use super::smtp::{Connection, Refusal};
 use super::target::Target;
@@ -96,7 +96,7 @@ fn domain(address: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::ids::ServiceId;
+    use mesh_core::model::ids::ServiceId;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{HeaderMap, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 
 use super::Answered;
 use super::payload::Request;

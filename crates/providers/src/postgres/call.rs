@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::execute::{CallResult, Job};
-use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::Token;
+use mesh_core::plan::job::{CallResult, Job};
 
 use super::connect::{CALLING, Session, Sessions, StatementError};
 use super::notes::{LATE, NEWER, Notes};
@@ -40,7 +40,7 @@ impl Call {
         let began = Instant::now();
         let session = sessions.call(at, job.token).await.map_err(nothing)?;
         let state = State::read(&session).await.map_err(nothing)?;
-        let deadline_ms = state.now_ms.saturating_add(mesh_core::time::duration_millis(CALL_BUDGET));
+        let deadline_ms = state.now_ms.saturating_add(mesh_core::model::time::duration_millis(CALL_BUDGET));
         let (token, run) = (job.token, job.run.to_string());
         let mut call = Self { session, token, run, deadline_ms, began, applied: false };
         call.end_older().await?;

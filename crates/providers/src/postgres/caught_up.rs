@@ -1,7 +1,7 @@
 //! Checks whether the replica has every write that the fenced primary acknowledged.
 
-use mesh_core::execute::Observation;
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::state::State;

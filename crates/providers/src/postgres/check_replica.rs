@@ -4,8 +4,8 @@
 //! promotion, or the first commit after it, is found here, before the old region is closed (invariant
 //! PreflightComplete).
 
-use mesh_core::execute::{Observation, WARNINGS};
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::{Observation, WARNINGS};
 use serde_json::json;
 
 use super::caught_up::another_cluster;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::execute::{ENDED_CLIENTS, Observation, WARNINGS};
+use mesh_core::plan::job::{ENDED_CLIENTS, Observation, WARNINGS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -7,10 +7,10 @@
 //! found. Until it appears in pg_stat_activity it holds a virtual transaction in pg_locks. So locks are read first,
 //! sessions second.
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::findings::Findings;
-use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::Token;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use mesh_core::health::signal::FenceState;
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::signal::FenceState;
 use serde::Deserialize;
 
 use super::Servers;

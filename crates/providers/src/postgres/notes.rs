@@ -4,7 +4,7 @@
 //! fence replaced, so that an un-fence restores them exactly, on this server or, after a promotion, on the replica that
 //! received the row.
 
-use mesh_core::ids::{Generation, IntentSeq, Token};
+use mesh_core::model::ids::{Generation, IntentSeq, Token};
 use serde::Deserialize;
 use serde_json::json;
 

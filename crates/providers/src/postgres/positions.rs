@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::origin::Origin;
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::Servers;
 use super::state::State;

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::findings::{Findings, Lsn};
-use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::Token;
+use mesh_core::model::step_output::{Findings, Lsn};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde_json::json;
 
 use super::call::Call;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mesh_core::execute::{CallResult, Observation, WARNINGS};
-use mesh_core::findings::Findings;
-use mesh_core::ids::Token;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::model::ids::Token;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::{CallResult, Observation, WARNINGS};
 use serde_json::json;
 
 use super::connect::Sessions;

@@ -1,7 +1,7 @@
 //! Rules of the actions on PostgreSQL, as tables over plain values.
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::{Generation, IntentSeq, Token};
+use mesh_core::model::ids::{Generation, IntentSeq, Token};
+use mesh_core::plan::job::Observation;
 
 use super::fence::{self, Look, Open};
 use super::notes::{Notes, Stand};
@@ -369,7 +369,7 @@ fn a_promotion_reports_no_loss_only_if_it_has_compared_the_positions() {
             positions: Default::default(),
         };
         let Observation::Satisfied { read_back } = promote::observe(&seen, token(7), true) else { panic!("not done") };
-        mesh_core::findings::Findings::read(&read_back).measured_loss_bytes
+        mesh_core::model::step_output::Findings::read(&read_back).measured_loss_bytes
     };
     assert_eq!(lost_bytes(looked(), 500), Some(0));
     assert_eq!(

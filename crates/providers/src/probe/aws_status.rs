@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use mesh_core::facts::rds::DbStatus;
-use mesh_core::facts::states::{State, of_msk_cluster};
-use mesh_core::ids::RegionId;
+use mesh_core::model::aws::rds::DbStatus;
+use mesh_core::model::aws::states::{State, of_msk_cluster};
+use mesh_core::model::ids::RegionId;
 
 use super::deadline::Deadline;
 use super::elsewhere::{Clients, Elsewhere, unread};
@@ -112,8 +112,8 @@ fn ecs(service: &Service) -> Result<(), Trouble> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use mesh_core::resource_id::ResourceId;
-    use mesh_core::time::Timestamp;
+    use mesh_core::model::resource_id::ResourceId;
+    use mesh_core::model::time::Timestamp;
 
     use super::*;
     use crate::aws::eks::Sizes;

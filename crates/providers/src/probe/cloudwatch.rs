@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
 use mesh_core::manifest::{Metric, Missing, Threshold};
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::{Timestamp, duration_millis};
 
 use super::deadline::Deadline;
 use super::elsewhere::{Elsewhere, unread};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use aws_config::SdkConfig;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use crate::aws;
 use crate::aws::cloudwatch::CloudWatch;

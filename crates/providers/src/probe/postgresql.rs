@@ -57,7 +57,7 @@ impl PostgresqlQuestion {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::time::Timestamp;
+    use mesh_core::model::time::Timestamp;
 
     use super::*;
     use crate::ReplicaSeen;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
 use mesh_core::manifest::{Missing, Threshold};
+use mesh_core::model::ids::RegionId;
 use serde::Deserialize;
 
 use super::deadline::Deadline;

@@ -1,7 +1,7 @@
 //! Splits a manifest's check into one probe for each region.
 
-use mesh_core::ids::RegionId;
 use mesh_core::manifest::{Check, Manifest, PostgresqlRole, Probe, ResourceKind};
+use mesh_core::model::ids::RegionId;
 
 use super::{
     AwsResource, DnsQuestion, GrpcQuestion, HttpQuestion, MetricQuestion, PostgresqlQuestion, PrometheusQuestion,

@@ -1,7 +1,7 @@
-use mesh_core::ids::StepId;
 use mesh_core::manifest::steps::OnFailure;
+use mesh_core::model::ids::StepId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
-use mesh_core::time::Timestamp;
 
 use super::*;
 use crate::test_jobs::job;

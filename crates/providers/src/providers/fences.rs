@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::drift::READ_TIMEOUT;
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::{Generation, IntentSeq, RunId, ServiceId, Token};
+use mesh_core::controller::drift::READ_TIMEOUT;
+use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::Act;
-use mesh_core::plan::{Action, PostgresStep, RdsStep, Step};
-use mesh_core::run::Direction;
-use mesh_core::signal::FenceState;
+use mesh_core::model::ids::{Generation, IntentSeq, RunId, ServiceId, Token};
+use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::{Action, Direction, PostgresStep, RdsStep, Step};
 
 use super::Providers;
 use crate::aws::error::ReadError;

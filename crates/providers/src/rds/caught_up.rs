@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::{Readiness, Rebooted, passing, readiness, stuck, waits_for};
@@ -54,12 +54,12 @@ pub(super) fn observe(instance: &Instance, lag: &[LagPoint], rebooted: Option<&R
     };
     let last_write = rebooted.restarted_at_ms.max(rebooted.provider_time_ms);
     let covers = |point: &&LagPoint| {
-        let lag_ms = mesh_core::time::duration_millis(point.lag);
+        let lag_ms = mesh_core::model::time::duration_millis(point.lag);
         point.at.as_millis().checked_sub(lag_ms).is_some_and(|reached| reached >= last_write.as_millis())
     };
     if let Some(point) = lag.iter().find(covers) {
         let read_back = json!({
-            "lag_ms": mesh_core::time::duration_millis(point.lag),
+            "lag_ms": mesh_core::model::time::duration_millis(point.lag),
             "measured_at_ms": point.at,
             "last_write_before_ms": last_write,
         });

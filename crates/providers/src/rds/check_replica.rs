@@ -3,9 +3,9 @@
 //! A standalone instance may be the replica that somebody promoted an hour ago, a promoted replica of another primary,
 //! or a database of its own. Only what this agent saw before the promotion distinguishes them.
 
-use mesh_core::execute::Observation;
-use mesh_core::findings::Findings;
-use mesh_core::resource_id::ResourceId;
+use mesh_core::model::resource_id::ResourceId;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::{Readiness, passing, readiness, stuck};

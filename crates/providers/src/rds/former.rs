@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::execute::Observation;
+use mesh_core::plan::job::Observation;
 use mesh_core::plan::{ASIDE, FormerInstance};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

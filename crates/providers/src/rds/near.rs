@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::time::{Timestamp, duration_millis};
+use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_core::plan::job::Observation;
 use serde::Deserialize;
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use mesh_core::resource_id::ResourceId;
+use mesh_core::model::resource_id::ResourceId;
 
 use crate::aws::rds::Instance;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::findings::Findings;
-use mesh_core::time::Timestamp;
+use mesh_core::model::step_output::Findings;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::{Readiness, passing, readiness, ready, stuck};

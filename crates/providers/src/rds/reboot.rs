@@ -11,8 +11,8 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::{Fenced, Readiness, passing, readiness, ready, security_groups, stuck, waits_for};

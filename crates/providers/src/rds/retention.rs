@@ -1,6 +1,6 @@
 //! Automated backups of a promoted instance.
 
-use mesh_core::execute::Observation;
+use mesh_core::plan::job::Observation;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

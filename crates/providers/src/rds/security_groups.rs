@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::execute::Observation;
-use mesh_core::facts::rds::DbStatus;
-use mesh_core::signal::FenceState;
+use mesh_core::health::signal::FenceState;
+use mesh_core::model::aws::rds::DbStatus;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::reboot::is_of_a_restart;

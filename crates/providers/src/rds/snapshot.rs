@@ -1,6 +1,6 @@
 //! A snapshot of a closed region's database, before anything overwrites it.
 
-use mesh_core::execute::Observation;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::{Readiness, passing, readiness, ready, stuck};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::resource_id::ResourceId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::resource_id::ResourceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Observation;
 
 use super::origins::Origins;
 use super::{Fenced, Rebooted, caught_up, check_replica, promote, reboot, retention, security_groups};

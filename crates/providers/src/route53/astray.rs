@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::ids::RegionId;
+use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{RecordData, RecordSet, TrafficRecord};
-use mesh_core::signal::NameDrift;
+use mesh_core::model::ids::RegionId;
 
 use crate::zone::Listing;
 use crate::zone::name::normal_set;

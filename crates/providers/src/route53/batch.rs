@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::ids::Token;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::model::ids::Token;
 
 use super::TOKEN_TTL_S;
 use crate::zone::name::{normal_set, token_name};

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::execute::Observation;
-use mesh_core::facts::elb;
-use mesh_core::ids::Token;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
+use mesh_core::model::aws::elb;
+use mesh_core::model::ids::Token;
+use mesh_core::plan::job::Observation;
 use serde::{Deserialize, Serialize};
 
 use super::batch::refuse_empty;
@@ -36,7 +36,7 @@ pub(super) struct Looked {
     /// Load balancers whose existence could not be checked.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     not_looked_up: BTreeSet<String>,
-    /// See [`mesh_core::execute::WARNINGS`].
+    /// See [`mesh_core::plan::job::WARNINGS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }

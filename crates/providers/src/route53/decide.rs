@@ -1,8 +1,8 @@
 //! Decides a job's next action from one listing of a name.
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::Token;
 use mesh_core::manifest::RecordSet;
+use mesh_core::model::ids::Token;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::batch::{Difference, refuse_empty};

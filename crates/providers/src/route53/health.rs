@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::dns::is_private;
 use mesh_core::manifest::{RecordSet, Routing, TrafficRecord};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
-use mesh_core::time::Timestamp;
 use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest, Sha256};

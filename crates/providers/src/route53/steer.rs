@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use hickory_proto::rr::RecordType;
-use mesh_core::execute::Observation;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mesh_core::ids::Token;
+use mesh_core::model::ids::Token;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use mesh_core::facts::elb;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
+use mesh_core::model::aws::elb;
 
 use crate::dns::Resolver;
 use crate::zone::Target;

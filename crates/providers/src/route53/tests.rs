@@ -1,8 +1,8 @@
 //! Rules of the batch and of what a listing means.
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::Token;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::model::ids::Token;
+use mesh_core::plan::job::Observation;
 
 use super::Before;
 use super::batch::{Difference, refuse_empty, replace};

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hickory_proto::rr::RecordType;
-use mesh_core::ids::Token;
-use mesh_core::survey::Zone;
+use mesh_core::diagnostics::Zone;
+use mesh_core::model::ids::Token;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mesh_core::survey::Finding;
-use mesh_core::time::Timestamp;
+use mesh_core::diagnostics::Finding;
+use mesh_core::model::time::Timestamp;
 
 use super::examine::subject_of_agent;
 use super::{Scene, failed};
@@ -30,7 +30,7 @@ pub(super) async fn look(scene: &Scene<'_>) -> Vec<Finding> {
 
 pub(super) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::from_millis(mesh_core::time::duration_millis(since))
+    Timestamp::from_millis(mesh_core::model::time::duration_millis(since))
 }
 
 /// The provider reported `date`, rounded down to a second, between `before` and `after` on this agent's clock.
@@ -52,7 +52,7 @@ fn clock(subject: &str, date: Timestamp, before: Timestamp, after: Timestamp) ->
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
+    use mesh_core::diagnostics::Level;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Checks that this agent has the secrets of the notices' webhooks and mail servers, and reaches them. Nothing is sent.
 
+use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::{Notice, Outlet};
-use mesh_core::survey::{Examination, Finding};
 
 use super::{Scene, not_probed};
 use crate::dns::Resolver;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::facts::partition;
-use mesh_core::facts::rds::{BUSY_FOR, DbStatus};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::RdsInstance;
-use mesh_core::survey::{Examination, Finding};
+use mesh_core::model::aws::partition;
+use mesh_core::model::aws::rds::{BUSY_FOR, DbStatus};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 use super::{Scene, failed};
 use crate::aws::cloudwatch::{CloudWatch, LagPoint};
@@ -244,9 +244,9 @@ fn lag(subject: &str, read: Result<Vec<LagPoint>, ReadError>, rpo: Duration) -> 
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::resource_id::ResourceId;
-    use mesh_core::survey::Level;
-    use mesh_core::time::Timestamp;
+    use mesh_core::diagnostics::Level;
+    use mesh_core::model::resource_id::ResourceId;
+    use mesh_core::model::time::Timestamp;
 
     use super::*;
     use crate::aws::rds::Replication;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use mesh_core::ids::RegionId;
-use mesh_core::survey::alike::kinship;
-use mesh_core::survey::{Cluster, Finding, Inventory, Level, Sight, Zone, ZoneName};
+use mesh_core::diagnostics::alike::kinship;
+use mesh_core::diagnostics::{Cluster, Finding, Inventory, Level, Sight, Zone, ZoneName};
+use mesh_core::model::ids::RegionId;
 use tokio::time::Instant;
 
 use super::{PART_MAX, Scene, bounded, failed};

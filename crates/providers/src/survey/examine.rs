@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{Depth, Examination, Finding};
 use mesh_core::kinds::api_gateway::ApiStage;
 use mesh_core::manifest::{Resource, ResourceKind};
-use mesh_core::survey::{Depth, Examination, Finding};
+use mesh_core::model::ids::RegionId;
 
 use super::{Scene, agent_itself, bounded, channels, databases, looks, names, probes, programs, topics, unlisted};
 use crate::hook::HookConfig;

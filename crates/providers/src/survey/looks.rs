@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation, WARNINGS};
-use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
+use mesh_core::diagnostics::{Examination, Finding, Level};
 use mesh_core::kinds::Object;
 use mesh_core::kinds::api_gateway::ApiStage;
 use mesh_core::manifest::{ResourceKind, TrafficRecord};
-use mesh_core::plan::{Action, DnsStep, PostgresStep, Retry};
-use mesh_core::run::Direction;
-use mesh_core::survey::{Examination, Finding, Level};
+use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
+use mesh_core::plan::job::{Job, Observation, WARNINGS};
+use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep, Retry};
 use serde_json::Value;
 
 use super::Scene;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::facts::elb;
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::{RecordData, RecordSet, Routing, Steer, TrafficRecord, WriterMode};
-use mesh_core::survey::{Examination, Finding};
+use mesh_core::model::aws::elb;
+use mesh_core::model::ids::RegionId;
 use tokio::time::Instant;
 
 use super::{PART_MAX, Scene, bounded, failed, looks};

@@ -1,10 +1,10 @@
 //! Do the check endpoints answer, as seen from here?
 
 use futures::future::join_all;
-use mesh_core::detect::decisive;
-use mesh_core::ids::RegionId;
+use mesh_core::diagnostics::{Examination, Finding};
+use mesh_core::health::decisive;
 use mesh_core::manifest::Check;
-use mesh_core::survey::{Examination, Finding};
+use mesh_core::model::ids::RegionId;
 
 use super::Scene;
 use crate::probe::{Answer, Question};

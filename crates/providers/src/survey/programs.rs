@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use mesh_core::diagnostics::{Examination, Finding, Level};
 use mesh_core::plan::{Action, Step};
 use mesh_core::planner;
-use mesh_core::survey::{Examination, Finding, Level};
 
 use super::examine::subject_of_agent;
 use super::{Scene, bounded, looks, not_probed};

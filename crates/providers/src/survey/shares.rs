@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use mesh_core::diagnostics::Finding;
+use mesh_core::diagnostics::shares::{Measure, destinations, judge};
 use mesh_core::manifest::TrafficRecord;
-use mesh_core::survey::Finding;
-use mesh_core::survey::shares::{Measure, destinations, judge};
 
 use super::{Scene, agent_itself, bounded, failed};
 use crate::aws::cloudwatch::CloudWatch;

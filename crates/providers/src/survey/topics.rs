@@ -1,7 +1,7 @@
 //! Checks that the SNS topics of the notices exist, and that they reach somebody.
 
+use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::Notice;
-use mesh_core::survey::{Examination, Finding};
 
 use super::{Scene, bounded, failed};
 use crate::aws::lists;
@@ -68,8 +68,8 @@ fn heard(subject: &str, arn: &str, subscribers: Option<u32>) -> Option<Finding> 
 
 #[cfg(test)]
 mod tests {
+    use mesh_core::diagnostics::Level;
     use mesh_core::manifest::{Channel, Outlet, Payload, Severity};
-    use mesh_core::survey::Level;
 
     use super::*;
 

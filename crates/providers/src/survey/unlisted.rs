@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use mesh_core::diagnostics::alike::{Claim, claim};
+use mesh_core::diagnostics::{Database, Examination, Finding};
 use mesh_core::manifest::ResourceKind;
-use mesh_core::survey::alike::{Claim, claim};
-use mesh_core::survey::{Database, Examination, Finding};
 
 use super::{Scene, bounded, failed};
 use crate::aws::lists::{self, Listed, cut};

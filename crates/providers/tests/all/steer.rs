@@ -8,8 +8,8 @@
 mod contract;
 mod stand;
 
-use mesh_core::execute::{CallResult, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_core::plan::{Action, DnsStep};
 use mesh_providers::Provider;
 use mesh_support::name_server::Kind;

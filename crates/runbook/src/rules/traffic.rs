@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use mesh_core::facts::elb;
+use mesh_core::model::aws::elb;
 
 use crate::finding::{Finding, Rule};
 use crate::records::{self, Alias, Change};

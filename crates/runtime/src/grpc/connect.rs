@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mesh_core::access::Role;
-use mesh_core::ids::AgentId;
+use mesh_core::auth::Role;
+use mesh_core::model::ids::AgentId;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncBufReadExt;
 use tokio_rustls::TlsConnector;

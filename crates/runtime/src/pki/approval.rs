@@ -1,8 +1,8 @@
 //! Keys with which people approve: Ed25519, apart from the certificates, enrolled by commit.
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, UnparsedPublicKey};
-use mesh_core::access::approval_message;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::approval_message;
+use mesh_core::model::time::Timestamp;
 use rcgen::{KeyPair, PKCS_ED25519};
 
 use super::PkiError;

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::time::Timestamp;
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
@@ -229,7 +229,8 @@ fn ascii(text: &str) -> Result<Ia5String, PkiError> {
 
 fn validity(lifetime: Duration) -> Result<(OffsetDateTime, OffsetDateTime), PkiError> {
     let now = unix_now();
-    let begin = Timestamp::from_millis(now.as_millis().saturating_sub(mesh_core::time::duration_millis(BACKDATE)));
+    let begin =
+        Timestamp::from_millis(now.as_millis().saturating_sub(mesh_core::model::time::duration_millis(BACKDATE)));
     Ok((date(begin)?, date(now.plus(lifetime))?))
 }
 

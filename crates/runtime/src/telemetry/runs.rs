@@ -7,8 +7,8 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
-use mesh_core::ids::{IntentSeq, RunId, StepId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{IntentSeq, RunId, StepId};
+use mesh_core::model::time::Timestamp;
 use opentelemetry::trace::{
     Span as _, SpanBuilder, SpanContext, SpanId, Status, TraceContextExt, TraceFlags, TraceId, TraceState, Tracer,
     TracerProvider,

@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use mesh_core::access::Identity;
-use mesh_core::access::denied::{Denied, refusal};
+use mesh_core::auth::Identity;
+use mesh_core::auth::denied::{Denied, refusal};
 
 #[derive(Debug, Default)]
 pub struct Denials(RwLock<Arc<Denied>>);

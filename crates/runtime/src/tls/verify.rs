@@ -15,7 +15,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
 
-use mesh_core::access::{Identity, Role};
+use mesh_core::auth::{Identity, Role};
 
 use super::{Denials, TlsError, names};
 use crate::identity::{IdentityError, identity_in_mesh};

@@ -1,6 +1,6 @@
 //! One table of role × call, enforced before any handler.
 
-use mesh_core::access::{Role, TABLE, may_pass_on};
+use mesh_core::auth::{Role, TABLE, may_pass_on};
 use mesh_runtime::identity;
 use tonic::{Code, Request};
 

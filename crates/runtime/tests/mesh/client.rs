@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_proto::v1::StartRunRequest;
 use mesh_proto::v1::operator_client::OperatorClient;
 use mesh_runtime::client::{CallError, CallLimits, MeshClient};

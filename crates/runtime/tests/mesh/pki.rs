@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::pki::{self, Authority, BACKDATE, PkiError};
 use rcgen::{CertificateParams, KeyPair, SanType};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_proto::v1::pki_server::{Pki, PkiServer};
 use mesh_proto::v1::{RenewRequest, RenewResponse};
 use mesh_runtime::client::MeshClient;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 use mesh_proto::v1::RenewRequest;
 use mesh_proto::v1::pki_client::PkiClient;
 use mesh_proto::v1::pki_server::PkiServer;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::RegionId;
 use mesh_proto::v1::pki_client::PkiClient;
 use mesh_proto::v1::pki_server::{Pki, PkiServer};
 use mesh_proto::v1::{RenewRequest, RenewResponse};

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::access::Role;
-use mesh_core::ids::AgentId;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::Role;
+use mesh_core::model::ids::AgentId;
+use mesh_core::model::time::Timestamp;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::connect_error::{ConnectError, connect_error};
 use mesh_runtime::grpc;

@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Next, Observation, POLL_MIN};
-use mesh_core::executor::{Checks, Offered, Work};
-use mesh_core::gate::CallId;
-use mesh_core::ids::{IntentSeq, RunId};
-use mesh_core::journal::{self, Entry, IntentId};
+use mesh_core::agent::execute::{Next, POLL_MIN};
+use mesh_core::agent::executor::{Checks, Offered, Work};
+use mesh_core::agent::gate::CallId;
+use mesh_core::agent::journal::{self, Entry, IntentId};
 use mesh_core::lease::Stamp;
+use mesh_core::model::ids::{IntentSeq, RunId};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, PostgresStep};
-use mesh_core::run::{Outcome, OutcomeResult};
+use mesh_core::state::run::{Outcome, OutcomeResult};
 
 use crate::event::{Call, Event, Report, Say, Written};
 use crate::fault::Point;

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::detect::held::Age;
-use mesh_core::detect::hysteresis::{Hysteresis, Seen};
+use mesh_core::health::held::Age;
+use mesh_core::health::hysteresis::{Hysteresis, Seen};
+use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::lease::Stamp;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::{seen, whole_millis};
 use crate::desk::SentSignal;

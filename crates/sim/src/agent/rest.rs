@@ -5,7 +5,7 @@
 //! its own time and with its own draws, before the event is handled: what they leave behind is what all of them would
 //! have left, as each overwrites the one before. Only measured lags add up; those are computed.
 
-use mesh_core::detect::held::LAGS_MAX;
+use mesh_core::health::held::LAGS_MAX;
 use mesh_core::lease::Standing;
 
 use super::{Agent, Conn, TICK};

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::decide::{self, Judgement};
-use mesh_core::detect::{self, Evidence, Observer, Observers, Pattern, RegionVerdict, SelfReport, Sight, Verdict};
-use mesh_core::engine::first_change;
-use mesh_core::fleet::{Command, Service};
-use mesh_core::guard::Health;
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::controller::engine::first_change;
+use mesh_core::controller::evaluation::{self, Judgement};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{self, Evidence, Observer, Observers, Pattern, RegionVerdict, SelfReport, Sight, Verdict};
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::Run;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::policy::guard::Health;
+use mesh_core::state::run::Run;
+use mesh_core::state::{Command, Service};
 
 use super::{LOOK_ANYWAY, Office};
 use crate::SECOND;
@@ -55,7 +55,8 @@ impl World {
         let Some((evidence, judged)) = self.judged(node, now, led_since, outlook) else { return };
         let quiet = outlook == Outlook::Quiet;
         let judged: Vec<&Judgement> = judged.iter().collect();
-        let due = decide::commands(&self.nodes[node].fleet, &judged, &evidence, &|plan| mesh_proto::plan_hash(plan));
+        let due =
+            evaluation::commands(&self.nodes[node].fleet, &judged, &evidence, &|plan| mesh_proto::plan_hash(plan));
         let moves = due.iter().any(|command| matches!(command, Command::StartRun { .. }));
         assert!(!quiet || !moves, "what cannot be down was moved");
         for command in due {
@@ -66,7 +67,7 @@ impl World {
     /// The services that are checked now.
     fn looked_at(&self, node: usize) -> impl Iterator<Item = &Service> {
         let fleet = &self.nodes[node].fleet;
-        fleet.services.values().filter(|service| decide::next::needs_a_look(fleet, service))
+        fleet.services.values().filter(|service| evaluation::next::needs_a_look(fleet, service))
     }
 
     fn outlook(&self, node: usize) -> Outlook {
@@ -145,8 +146,9 @@ impl World {
             return None;
         }
         let evidence = self.evidence(node, now, led_since);
-        let judge =
-            |(service, verdicts): &(ServiceId, _)| decide::judge(&self.nodes[node].fleet, service, verdicts, &evidence);
+        let judge = |(service, verdicts): &(ServiceId, _)| {
+            evaluation::judge(&self.nodes[node].fleet, service, verdicts, &evidence)
+        };
         let judged = matter.iter().map(judge).collect();
         Some((evidence, judged))
     }
@@ -171,7 +173,7 @@ impl World {
             .held_about(&it.office, region)
             .map(|held| held.sight_of(nth, &self.names.services, now, steady))
             .collect();
-        detect::glance(service, &service.active, &Evidence::new(now, led_since, observers.clone(), sights))
+        health::glance(service, &service.active, &Evidence::new(now, led_since, observers.clone(), sights))
     }
 
     /// The reports about a region, in the order in which they are judged.
@@ -185,14 +187,14 @@ impl World {
         if self.bug(Bug::NotSustained) {
             let mut service = service.clone();
             service.manifest.policy.sustained = Duration::from_secs(1);
-            return detect::assess(&service, evidence);
+            return health::assess(&service, evidence);
         }
         if self.bug(Bug::SustainedLonger) {
             let mut service = service.clone();
             service.manifest.policy.sustained = service.manifest.policy.sustained * 5 + Duration::from_secs(60);
-            return detect::assess(&service, evidence);
+            return health::assess(&service, evidence);
         }
-        detect::assess(service, evidence)
+        health::assess(service, evidence)
     }
 
     /// What this leader makes of the regions that automatic runs are about to leave.

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use mesh_core::fleet::Applied;
+use mesh_core::state::Applied;
 use mesh_proto::ChainHead;
 use mesh_proto::v1::AuditRecord;
 

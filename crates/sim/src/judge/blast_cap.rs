@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::fleet::{Applied, Reply};
-use mesh_core::ids::{RegionId, RunId, ServiceId};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::plan::{Plan, PlanKind};
-use mesh_core::run::{Cause, RunState};
+use mesh_core::state::run::{Cause, RunState};
+use mesh_core::state::{Applied, Reply};
 
 use crate::setting::LIGHTS_MAX;
 use crate::world::World;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::ids::AgentId;
-use mesh_core::run::RunState;
+use mesh_core::model::ids::AgentId;
+use mesh_core::state::run::RunState;
 
 use crate::world::World;
 

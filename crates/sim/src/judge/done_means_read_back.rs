@@ -1,10 +1,10 @@
 //! DoneMeansReadBack: a promotion that is done has made a primary, and a rebuild that is done a replica.
 
-use mesh_core::execute::CallResult;
-use mesh_core::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::manifest::RecordSet;
-use mesh_core::plan::{Action, DnsStep, PostgresStep};
-use mesh_core::run::{Direction, Outcome, OutcomeResult};
+use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
+use mesh_core::plan::job::CallResult;
+use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep};
+use mesh_core::state::run::{Outcome, OutcomeResult};
 
 use crate::world::World;
 use crate::zone::{Mark, same};

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use mesh_core::ids::{AgentId, JournalId};
 use mesh_core::lease::Ask;
+use mesh_core::model::ids::{AgentId, JournalId};
 
 use crate::event::Entry;
 use crate::world::World;

@@ -1,6 +1,6 @@
 //! FailStatic: without a quorum nothing outside changes.
 
-use mesh_core::execute::Job;
+use mesh_core::plan::job::Job;
 
 use crate::consensus::coordinator;
 use crate::world::World;

@@ -2,7 +2,7 @@
 //! takes writes, within what its policy and its lease add up to.
 
 use mesh_core::lease::LEASE_MAX;
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use crate::world::World;
 use crate::zone::Mark;

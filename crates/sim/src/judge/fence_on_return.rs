@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::fleet::{AuthorityState, Service};
+use mesh_core::state::{AuthorityState, Service};
 
 use crate::SECOND;
 use crate::event::Event;

@@ -1,8 +1,8 @@
 //! FencedGeneration: nothing outside goes from a newer mutation to an older one.
 
-use mesh_core::fleet::AuthorityState;
 use mesh_core::lease::Proof;
 use mesh_core::plan::{Action, DnsStep, PostgresStep};
+use mesh_core::state::AuthorityState;
 
 use crate::event::Call;
 use crate::world::World;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::Job;
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Job;
+use mesh_core::state::Command;
 
 use crate::people::Deed;
 use crate::world::World;

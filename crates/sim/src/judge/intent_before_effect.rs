@@ -1,6 +1,6 @@
 //! IntentBeforeEffect: no mutating call without a committed intent for this agent that its journal has on disk.
 
-use mesh_core::execute::Job;
+use mesh_core::plan::job::Job;
 
 use crate::aim::Moment;
 use crate::world::World;

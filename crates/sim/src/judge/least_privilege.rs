@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::access::Role;
-use mesh_core::execute::Job;
+use mesh_core::auth::Role;
+use mesh_core::plan::job::Job;
 use mesh_core::plan::{Action, DnsStep, PostgresStep};
 
 use crate::people::{Asking, PEOPLE};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::execute::Job;
 use mesh_core::manifest::Routing;
+use mesh_core::plan::job::Job;
 use mesh_core::plan::{Action, DnsStep};
 
 use crate::Micros;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Plan;
-use mesh_core::run::Cause;
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::Cause;
 
 use crate::world::World;
 

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RegionId, RunId};
-use mesh_core::proposals::subject;
-use mesh_core::run::Cause;
+use mesh_core::controller::proposals::subject;
+use mesh_core::model::ids::{RegionId, RunId};
+use mesh_core::state::Command;
+use mesh_core::state::run::Cause;
 
 use crate::event::Entry;
 use crate::world::World;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::apply::writers;
-use mesh_core::fleet::AuthorityState;
+use mesh_core::state::AuthorityState;
 
 use crate::world::World;
 

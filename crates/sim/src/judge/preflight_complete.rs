@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::ids::RunId;
-use mesh_core::plan::{Action, DnsStep, PostgresStep};
-use mesh_core::run::{Direction, WorkState};
+use mesh_core::model::ids::RunId;
+use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep};
+use mesh_core::state::run::WorkState;
 
 use crate::Micros;
 use crate::event::Call;

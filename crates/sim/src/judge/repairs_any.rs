@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::ids::{IntentSeq, RunId, StepId};
-use mesh_core::plan::{Action, DnsStep};
-use mesh_core::run::{Direction, Outcome, OutcomeResult, Work};
+use mesh_core::model::ids::{IntentSeq, RunId, StepId};
+use mesh_core::plan::{Action, Direction, DnsStep};
+use mesh_core::state::run::{Outcome, OutcomeResult, Work};
 
 use crate::event::Call;
 use crate::world::World;

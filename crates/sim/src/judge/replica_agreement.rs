@@ -1,6 +1,6 @@
 //! ReplicaAgreement: what an entry does on one replica it does on every replica, and at the end their states are equal.
 
-use mesh_core::fleet::{Applied, Fleet};
+use mesh_core::state::{Applied, Fleet};
 
 use crate::people::digest_of;
 use crate::world::World;

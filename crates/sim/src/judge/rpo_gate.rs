@@ -1,9 +1,9 @@
 //! RpoGate: where the policy blocks a loss, nothing moves automatically if its real loss would exceed the objective,
 //! counted to the first failure that anybody saw. A planned move loses nothing.
 
-use mesh_core::ids::RunId;
-use mesh_core::plan::{Plan, PlanKind};
-use mesh_core::run::{Direction, Run};
+use mesh_core::model::ids::RunId;
+use mesh_core::plan::{Direction, Plan, PlanKind};
+use mesh_core::state::run::Run;
 
 use crate::world::World;
 use crate::{MILLI, Micros, SECOND};

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::fleet::{AuthorityState, Command, Fleet};
-use mesh_core::ids::{KeyId, RunId};
+use mesh_core::model::ids::{KeyId, RunId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{PlanKind, PredictedLoss};
-use mesh_core::run::{Approval, Run, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Approval, Run, WorkState};
+use mesh_core::state::{AuthorityState, Command, Fleet};
 
 use crate::event::Log;
 use crate::people::{PEOPLE, deeds};

@@ -1,7 +1,8 @@
 //! UnknownIsNotFailed, DoneMeansReadBack: what is committed of an intent is what became of it outside.
 
-use mesh_core::ids::{IntentSeq, RunId, StepId, Token};
-use mesh_core::run::{Direction, Outcome, OutcomeResult};
+use mesh_core::model::ids::{IntentSeq, RunId, StepId, Token};
+use mesh_core::plan::Direction;
+use mesh_core::state::run::{Outcome, OutcomeResult};
 
 use crate::event::Call;
 use crate::world::World;

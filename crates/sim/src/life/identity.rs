@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use mesh_core::access::{Identity, Role, denied};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{AgentId, Generation, JournalId};
+use mesh_core::auth::{Identity, Role, denied};
 use mesh_core::lease::{Ask, LEASE_MAX};
+use mesh_core::model::ids::{AgentId, Generation, JournalId};
+use mesh_core::state::Command;
 
 use crate::event::{Event, Peer};
 use crate::plant::Bug;

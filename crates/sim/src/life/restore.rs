@@ -3,9 +3,9 @@
 
 use std::rc::Rc;
 
-use mesh_core::fleet::Command;
-use mesh_core::ids::{AgentId, Hash32, RegionId, ServiceId};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, Hash32, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Command;
 
 use super::{RETIRED_AFTER, Step};
 use crate::event::{Entry, Event, Log};

@@ -1,11 +1,11 @@
 //! What people do at what they see: some of it helps, some of it is wrong, and some is done by those who may not.
 
-use mesh_core::access;
-use mesh_core::fleet::Command;
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::auth;
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
-use mesh_core::run::{Approval, Need, Run, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::state::Command;
+use mesh_core::state::run::{Approval, Need, Run, RunState};
 
 use super::{Deed, PEOPLE, key, later};
 use crate::world::World;
@@ -95,7 +95,7 @@ impl World {
             RunState::Held { need: Need::Decision { step } | Need::Discard { step, .. }, .. } => match draw {
                 0..45 if !self.heals() => Some((ANN, CONTROL, commit(retry()))),
                 0..70 => {
-                    let subject = access::skip_subject(&run.id, step, &run.plan_hash);
+                    let subject = auth::skip_subject(&run.id, step, &run.plan_hash);
                     Some(self.signed_approval(node, run, subject))
                 }
                 _ => Some((BOB, CONTROL, commit(abort()))),
@@ -198,7 +198,7 @@ impl World {
     fn approval(&mut self, node: usize, run: &Run, word: &str) -> Asked {
         let bound = if self.rng.per_mille(150) { "at-most-1ms".to_owned() } else { run.loss.bound() };
         let hash = match self.rng.per_mille(100) {
-            true => mesh_core::ids::Hash32([9; 32]),
+            true => mesh_core::model::ids::Hash32([9; 32]),
             false => run.plan_hash,
         };
         self.signed_approval(node, run, format!("{word} {} {hash} {bound}", run.id))
@@ -237,19 +237,19 @@ impl World {
         let fleet = &self.nodes[node].fleet;
         let extra = key("eve-1");
         if fleet.keys.contains_key(&extra) {
-            let approvals = self.signatures(node, &access::revoke_subject(&extra));
+            let approvals = self.signatures(node, &auth::revoke_subject(&extra));
             return (BOB, REVOKE, commit(Command::RevokeKey { key: extra, approvals, by: by(BOB) }));
         }
         let public_key = vec![77; 32];
         let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
-        let approvals = self.signatures(node, &access::enroll_subject(&extra, "eve", &hex));
+        let approvals = self.signatures(node, &auth::enroll_subject(&extra, "eve", &hex));
         let command = Command::EnrollKey { key: extra, owner: "eve".to_owned(), public_key, approvals, by: by(BOB) };
         (BOB, ENROLL, commit(command))
     }
 
     fn membership(&mut self, node: usize) -> Asked {
         let text = "remove 9".to_owned();
-        let approvals = self.signatures(node, &access::membership_subject(&text));
+        let approvals = self.signatures(node, &auth::membership_subject(&text));
         (ANN, MEMBERS, commit(Command::NoteMembership { text, approvals, by: by(ANN) }))
     }
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use mesh_core::fleet::{Applied, AuthorityState, Command, Fleet, Reply, Service};
-use mesh_core::ids::RunId;
 use mesh_core::lease::ASK_MEMBERS_MAX;
 use mesh_core::manifest::{Fence, LossPolicy};
+use mesh_core::model::ids::RunId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Role;
-use mesh_core::run::{Approval, Cause, Outcome, OutcomeResult, Pause, Run};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Approval, Cause, Outcome, OutcomeResult, Pause, Run};
+use mesh_core::state::{Applied, AuthorityState, Command, Fleet, Reply, Service};
 
 use super::Bug;
 use crate::world::World;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::check;
-use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{AutomaticMode, Check, Fence, Manifest, Predicate, Probe, RegionRole, ResourceKind, Vantage};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::planner::validation;
 
 use super::assumed::{Assumed, Range};
 use crate::setting::Setting;
@@ -53,7 +53,7 @@ impl Given {
         let asked = keep_one_check(&mut manifest, &mut not_simulated);
         let (database, is_rds) = keep_one_database(&manifest, &mut not_simulated);
         leave_out(&mut manifest, &mut not_simulated);
-        if let Some(problem) = check::check(&manifest).first() {
+        if let Some(problem) = validation::check(&manifest).first() {
             return Err(Unfit(format!("{}: {}", problem.path, problem.message)));
         }
         let timeout = asked.as_ref().map_or(SECOND, |check| micros(check.timeout));

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::{Act, eks};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep, RdsStep, Role, SecurityGroupPurpose};
 
 use crate::cloud::{PROMOTION_MAX, PROMOTION_MIN};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use mesh_core::decide::{self, Judgement, RuleState};
-use mesh_core::fleet::AuthorityState;
+use mesh_core::controller::evaluation::{self, Judgement, RuleState};
 use mesh_core::manifest::AutomaticMode;
 use mesh_core::plan::{Action, DnsStep};
-use mesh_core::run::{Need, Run, RunState, WorkState};
+use mesh_core::state::AuthorityState;
+use mesh_core::state::run::{Need, Run, RunState, WorkState};
 
 use super::given::micros;
 use super::second::Second;
@@ -264,7 +264,7 @@ fn steps(run: &Run) -> Vec<(String, Micros, Micros)> {
 }
 
 /// What the old region accepted up to now and the promoted server never had.
-fn lost(world: &World, to: &mesh_core::ids::RegionId) -> Option<Micros> {
+fn lost(world: &World, to: &mesh_core::model::ids::RegionId) -> Option<Micros> {
     let to = world.names.region(to);
     let through = world.cloud.servers[to].through?;
     let others = world.cloud.servers.iter().enumerate().filter(|(region, _)| *region != to);
@@ -299,5 +299,5 @@ fn judgement(world: &mut World) -> Option<Judgement> {
     let evidence = world.evidence(node, now, led_since);
     let service = world.names.service.clone();
     let verdicts = world.verdicts(node, &service, &evidence);
-    Some(decide::judge(&world.nodes[node].fleet, &service, &verdicts, &evidence))
+    Some(evaluation::judge(&world.nodes[node].fleet, &service, &verdicts, &evidence))
 }

@@ -1,6 +1,6 @@
 //! Noise moves nothing; the long form is `tests/bench.sh false_failovers`.
 
-use mesh_core::profile::Profile;
+use mesh_core::diagnostics::profile::Profile;
 use mesh_sim::noise::Noise;
 
 const EPISODES: u64 = 1_000;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use mesh_core::access::{Signed, discard_subject, loss_subject, proceed_subject, step_subject};
-use mesh_core::ids::{RegionId, StepId};
+use mesh_core::auth::{Signed, discard_subject, loss_subject, proceed_subject, step_subject};
 use mesh_core::manifest::steps::Question;
+use mesh_core::model::ids::{RegionId, StepId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
-use mesh_core::progress::fence::{closes_old_region, unanswered_fence};
-use mesh_core::progress::questions;
-use mesh_core::run::{Need, Run, RunState, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::policy::progress::fence::{closes_old_region, unanswered_fence};
+use mesh_core::policy::progress::questions;
+use mesh_core::state::run::{Need, Run, RunState, WorkState};
 
 use super::{NotNow, Offer, way};
 use crate::text;

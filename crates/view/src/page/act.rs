@@ -2,10 +2,10 @@
 //! person confirms is what they have read.
 
 use maud::{Markup, PreEscaped, html};
-use mesh_core::access::{Role, approval_message};
-use mesh_core::progress::questions;
-use mesh_core::run::Run;
-use mesh_core::time::Timestamp;
+use mesh_core::auth::{Role, approval_message};
+use mesh_core::model::time::Timestamp;
+use mesh_core::policy::progress::questions;
+use mesh_core::state::run::Run;
 
 use super::{SIGN, clock, command, document, words};
 use crate::deed::{Deed, Offer, valid_for, wants_approval};
@@ -21,7 +21,7 @@ pub struct Rights(pub Option<Role>);
 
 impl Rights {
     pub fn may_approve(self) -> bool {
-        self.0.is_some_and(|role| mesh_core::access::is_allowed(role, "/mesh.v1.Operator/Approve"))
+        self.0.is_some_and(|role| mesh_core::auth::is_allowed(role, "/mesh.v1.Operator/Approve"))
     }
 
     /// A button for each action that the role allows.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
-use mesh_core::ids::StepId;
-use mesh_core::plan::Step;
-use mesh_core::run::{Direction, Run};
+use mesh_core::model::ids::StepId;
+use mesh_core::plan::{Direction, Step};
+use mesh_core::state::run::Run;
 
 use super::mark::{self, Mark};
 

@@ -1,7 +1,7 @@
 //! `/runs`, `/notices` and `/audit`.
 
 use maud::{Markup, html};
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1::AuditRecord;
 
 use super::mark::Mark;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use mesh_core::detect::Verdict;
+use mesh_core::health::Verdict;
 
 use super::mark::Mark;
 use super::run::Going;

@@ -1,11 +1,11 @@
 //! A status mark: a shape and a colour, always with a word beside them.
 
 use maud::{Markup, html};
-use mesh_core::decide::Conclusion;
-use mesh_core::detect::Verdict;
-use mesh_core::fleet::Service;
-use mesh_core::ids::{RegionId, ServiceId};
-use mesh_core::run::{RunState, WorkState};
+use mesh_core::controller::evaluation::Conclusion;
+use mesh_core::health::Verdict;
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::state::Service;
+use mesh_core::state::run::{RunState, WorkState};
 
 use crate::status::View;
 

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use mesh_core::attention::{Item, Kind, Remedy};
-use mesh_core::decide::{Conclusion, JudgementRecord};
-use mesh_core::detect::{RegionVerdict, Verdict};
-use mesh_core::fleet::Service;
-use mesh_core::ids::ServiceId;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::alerts::{Item, Kind, Remedy};
+use mesh_core::controller::evaluation::{Conclusion, JudgementRecord};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::health::{RegionVerdict, Verdict};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
 use mesh_proto::v1;
 
 use super::act::Rights;

@@ -1,10 +1,10 @@
 //! A run: its steps as a graph over time, what it waits for, what it needs, and how long it will still take.
 
 use maud::{Markup, html};
-use mesh_core::attention::{Item, Wait};
-use mesh_core::plan::Step;
-use mesh_core::run::{Direction, Run, Work, WorkState};
-use mesh_core::time::{Timestamp, countdown, duration_millis};
+use mesh_core::alerts::{Item, Wait};
+use mesh_core::model::time::{Timestamp, countdown, duration_millis};
+use mesh_core::plan::{Direction, Step};
+use mesh_core::state::run::{Run, Work, WorkState};
 
 use super::act::Rights;
 use super::flow::flow;

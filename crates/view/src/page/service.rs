@@ -1,11 +1,11 @@
 //! `/services/ID`: verdicts, every rule, and who sees what.
 
 use maud::{Markup, html};
-use mesh_core::decide::{JudgementRecord, RuleRecord, RuleState};
-use mesh_core::fleet::Service;
-use mesh_core::ids::ServiceId;
-use mesh_core::signal::{Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::controller::evaluation::{JudgementRecord, RuleRecord, RuleState};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
 
 use super::act::Rights;
 use super::mark::{self, Mark};

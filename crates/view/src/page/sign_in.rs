@@ -1,7 +1,7 @@
 //! The pages for a visitor who is not signed in, or who requested a page that does not exist.
 
 use maud::html;
-use mesh_core::access::Role;
+use mesh_core::auth::Role;
 
 use super::{command, document, words};
 

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::RegionId;
+use mesh_core::auth::{Identity, Role};
+use mesh_core::model::ids::RegionId;
 use mesh_demo::configs::{Layout, MESH};
 use mesh_demo::maip::REGIONS;
 use mesh_runtime::pki::Authority;

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::PlanKind;
-use mesh_core::run::{Run, RunState};
-use mesh_core::shift::Shares;
+use mesh_core::plan::shift::Shares;
+use mesh_core::state::run::{Run, RunState};
 use mesh_demo::child::Processes;
 use mesh_demo::maip::WORLD;
 use mesh_demo::stand::{Stand, Story};

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use mesh_agent::journal::frame::{self, Frame};
 use mesh_agent::journal::{Book, Event, Journal, Record, record};
 use mesh_agent::prober::watched::Watched;
-use mesh_core::ids::RegionId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
 use mesh_proto::v1;
 use prost::Message;
 

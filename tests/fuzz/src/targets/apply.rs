@@ -3,11 +3,11 @@
 
 use mesh_coordinator::store::entities;
 use mesh_coordinator::store::machine::{Changes, Machine, decode_command};
-use mesh_core::engine;
-use mesh_core::fleet::Fleet;
-use mesh_core::ids::{AgentId, KeyId, RegionId, RunId, ServiceId};
+use mesh_core::controller::engine;
+use mesh_core::model::ids::{AgentId, KeyId, RegionId, RunId, ServiceId};
 use mesh_core::planner::{self, Evidence};
-use mesh_core::run::Run;
+use mesh_core::state::Fleet;
+use mesh_core::state::run::Run;
 use mesh_proto::v1::raft_entry::Payload;
 use mesh_proto::{log_command, v1};
 use prost::Message;
@@ -26,7 +26,7 @@ pub fn target() -> Target {
 }
 
 fn seeds() -> Vec<Vec<u8>> {
-    let history = |commands: &Vec<(mesh_core::time::Timestamp, mesh_core::fleet::Command)>| {
+    let history = |commands: &Vec<(mesh_core::model::time::Timestamp, mesh_core::state::Command)>| {
         commands.iter().flat_map(|(at, command)| log_command(*at, command).encode_length_delimited_to_vec()).collect()
     };
     let mut seeds: Vec<Vec<u8>> = HISTORIES.iter().map(history).collect();

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
 use mesh_proto::v1::AuditRecord;
 use mesh_proto::verify_chain;
 use meshctl::commands::audit::verify_file;

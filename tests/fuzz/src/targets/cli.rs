@@ -1,7 +1,7 @@
 //! What a person types, and the plan that two people sign.
 
 use clap::Parser;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Plan;
 use mesh_proto::{plan_hash, v1};
 use meshctl::args::Cli;

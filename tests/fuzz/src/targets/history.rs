@@ -25,7 +25,7 @@ pub struct Past {
 /// Of the smallest example, so that a file of it is short.
 pub static PAST: LazyLock<Past> = LazyLock::new(|| past(&HISTORIES[2]));
 
-fn past(commands: &[(mesh_core::time::Timestamp, mesh_core::fleet::Command)]) -> Past {
+fn past(commands: &[(mesh_core::model::time::Timestamp, mesh_core::state::Command)]) -> Past {
     let mut machine = Machine::default();
     let mut changes = Changes::default();
     let membership = v1::RaftMembership {

@@ -37,7 +37,7 @@ fn check(input: &[u8]) -> bool {
             let again = Manifest::try_from(wire);
             let again = again.unwrap_or_else(|error| panic!("a manifest that is valid cannot be sent: {error}"));
             assert_eq!(again, manifest, "a manifest arrives as another");
-            assert!(mesh_core::check::check(&manifest).is_empty(), "it breaks a rule of the core");
+            assert!(mesh_core::planner::validation::check(&manifest).is_empty(), "it breaks a rule of the core");
             true
         }
         Err(diagnostics) => {

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use mesh_core::detect::Verdict;
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::fleet::{Command, Fleet};
-use mesh_core::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::health::Verdict;
+use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::planner::{self, Evidence};
-use mesh_core::run::{Cause, Outcome, OutcomeResult};
-use mesh_core::time::Timestamp;
+use mesh_core::state::run::{Cause, Outcome, OutcomeResult};
+use mesh_core::state::{Command, Fleet};
 use mesh_manifest::parse;
 
 use super::values::id;

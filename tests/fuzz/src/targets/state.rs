@@ -5,7 +5,7 @@ use std::path::Path;
 use mesh_coordinator::store::history::segment::{self, Segment};
 use mesh_coordinator::store::machine::Machine;
 use mesh_coordinator::store::{backup, entities, snapshot as snapshots};
-use mesh_core::fleet::Fleet;
+use mesh_core::state::Fleet;
 use mesh_proto::v1;
 use mesh_proto::v1::snapshot_record::Record;
 use prost::Message;

@@ -4,12 +4,12 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use mesh_core::access::{Identity, Role};
-use mesh_core::ids::{AgentId, Hash32, KeyId, RegionId, RunId, ServiceId, StepId, Token};
+use mesh_core::auth::{Identity, Role};
 use mesh_core::manifest::Decimal;
 use mesh_core::manifest::safety::Predicate;
 use mesh_core::manifest::window::Window;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{AgentId, Hash32, KeyId, RegionId, RunId, ServiceId, StepId, Token};
+use mesh_core::model::time::Timestamp;
 
 use crate::target::{Shape, Target};
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Progress};
-use mesh_core::ids::{AgentId, Generation, IntentSeq, RegionId};
-use mesh_core::run::Outcome;
+use mesh_core::agent::execute::Progress;
+use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId};
+use mesh_core::plan::job::Job;
+use mesh_core::state::run::Outcome;
 
 /// Without the leader's word for so long no call may start.
 pub const PERMIT_FOR: u64 = 5_000;

@@ -4,12 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::execute::{CallResult, Job, Observation, repeat};
-use mesh_core::ids::{StepId, Token};
+use mesh_core::agent::execute::repeat;
 use mesh_core::kinds::eks::{Does, Nodes};
 use mesh_core::kinds::{Act, Deed};
+use mesh_core::model::ids::{StepId, Token};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep, RdsStep};
-use mesh_core::time::Timestamp;
 
 pub const SECOND: u64 = 1_000;
 /// SNS drops a repeat for five minutes.

@@ -1,8 +1,7 @@
 //! Where a fault strikes.
 
-use mesh_core::ids::StepId;
-use mesh_core::plan::{Action, Plan};
-use mesh_core::run::Direction;
+use mesh_core::model::ids::StepId;
+use mesh_core::plan::{Action, Direction, Plan};
 
 /// The moment in the carrying out of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

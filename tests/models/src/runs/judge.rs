@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::ids::Token;
-use mesh_core::plan::{Action, PlanKind, RdsStep, Reversibility, Step};
-use mesh_core::run::{Direction, OutcomeResult, RunState, WorkState};
+use mesh_core::model::ids::Token;
+use mesh_core::plan::{Action, Direction, PlanKind, RdsStep, Reversibility, Step};
+use mesh_core::state::run::{OutcomeResult, RunState, WorkState};
 
 use super::cloud::Effect;
 use super::mesh::Mesh;
@@ -114,7 +114,7 @@ fn unfinished(mesh: &Mesh) -> Vec<String> {
     let is_done = |step: &&Step| run.steps.get(&step.id).is_some_and(|work| work.forward.state == WorkState::Done);
     let forward = run.plan.steps.iter().filter(|step| step.action.mutates()).filter(is_done);
     let missing = forward.filter(|step| {
-        let key = mesh_core::run::effect_key(&run.id, &step.id, Direction::Forward);
+        let key = mesh_core::state::run::effect_key(&run.id, &step.id, Direction::Forward);
         counts.get(key.as_str()) != Some(&1)
     });
     missing.map(|step| format!("{} is done and had no effect", step.id)).collect()

@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::access::{loss_subject, step_subject};
-use mesh_core::detect::Verdict;
-use mesh_core::engine::procedures::{self, Start};
-use mesh_core::engine::{self, AgentPresence, View};
-use mesh_core::execute::{self, CallResult, Job, Next};
-use mesh_core::fleet::{Command, Fleet, Reply, Service};
-use mesh_core::guard::Health;
-use mesh_core::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
-use mesh_core::judgement::{Names, Readings};
+use mesh_core::agent::execute::{self, Next};
+use mesh_core::auth::{loss_subject, step_subject};
+use mesh_core::controller::engine::procedures::{self, Start};
+use mesh_core::controller::engine::{self, AgentPresence, View};
+use mesh_core::controller::leases::{Ledger, due};
+use mesh_core::health::Verdict;
 use mesh_core::lease::{Holder, Stamp};
-use mesh_core::ledger::{Ledger, due};
-use mesh_core::plan::{Action, DnsStep, Plan, PlanKind};
+use mesh_core::model::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job};
+use mesh_core::plan::{Action, Direction, DnsStep, Plan, PlanKind};
 use mesh_core::planner::{self, Evidence};
-use mesh_core::run::{Approval, Cause, Direction, Outcome, OutcomeResult, Run, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::policy::guard::Health;
+use mesh_core::state::evaluation::{Names, Readings};
+use mesh_core::state::run::{Approval, Cause, Outcome, OutcomeResult, Run, RunState};
+use mesh_core::state::{Command, Fleet, Reply, Service};
 
 use super::agent::{Agent, Work};
 use super::cloud::{Cloud, SECOND};
@@ -198,7 +199,7 @@ impl Mesh {
         self.apply(&start)
     }
 
-    fn adopt_traffic(&mut self, service: &mesh_core::ids::ServiceId) {
+    fn adopt_traffic(&mut self, service: &mesh_core::model::ids::ServiceId) {
         let service = &self.fleet.services[service];
         let active = service.active.clone();
         for record in &service.manifest.traffic {
@@ -261,7 +262,7 @@ impl Mesh {
     /// # Panics
     /// When it does not ask this now.
     pub fn answer(&mut self, step: &StepId) {
-        let asked = mesh_core::migration::asked(self.the_run());
+        let asked = mesh_core::policy::migration::asked(self.the_run());
         let people = asked.iter().find(|asked| asked.step == step).expect("it is asked").question.people;
         for (key, _) in PEOPLE.into_iter().zip(0..people) {
             let approval = Approval {
@@ -374,7 +375,7 @@ impl Mesh {
         let is_planned =
             matches!(self.the_run().plan.kind, PlanKind::Switchover | PlanKind::Protect | PlanKind::Procedure);
         let verdict = if is_planned { Verdict::Healthy } else { Verdict::Down };
-        let healthy = |service: &mesh_core::fleet::Service| Health {
+        let healthy = |service: &mesh_core::state::Service| Health {
             serves: service.manifest.regions.keys().map(|region| (region.clone(), true)).collect(),
             readings: Readings { names: Names::AsCommitted(Timestamp::from_millis(self.now)), ..Readings::default() },
         };
@@ -478,7 +479,7 @@ impl Mesh {
             Some(Abort::AfterFault) => self.faults.iter().any(|armed| armed.struck && armed.called),
             Some(Abort::After(step)) => {
                 let work = self.the_run().work(step, Direction::Forward);
-                work.is_some_and(|work| work.state == mesh_core::run::WorkState::Done)
+                work.is_some_and(|work| work.state == mesh_core::state::run::WorkState::Done)
             }
         };
         if due && self.leads() {
@@ -538,7 +539,7 @@ impl Mesh {
             mine.extend(open.map(|(step, direction, _)| (run.id.clone(), step.id.clone(), direction)));
         }
         for (run, step, direction) in mine {
-            let open = self.fleet.runs[&run].work(&step, direction).and_then(mesh_core::run::Work::open_intent);
+            let open = self.fleet.runs[&run].work(&step, direction).and_then(mesh_core::state::run::Work::open_intent);
             if let Some(seq) = open.map(|intent| intent.seq).filter(|seq| self.agents[at].journal.contains_key(seq)) {
                 self.agents[at].offered.insert(seq);
                 continue;

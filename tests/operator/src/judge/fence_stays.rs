@@ -1,7 +1,7 @@
 //! FenceStays: a former writer that accepts writes is fenced again. People are paged about a reopened fence, a replica
 //! that was promoted by hand, and a name that does not answer what the mesh has committed.
 
-use mesh_core::fleet::{Command, Fleet, Service};
+use mesh_core::state::{Command, Fleet, Service};
 
 use super::{Round, Since, Violation, Violations};
 use crate::setup::{FRONT, ORDERS, REGIONS, region_of, service_of};

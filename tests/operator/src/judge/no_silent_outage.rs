@@ -1,9 +1,9 @@
 //! NoSilentOutage: if a region that has clients fails its health check, or is left fenced, a person is paged. An automatic failover is a
 //! page too, and the rollback of a rollout is a notification.
 
-use mesh_core::fleet::{Command, Service};
-use mesh_core::rollout::Order;
-use mesh_core::run::Cause;
+use mesh_core::controller::rollout::Order;
+use mesh_core::state::run::Cause;
+use mesh_core::state::{Command, Service};
 
 use super::{Round, Since, Violation, Violations};
 use crate::setup::{ORDERS, region_of, service_of};

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::drill::{Kind, Outcome, Stage};
-use mesh_core::fleet::{Command, Entity, Fleet, LeftBehind};
-use mesh_core::ids::RunId;
+use mesh_core::controller::drill::{Kind, Outcome, Stage};
+use mesh_core::controller::rollout::{Order, Phase};
+use mesh_core::model::ids::RunId;
 use mesh_core::plan::PlanKind;
-use mesh_core::rollout::{Order, Phase};
-use mesh_core::run::{MeasuredLoss, Run, RunState, WorkState};
+use mesh_core::state::run::{MeasuredLoss, Run, RunState, WorkState};
+use mesh_core::state::{Command, Entity, Fleet, LeftBehind};
 
 use super::{Round, Since, Violation, Violations};
 use crate::setup::{FRONT, SOAK, region_of, service_id, service_of};

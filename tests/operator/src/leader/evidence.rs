@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::detect::{Evidence, Observer, Sight};
-use mesh_core::fleet::Service;
-use mesh_core::ids::RegionId;
-use mesh_core::signal::{FenceState, RECORDS, Reading, Signal};
-use mesh_core::time::Timestamp;
+use mesh_core::health::signal::{FenceState, RECORDS, Reading, Signal};
+use mesh_core::health::{Evidence, Observer, Sight};
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::Service;
 
 use crate::agent::Agent;
 use crate::providers::answers;

@@ -3,10 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mesh_core::emergency::{Known, SILENCE_MIN};
-use mesh_core::fleet::{Fleet, Service};
+use mesh_core::agent::emergency::{Known, SILENCE_MIN};
+use mesh_core::controller::leases;
+use mesh_core::controller::leases::continuity::Limits;
 use mesh_core::lease::News;
-use mesh_core::ledger::{self, continuity::Limits};
+use mesh_core::state::{Fleet, Service};
 
 use super::{AGENT_SILENCE, Leader};
 use crate::agent::stamp;
@@ -56,7 +57,7 @@ impl Simulation {
                 && ledger.may_begin(&id, &agent.id, &fleet.agents, AGENT_SILENCE, mono);
             let news = match may_lease {
                 true => ledger.news(&id, service, &agent.id, &fleet.agents, mono),
-                false => is_leased.then(|| News { floor: ledger::floor(service), lease: None }),
+                false => is_leased.then(|| News { floor: leases::floor(service), lease: None }),
             };
             self.is_busy |= news.is_some_and(|news| agent.holders[ORDERS].hear(&news, stamp(now), stamp(now)));
         }

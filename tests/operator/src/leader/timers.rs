@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::detect::{Evidence, Verdict};
-use mesh_core::drill::{self, Due, Kind, Outcome};
-use mesh_core::engine::procedures::{self, Start};
-use mesh_core::execute::{Job, Observation};
-use mesh_core::findings::Findings;
-use mesh_core::fleet::{Command, Service};
-use mesh_core::ids::{Generation, IntentSeq, RegionId, ServiceId, Token};
-use mesh_core::loss::{self, Onset};
-use mesh_core::plan::{Plan, PlanKind, Step};
-use mesh_core::protection::{self, Again, Fitness, Looks, Protection, Seen, Watch};
-use mesh_core::request::{self, Planned, RunRequest};
-use mesh_core::run::{BY_MESH, Cause, Direction, run_id};
-use mesh_core::{planner, schedule};
+use mesh_core::alerts::drills::unnoted;
+use mesh_core::controller::drill::{self, Due, Kind, Outcome};
+use mesh_core::controller::engine::procedures::{self, Start};
+use mesh_core::controller::readiness::{self, Again, Fitness, Looks, Protection, Seen, Watch};
+use mesh_core::controller::request::{self, Planned, RunRequest};
+use mesh_core::controller::schedule;
+use mesh_core::health::loss::{self, Onset};
+use mesh_core::health::{Evidence, Verdict};
+use mesh_core::model::ids::{Generation, IntentSeq, RegionId, ServiceId, Token};
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::{Direction, Plan, PlanKind, Step};
+use mesh_core::planner;
+use mesh_core::state::run::{BY_MESH, Cause, run_id};
+use mesh_core::state::{Command, Service};
 
 use super::hash;
 use crate::providers;
@@ -55,7 +57,7 @@ impl Simulation {
         self.run_schedules();
         self.run_drills(evidence);
         self.start_runs_of_procedures();
-        protection::overdue(&self.fleet, self.now()).into_iter().for_each(|command| self.propose(command));
+        readiness::overdue(&self.fleet, self.now()).into_iter().for_each(|command| self.propose(command));
         for id in self.fleet.services.keys().cloned().collect::<Vec<_>>() {
             self.check_readiness(&id, evidence);
         }
@@ -126,7 +128,7 @@ impl Simulation {
             };
             self.propose(Command::EndDrill { service, result, reason: String::new(), by: by() });
         }
-        for service in drill::unnoted(&self.fleet, now) {
+        for service in unnoted(&self.fleet, now) {
             self.propose(Command::NoteOverdueDrill { service });
         }
     }
@@ -171,14 +173,14 @@ impl Simulation {
         if known.due_at <= now && !is_down {
             let service = &self.fleet.services[id];
             let regions: BTreeMap<RegionId, Fitness> =
-                protection::targets(service).map(|to| (to.clone(), self.fitness(service, to, evidence))).collect();
+                readiness::targets(service).map(|to| (to.clone(), self.fitness(service, to, evidence))).collect();
             let seen = regions.iter().map(|(to, it)| (to.clone(), it.clone().with_verdict(to, self.verdict(id, to))));
-            let found = protection::conclude(service, seen.collect()).expect("it has another region");
+            let found = readiness::conclude(service, seen.collect()).expect("it has another region");
             let looks = Looks { version: service.version, active: service.active.clone(), regions };
-            let again = protection::again(&self.fleet, id, &looks, self.now());
+            let again = readiness::again(&self.fleet, id, &looks, self.now());
             let is_first_bad = matches!(found, Protection::Unprotected { .. }) && known.watch.is_none();
             let watch = Watch::after(known.watch.as_ref(), found.with(again.as_ref()), self.now());
-            protection::due(&self.fleet, id, &watch).into_iter().for_each(|command| self.propose(command));
+            readiness::due(&self.fleet, id, &watch).into_iter().for_each(|command| self.propose(command));
             if let Some(Again::Begin { region }) = again {
                 self.start_due(id, PlanKind::Protect, &region, BY_MESH).ok();
             }
@@ -192,10 +194,10 @@ impl Simulation {
         let lags = loss::samples(service, evidence, Onset::now(evidence.now));
         match planner::plan_failover(service, to, &planner::Evidence::default()) {
             Ok(plan) => {
-                let seen: Vec<_> = protection::looks(&plan).map(|step| (step, self.preflight(&plan, step))).collect();
-                protection::fitness(service, to, Ok(&seen), &lags, evidence.now)
+                let seen: Vec<_> = readiness::looks(&plan).map(|step| (step, self.preflight(&plan, step))).collect();
+                readiness::fitness(service, to, Ok(&seen), &lags, evidence.now)
             }
-            Err(error) => protection::fitness(service, to, Err(&error), &lags, evidence.now),
+            Err(error) => readiness::fitness(service, to, Err(&error), &lags, evidence.now),
         }
     }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::access::denied::Holder;
-use mesh_core::access::{self, Role};
-use mesh_core::fleet::Command;
-use mesh_core::ids::{Hash32, KeyId};
+use mesh_core::auth::denied::Holder;
+use mesh_core::auth::{self, Role};
 use mesh_core::lease::LEASE_MAX;
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::{Hash32, KeyId};
+use mesh_core::model::time::duration_millis;
+use mesh_core::state::Command;
 
 use super::{BY, Line};
 use crate::agent::Agent;
@@ -28,23 +28,23 @@ impl Simulation {
             "keys enroll" => {
                 let public_key = format!("{name:.<32}").into_bytes();
                 let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
-                let approvals = self.signatures(&access::enroll_subject(&key(), name, &hex));
+                let approvals = self.signatures(&auth::enroll_subject(&key(), name, &hex));
                 Command::EnrollKey { key: key(), owner: name.to_owned(), public_key, approvals, by }
             }
             "keys revoke" => {
-                Command::RevokeKey { key: key(), approvals: self.signatures(&access::revoke_subject(&key())), by }
+                Command::RevokeKey { key: key(), approvals: self.signatures(&auth::revoke_subject(&key())), by }
             }
             "pki deny" => {
                 Command::DenyIdentity { holder: Holder::of_role(Role::Operator, name), reason: "left".to_owned(), by }
             }
             "audit erase" => {
                 let records = BTreeSet::from([1]);
-                let approvals = self.signatures(&access::erase_subject(&records));
+                let approvals = self.signatures(&auth::erase_subject(&records));
                 Command::Erase { records, runs: BTreeSet::new(), approvals, by }
             }
             "coordinator remove" => {
                 let text = "remove 4".to_owned();
-                let approvals = self.signatures(&access::membership_subject(&text));
+                let approvals = self.signatures(&auth::membership_subject(&text));
                 self.commit(Command::NoteCoordinator { id: 4, name: "fourth".to_owned() })?;
                 self.commit(Command::NoteMembership { text, approvals, by: by.clone() })?;
                 Command::RetireCoordinator { id: 4, by }
@@ -88,7 +88,7 @@ impl Simulation {
         };
         let writer = region_id(named);
         if line.has("--despite-problems") {
-            let approvals = self.signatures(&access::writer_subject(&service, &writer));
+            let approvals = self.signatures(&auth::writer_subject(&service, &writer));
             self.commit(Command::AcceptWriter { service, writer, approvals, by })?;
             self.world.regions.iter_mut().enumerate().for_each(|(region, state)| state.given_up = region != named);
         } else {

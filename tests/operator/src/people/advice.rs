@@ -1,8 +1,8 @@
 //! The commands that the mesh advises, in its alerts and in its refusals.
 
-use mesh_core::attention;
-use mesh_core::ids::RunId;
-use mesh_core::run::Run;
+use mesh_core::alerts;
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::Run;
 
 use super::Line;
 use crate::simulation::Simulation;
@@ -48,7 +48,7 @@ pub fn verb(line: &str) -> &str {
 impl Simulation {
     /// The lines that `status` and the last refusal advise. `region` takes the place of the word `REGION`.
     pub fn advice(&self, region: &str) -> Vec<String> {
-        let items = attention::items(&self.fleet, self.now());
+        let items = alerts::items(&self.fleet, self.now());
         let remedies = items.iter().flat_map(|item| &item.remedies).map(|remedy| remedy.command.as_str());
         let texts = items.iter().map(|item| &item.text).chain([&self.people.refusal]);
         // A long text is clipped, and may end within a command.

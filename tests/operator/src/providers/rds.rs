@@ -1,7 +1,7 @@
 //! RDS. A closed security group stops new sessions; open sessions write until a reboot.
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::{Job, Observation};
 use mesh_core::plan::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 
 use super::{blocked, done_if, found, pending, unreadable, writes_alone};

@@ -1,6 +1,6 @@
 //! A PostgreSQL server or an RDS instance.
 
-use mesh_core::ids::Token;
+use mesh_core::model::ids::Token;
 
 use super::Writes;
 

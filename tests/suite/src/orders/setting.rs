@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use mesh_core::profile::{FASTEST, Profile};
+use mesh_core::diagnostics::profile::{FASTEST, Profile};
 use mesh_support::postgres::{MESH, Pair};
 
 use super::{PRIMARY, STANDBY};

@@ -9,8 +9,8 @@
 
 use std::time::Duration;
 
-use mesh_core::attention::Kind;
-use mesh_core::run::{Cause, RunState};
+use mesh_core::alerts::Kind;
+use mesh_core::state::run::{Cause, RunState};
 use mesh_demo::maip::{NEW, WITNESS};
 use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;

@@ -9,8 +9,8 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::RunState;
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::state::run::RunState;
 use mesh_runtime::client::CallLimits;
 use mesh_suite::Rig;
 use mesh_suite::relay::Relays;

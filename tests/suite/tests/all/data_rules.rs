@@ -11,7 +11,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use mesh_demo::maip::{NEW, SERVICE};
 use mesh_demo::region_loss::LOST;
 use mesh_runtime::clock::unix_now;

@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use mesh_core::run::Run;
+use mesh_core::state::run::Run;
 use mesh_suite::Rig;
 use mesh_suite::mounts::{Mount, run, skip_reason};
 use mesh_suite::rig::LONG;

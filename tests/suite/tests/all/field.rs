@@ -10,7 +10,7 @@
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::run::{Need, RunState};
+use mesh_core::state::run::{Need, RunState};
 use mesh_runtime::identity::Subject;
 use mesh_runtime::pki::{inspect, write_pair};
 use mesh_suite::foreign::{NEW_ALB, OLD_ALB, set};

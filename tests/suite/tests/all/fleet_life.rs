@@ -14,9 +14,9 @@
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
-use mesh_core::access::enroll_subject;
+use mesh_core::auth::enroll_subject;
 use mesh_core::plan::{Plan, PlanKind, PredictedLoss};
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use mesh_demo::maip::{NEW, SERVICE};
 use mesh_demo::region_loss::LOST;
 use mesh_demo::verdict::writers_max;

@@ -11,8 +11,8 @@
 use std::path::PathBuf;
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::ids::RunId;
-use mesh_core::run::{Run, RunState};
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::{Run, RunState};
 use mesh_suite::Rig;
 use mesh_suite::foreign::{Foreign, ZONE, set};
 use mesh_suite::rig::describe;

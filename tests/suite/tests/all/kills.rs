@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::run::{Run, WorkState};
+use mesh_core::state::run::{Run, WorkState};
 use mesh_suite::Rig;
 
 fn done_steps(run: &Run) -> BTreeSet<String> {

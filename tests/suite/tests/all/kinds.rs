@@ -10,8 +10,8 @@
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::ids::{RunId, StepId};
-use mesh_core::run::{Need, Run, RunState, WorkState};
+use mesh_core::model::ids::{RunId, StepId};
+use mesh_core::state::run::{Need, Run, RunState, WorkState};
 use mesh_suite::Rig;
 use mesh_suite::foreign::{Foreign, ZONE, set};
 use mesh_suite::policies::limit_to_manifest;

@@ -13,7 +13,7 @@
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::run::{Run, RunState, WorkState};
+use mesh_core::state::run::{Run, RunState, WorkState};
 use mesh_suite::foreign::{NEW_ALB, OLD_ALB, set};
 use mesh_suite::processes::Signal;
 use mesh_suite::rig::{LONG, describe};

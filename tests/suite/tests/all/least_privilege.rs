@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use mesh_demo::maip::{self, Plot};
 use mesh_suite::Rig;
 use mesh_suite::policies::{limit, limit_to_manifest, statements};

@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::run::{Cause, RunState};
+use mesh_core::state::run::{Cause, RunState};
 use mesh_demo::maip::SERVICE;
 use mesh_demo::verdict::writers_max;
 use mesh_demo::writers::Writers;

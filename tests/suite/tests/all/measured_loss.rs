@@ -10,10 +10,10 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::access::loss_subject;
-use mesh_core::ids::RunId;
+use mesh_core::auth::loss_subject;
+use mesh_core::model::ids::RunId;
 use mesh_core::plan::PredictedLoss;
-use mesh_core::run::{MeasuredLoss, Need, Run, RunState};
+use mesh_core::state::run::{MeasuredLoss, Need, Run, RunState};
 use mesh_demo::maip::{NEW, SERVICE};
 use mesh_demo::region_loss::{LOST, POLICY};
 use mesh_demo::verdict::lost_writes;

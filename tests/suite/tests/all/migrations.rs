@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::ids::ServiceId;
+use mesh_core::model::ids::ServiceId;
 use mesh_suite::Rig;
 use mesh_suite::application::{Application, Data};
 use mesh_suite::foreign::{Foreign, ZONE, set};

@@ -10,7 +10,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use mesh_demo::double::Double;
 use mesh_demo::maip::{NEW, OLD};
 use mesh_demo::{lookup, ports};

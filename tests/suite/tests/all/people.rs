@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use mesh_core::run::{Need, RunState, WorkState};
+use mesh_core::state::run::{Need, RunState, WorkState};
 use mesh_suite::Rig;
 use mesh_suite::foreign::Foreign;
 use mesh_suite::rig::LONG;

@@ -6,8 +6,8 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::{RunId, StepId};
-use mesh_core::run::{Cause, Run, RunState};
+use mesh_core::model::ids::{RunId, StepId};
+use mesh_core::state::run::{Cause, Run, RunState};
 use mesh_demo::child::Programs;
 use mesh_suite::orders::{Orders, PRIMARY, SERVICE, STANDBY, Setting, service};
 use mesh_suite::rig::describe;

@@ -15,8 +15,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::RunId;
-use mesh_core::run::{Run, RunState};
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::{Run, RunState};
 use mesh_suite::rig::{LONG, describe};
 use mesh_suite::witness::Witnesses;
 use mesh_suite::{Rig, many};

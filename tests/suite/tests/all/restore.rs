@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
 
-use mesh_core::ids::RunId;
-use mesh_core::run::RunState;
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::RunState;
 use mesh_demo::maip::{NEW, SERVICE};
 use mesh_demo::region_loss::LOST;
 use mesh_demo::verdict::writers_max;

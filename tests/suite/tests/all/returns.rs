@@ -4,9 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::RunId;
+use mesh_core::model::ids::RunId;
 use mesh_core::plan::Step;
-use mesh_core::run::{Need, Run, RunState, WorkState};
+use mesh_core::state::run::{Need, Run, RunState, WorkState};
 use mesh_suite::Rig;
 use mesh_suite::foreign::Foreign;
 use mesh_suite::policies::limit;

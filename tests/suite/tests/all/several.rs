@@ -8,7 +8,7 @@
 )]
 
 use aws_sdk_route53::types::{ResourceRecordSetFailover as Role, RrType};
-use mesh_core::run::{Need, RunState};
+use mesh_core::state::run::{Need, RunState};
 use mesh_suite::foreign::{NEW_ALB, OLD_ALB, set};
 use mesh_suite::{Foreign, Rig};
 use serde_json::{Value, json};

@@ -10,7 +10,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use mesh_core::run::RunState;
+use mesh_core::state::run::RunState;
 use mesh_suite::Rig;
 use mesh_suite::rig::LONG;
 use meshctl::args::Cli;

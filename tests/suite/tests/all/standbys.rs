@@ -5,8 +5,8 @@
 use std::time::Instant;
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::ids::{RegionId, RunId};
-use mesh_core::run::RunState;
+use mesh_core::model::ids::{RegionId, RunId};
+use mesh_core::state::run::RunState;
 use mesh_suite::foreign::{ZONE, set};
 use mesh_suite::rig::LONG;
 use mesh_suite::{Foreign, Rig};

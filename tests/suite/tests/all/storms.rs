@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::run::{Cause, Run, RunState};
+use mesh_core::state::run::{Cause, Run, RunState};
 use mesh_demo::double::{Double, Effect};
 use mesh_demo::maip::SERVICE;
 use mesh_demo::verdict::writers_max;

@@ -10,8 +10,8 @@
 use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
-use mesh_core::ids::RunId;
-use mesh_core::run::{Need, Run, RunState, WorkState};
+use mesh_core::model::ids::RunId;
+use mesh_core::state::run::{Need, Run, RunState, WorkState};
 use mesh_suite::foreign::{NEW_ALB, OLD_ALB, set};
 use mesh_suite::processes::Signal;
 use mesh_suite::rig::{LONG, describe};

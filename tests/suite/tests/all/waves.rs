@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use mesh_core::run::{Cause, Run, RunState};
+use mesh_core::state::run::{Cause, Run, RunState};
 use mesh_demo::maip::NEW;
 use mesh_demo::region_loss::LOST;
 use mesh_suite::Rig;

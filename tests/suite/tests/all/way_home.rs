@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use mesh_core::ids::{RunId, ServiceId};
-use mesh_core::run::{BY_MESH, RunState};
+use mesh_core::model::ids::{RunId, ServiceId};
+use mesh_core::state::run::{BY_MESH, RunState};
 use mesh_suite::Rig;
 use mesh_suite::policies::{limit, statements};
 use mesh_suite::rig::{LONG, describe};

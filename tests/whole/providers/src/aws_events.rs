@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::aws_event::intake::Known;
-use mesh_core::aws_event::{AwsFacts, SentBy};
+use mesh_core::state::aws_event::intake::Known;
+use mesh_core::state::aws_event::{AwsFacts, SentBy};
 use serde::Deserialize;
 
 use crate::config::ProvidersConfig;

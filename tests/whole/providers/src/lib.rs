@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{RegionId, ServiceId};
+use mesh_core::diagnostics;
+use mesh_core::health::signal::{FenceState, NameDrift};
 use mesh_core::kinds::Declared;
 use mesh_core::manifest::{PostgresInstance, TrafficRecord};
+use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
-use mesh_core::signal::{FenceState, NameDrift};
-use mesh_core::survey;
-use mesh_core::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 
 #[path = "../../../../crates/providers/src/allow.rs"]
 mod allow;
@@ -50,7 +50,7 @@ pub trait Provider: Send + Sync {
 
 #[async_trait]
 pub trait Surveys: Send + Sync {
-    async fn survey(&self, question: &survey::Question) -> Result<survey::Answer, String>;
+    async fn survey(&self, question: &diagnostics::Question) -> Result<diagnostics::Answer, String>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl Surveyor {
 
 #[async_trait]
 impl Surveys for Surveyor {
-    async fn survey(&self, _: &survey::Question) -> Result<survey::Answer, String> {
+    async fn survey(&self, _: &diagnostics::Question) -> Result<diagnostics::Answer, String> {
         Err("nobody surveys here".to_owned())
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mesh_core::ids::{RegionId, ServiceId};
 use mesh_core::manifest::{Check, Manifest};
+use mesh_core::model::ids::{RegionId, ServiceId};
 
 #[allow(dead_code)]
 #[path = "../../../../crates/providers/src/trouble.rs"]

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, PostgresStep};
 use rand::Rng;
 use rand::rngs::StdRng;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation, repeat};
-use mesh_core::ids::{Generation, IntentSeq, RunId, Token};
+use mesh_core::agent::execute::repeat;
 use mesh_core::manifest::RecordSet;
-use mesh_core::run::Direction;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::{Generation, IntentSeq, RunId, Token};
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Direction;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use rand::Rng;
 use rand::rngs::StdRng;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aws_sdk_dynamodb::types::{
     BillingMode, GlobalSecondaryIndexDescription, IndexStatus, KeySchemaElement, Projection, TableDescription,
 };
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 
 use crate::plan::pace::Units;
 use crate::plan::settings::Settings;

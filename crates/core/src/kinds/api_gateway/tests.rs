@@ -1,14 +1,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::fleet::Service;
-use crate::ids::StepId;
 use crate::kinds::api_gateway::{ApiStage, Throttle};
 use crate::manifest::{Fence, Fencing, Manifest, WriterMode};
+use crate::model::ids::StepId;
 use crate::plan::{Action, Plan, Reversibility, StageStep, Step};
+use crate::planner::validation::check;
 use crate::planner::{Evidence, plan_failover};
+use crate::state::Service;
 
 fn stage(api: &str) -> ApiStage {
     ApiStage { api: api.to_owned(), stage: "prod".to_owned(), open: Throttle { rate: 1000, burst: 500 } }

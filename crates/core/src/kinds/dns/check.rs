@@ -71,7 +71,7 @@ fn check_variants(manifest: &Manifest, record: &TrafficRecord, path: &str, found
             "has the name of a region",
             "`active` says what a region answers: choose another name",
         );
-        let good = name.len() <= 32 && crate::ids::StepId::new(name.as_str()).is_ok();
+        let good = name.len() <= 32 && crate::model::ids::StepId::new(name.as_str()).is_ok();
         found.unless(good, &at, format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
         check_regions(manifest, [&variant.region].into_iter(), &format!("{at}.region"), found);
         let others = manifest.traffic.iter().filter_map(|other| other.variants.get(name));

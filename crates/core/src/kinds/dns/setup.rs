@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::{DnsStep, replace};
-use crate::ids::{NameError, RegionId, ServiceId, StepId};
 use crate::kinds::writer::Draft;
 use crate::manifest::{Manifest, RecordSet, RegionRole, Routing, Steer, TrafficRecord};
+use crate::model::ids::{NameError, RegionId, ServiceId, StepId};
 use crate::plan::{Action, Step};
 
 /// In US cents a month, as the pricing page of Route 53 had them in September 2026: a basic check, and one feature (an interval

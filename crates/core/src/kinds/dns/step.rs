@@ -5,10 +5,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{RegionId, StepId};
 use crate::manifest::{RecordData, RecordSet, Routing};
+use crate::model::ids::{RegionId, StepId};
+use crate::model::role::Role;
 use crate::plan::System;
-use crate::role::Role;
 
 /// What one step does to one name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,10 @@
 use super::*;
-use crate::check::check;
 use crate::fixtures::{self, EAST, WEST, fleet, region, service};
-use crate::fleet::Service;
 use crate::manifest::Routing;
 use crate::plan::Plan;
+use crate::planner::validation::check;
 use crate::planner::{Evidence, is_genuine, plan_failover, plan_traffic_repair, plan_traffic_setup};
+use crate::state::Service;
 
 fn steered() -> Service {
     let service = fleet().services.remove(&service("maip")).expect("the service");
@@ -57,7 +57,7 @@ fn a_setup_creates_one_health_check_a_region_for_all_names_and_sees_them_before_
 #[test]
 fn the_traffic_of_a_steered_name_is_not_shared() {
     let service = steered();
-    let shares = crate::shift::Shares::split(WEST, 10, EAST);
+    let shares = crate::plan::shift::Shares::split(WEST, 10, EAST);
     let refused = crate::planner::plan_shift(&service, &shares).expect_err("health checks know no shares");
     assert!(refused.to_string().contains("follows health checks"), "{refused}");
 }
@@ -80,7 +80,7 @@ fn a_name_on_another_server_is_looked_at_first_and_changed_after_the_promotion()
     let names = |plan: Plan| plan.steps.iter().map(|step| step.id.to_string()).collect::<Vec<_>>();
     assert_eq!(names(plan_traffic_setup(&service).expect("a plan")), ["dns-create-token-api"]);
     assert_eq!(names(plan_traffic_repair(&service).expect("a plan")), ["dns-replace-api"]);
-    let shares = crate::shift::Shares::split(WEST, 10, EAST);
+    let shares = crate::plan::shift::Shares::split(WEST, 10, EAST);
     let refused = crate::planner::plan_shift(&service, &shares).expect_err("it knows no weights");
     assert!(refused.to_string().contains("does not support weights"), "{refused}");
     assert!(refused.to_string().contains("steer: mesh-dns"), "it names a way that can shift: {refused}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::PostgresInstance;
-use crate::role::Role;
+use crate::model::role::Role;
 
 /// What one step does to one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::step::PostgresStep;
-use crate::ids::RegionId;
 use crate::kinds::writer::{Draft, Found, Past, Protection, Rebuild, Writer};
 use crate::manifest::{Manifest, PostgresInstance};
+use crate::model::ids::RegionId;
 use crate::plan::Action;
 
 /// A data directory is rebuilt at most twice before a person has to check it.

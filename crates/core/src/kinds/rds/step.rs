@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::RegionId;
 use crate::manifest::Placement;
-use crate::role::Role;
+use crate::model::ids::RegionId;
+use crate::model::role::Role;
 
 /// What one step does to one DB instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::step::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
-use crate::ids::{Generation, RegionId};
 use crate::kinds::writer::{Draft, Found, Past, Protection, Rebuild, Writer};
 use crate::manifest::{Manifest, RdsInstance};
+use crate::model::ids::{Generation, RegionId};
 use crate::plan::Action;
 
 /// RDS renames an instance within minutes (AWS, "Renaming a DB instance").
@@ -173,7 +173,7 @@ const fn draft(title: String, step: RdsStep) -> Draft {
 
 #[cfg(test)]
 mod tests {
-    use crate::ids::Generation;
+    use crate::model::ids::Generation;
 
     #[test]
     fn an_identifier_is_never_longer_than_rds_allows() {

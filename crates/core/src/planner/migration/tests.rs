@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::manifest::migration::Copied;
 use crate::manifest::steps::{Does, OnFailure, Side, Soak, Task};
 use crate::manifest::{Fence, Fencing};
+use crate::planner::validation::check;
 use crate::planner::{Evidence, is_genuine, plan_failover};
 
 fn task(run: &str, save: Option<&str>) -> Does {

@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
 use crate::fixtures::{EAST, WEST, fleet, region, service};
-use crate::fleet::{Authority, AuthorityState, Service};
-use crate::ids::{Generation, RunId, StepId};
 use crate::manifest::{Manifest, Placement, RdsInstance, RegionRole, ResourceKind, WriterMode};
+use crate::model::ids::{Generation, RunId, StepId};
 use crate::plan::{Action, Plan, RdsStep};
 use crate::planner::{is_genuine, plan_protect};
+use crate::state::{Authority, AuthorityState, Service};
 
 /// As a failover to the west leaves it.
 fn moved() -> Service {

@@ -2,14 +2,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::advice;
-use crate::detect::Verdict;
 use crate::fixtures::{EAST, WEST, fleet, region, service};
-use crate::fleet::Service;
-use crate::ids::StepId;
+use crate::health::Verdict;
 use crate::manifest::{Fence, StandbyServes};
+use crate::model::ids::StepId;
+use crate::plan::shift::Shares;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
 use crate::planner::{Evidence, plan_failover, plan_shift, plan_switchover, reopens_within};
-use crate::shift::Shares;
+use crate::state::Service;
 
 fn plan() -> Plan {
     plan_switchover(&fleet().services[&service("maip")], &region(WEST)).expect("a plan")

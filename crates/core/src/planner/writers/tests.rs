@@ -1,12 +1,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::check::check;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::fleet::Service;
-use crate::ids::StepId;
 use crate::manifest::{Manifest, PostgresInstance, Resource, ResourceKind};
+use crate::model::ids::StepId;
 use crate::plan::{Plan, PredictedLoss, Reversibility};
+use crate::planner::validation::check;
 use crate::planner::{Evidence, plan_failover, plan_rejoin};
+use crate::state::Service;
 
 fn server(host: &str) -> PostgresInstance {
     PostgresInstance {
@@ -77,7 +77,7 @@ fn a_region_that_may_write_is_not_rebuilt() {
     assert!(plan_rejoin(&service, &region(EAST)).is_err(), "the active region");
     assert!(plan_rejoin(&service, &region("eu-west-1")).is_err());
     let mut two = service.clone();
-    let granted = crate::fleet::Authority { generation: two.generation, state: crate::fleet::AuthorityState::Granted };
+    let granted = crate::state::Authority { generation: two.generation, state: crate::state::AuthorityState::Granted };
     two.authority.insert(region(WEST), granted);
     assert!(plan_rejoin(&two, &region(WEST)).is_err());
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_sdk_cloudwatch::types::{
     AlarmType, DimensionFilter, Metric, MetricDataQuery, MetricDataResult, MetricStat, RecentlyActive, ScanBy,
 };
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 
 use super::{CloudWatch, dimension};
 use crate::aws::date::{date_time, timestamp};

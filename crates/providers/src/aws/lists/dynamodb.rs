@@ -1,7 +1,7 @@
 use aws_config::SdkConfig;
 use aws_sdk_dynamodb::Client;
 use futures::{StreamExt, TryStreamExt, stream};
-use mesh_core::survey::THINGS_MAX;
+use mesh_core::diagnostics::THINGS_MAX;
 
 use super::{AT_ONCE, Listed};
 use crate::aws::dynamodb::{Dynamodb, Table};

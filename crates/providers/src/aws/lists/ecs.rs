@@ -1,8 +1,8 @@
 use aws_config::SdkConfig;
 use aws_sdk_ecs::Client;
 use aws_sdk_ecs::types::Service;
+use mesh_core::diagnostics::{CLUSTERS_MAX, THINGS_MAX};
 use mesh_core::kinds::ecs::EcsService;
-use mesh_core::survey::{CLUSTERS_MAX, THINGS_MAX};
 
 use super::Listed;
 use crate::aws::ecs::{CODES, DESCRIBE};

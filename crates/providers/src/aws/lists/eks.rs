@@ -1,7 +1,7 @@
 use aws_config::SdkConfig;
 use aws_sdk_eks::Client;
 use futures::{StreamExt, TryStreamExt, stream};
-use mesh_core::survey::{CLUSTERS_MAX, Cluster, NODE_GROUPS_MAX, NodeGroup, Sight};
+use mesh_core::diagnostics::{CLUSTERS_MAX, Cluster, NODE_GROUPS_MAX, NodeGroup, Sight};
 
 use super::{AT_ONCE, Listed, cut};
 use crate::aws::eks::{CODES, Eks};

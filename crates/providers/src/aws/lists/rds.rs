@@ -1,7 +1,7 @@
 use aws_config::SdkConfig;
 use aws_sdk_rds::Client;
 use aws_sdk_rds::types::DbInstance;
-use mesh_core::survey::{DATABASES_MAX, Database, TAGS_MAX};
+use mesh_core::diagnostics::{DATABASES_MAX, Database, TAGS_MAX};
 
 use super::Listed;
 use crate::aws::error::ReadError;
@@ -38,7 +38,7 @@ fn plain(found: &DbInstance) -> Database {
             .collect(),
         status: text(found.db_instance_status()),
         source: source.map(str::to_owned),
-        security_groups: groups.take(mesh_core::survey::SETS_MAX).map(str::to_owned).collect(),
+        security_groups: groups.take(mesh_core::diagnostics::SETS_MAX).map(str::to_owned).collect(),
         endpoint,
         backup_retention_days: found
             .backup_retention_period()

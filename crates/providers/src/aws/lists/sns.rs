@@ -1,6 +1,6 @@
 use aws_config::SdkConfig;
 use aws_sdk_sns::Client;
-use mesh_core::survey::TOPICS_MAX;
+use mesh_core::diagnostics::TOPICS_MAX;
 
 use super::Listed;
 use crate::aws::error::ReadError;

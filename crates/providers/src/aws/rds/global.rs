@@ -1,8 +1,8 @@
 //! Global clusters of Aurora, and their DB clusters.
 
 use aws_sdk_rds::operation::RequestId;
-use mesh_core::execute::CallResult;
-use mesh_core::resource_id::ResourceId;
+use mesh_core::model::resource_id::ResourceId;
+use mesh_core::plan::job::CallResult;
 
 use super::{CODES, Rds, accepted};
 use crate::aws::error::{ReadError, call_failure};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use aws_sdk_rds::operation::RequestId;
 use aws_sdk_rds::types::{DbInstance, Tag};
-use mesh_core::execute::CallResult;
 use mesh_core::manifest::Placement;
 use mesh_core::plan::FormerInstance;
+use mesh_core::plan::job::CallResult;
 use serde::{Deserialize, Serialize};
 
 use super::{CODES, Rds, accepted};

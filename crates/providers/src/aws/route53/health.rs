@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use aws_sdk_route53::types::{HealthCheck, HealthCheckConfig, HealthCheckType};
-use mesh_core::execute::CallResult;
-use mesh_core::steer::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
+use mesh_core::controller::routing::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
+use mesh_core::plan::job::CallResult;
 
 use super::{CODES, Route53};
 use crate::aws::error::{ReadError, call_failure};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::survey::{NAMES_MAX, SETS_MAX, Sight, ZONES_MAX, Zone, ZoneName};
+use mesh_core::diagnostics::{NAMES_MAX, SETS_MAX, Sight, ZONES_MAX, Zone, ZoneName};
 use tokio::time::Instant;
 
 use super::{Route53, Start, convert};

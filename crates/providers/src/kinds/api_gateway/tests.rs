@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::execute::{Job, Observation};
 use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::plan::job::{Job, Observation};
 use mesh_core::plan::{Action, StageStep};
 
 use super::note::{NOTE, Note};

@@ -1,7 +1,7 @@
 //! Rules of the steps, as tables over what AWS shows.
 
-use mesh_core::execute::Observation;
-use mesh_core::resource_id::ResourceId;
+use mesh_core::model::resource_id::ResourceId;
+use mesh_core::plan::job::Observation;
 
 use super::*;
 use crate::test_jobs::kind;

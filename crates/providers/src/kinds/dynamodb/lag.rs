@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::RegionId;
-use mesh_core::time::duration_millis;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::duration_millis;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use crate::aws::cloudwatch::Latency;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::execute::Observation;
-use mesh_core::facts::states::{State, of_dynamodb_replica, of_dynamodb_table};
-use mesh_core::ids::RegionId;
+use mesh_core::model::aws::states::{State, of_dynamodb_replica, of_dynamodb_table};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use crate::aws::dynamodb::Table;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::RegionId;
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::Observation;
 
 use super::{lag, replica};
 use crate::aws::cloudwatch::{LagPoint, Latency};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::StepId;
 use mesh_core::kinds::Act;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::model::ids::StepId;
 use mesh_core::plan::Action;
+use mesh_core::plan::job::{Job, Observation};
 
 use crate::aws::ecs::{Deployment, Service};
 use crate::aws::error::ReadError;

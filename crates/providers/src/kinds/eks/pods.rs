@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::ServiceId;
 use mesh_core::kinds::eks::EksCluster;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde::{Deserialize, Serialize};
 
 use crate::aws::error::ReadError;
@@ -45,7 +45,7 @@ pub(crate) struct Recorded {
     /// Deployments that lack pods already.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     not_ready: BTreeSet<String>,
-    /// See [`mesh_core::execute::WARNINGS`].
+    /// See [`mesh_core::plan::job::WARNINGS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -180,9 +180,9 @@ fn moved_by_another(found: &[Deployment], service: &ServiceId, meant: impl Fn(&s
 }
 
 /// Compares a deployment's token with `ours`. Returns an observation if the token is newer or invalid.
-fn fenced(found: &Deployment, ours: mesh_core::ids::Token) -> Option<Observation> {
+fn fenced(found: &Deployment, ours: mesh_core::model::ids::Token) -> Option<Observation> {
     let there = found.token.as_ref()?;
-    match there.parse::<mesh_core::ids::Token>() {
+    match there.parse::<mesh_core::model::ids::Token>() {
         Ok(token) if token > ours => Some(Observation::Superseded {
             found: format!("deployment {} carries token {token}, ours is {ours}", found.name),
         }),

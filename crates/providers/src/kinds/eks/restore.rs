@@ -4,7 +4,7 @@
 //! scaling was not observed, those are unknown and a person decides, so that nodes added during an incident are not
 //! removed.
 
-use mesh_core::execute::Observation;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::{Readiness, passing, read_back, readiness, ready};

@@ -1,6 +1,6 @@
 //! Scales an active and healthy node group to at least the given sizes. Nothing is ever scaled down.
 
-use mesh_core::execute::Observation;
+use mesh_core::plan::job::Observation;
 
 use super::{Readiness, issues, passing, read_back, readiness, ready, stuck};
 use crate::aws::eks::{NodeGroup, Sizes};

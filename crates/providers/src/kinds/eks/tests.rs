@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::StepId;
+use mesh_core::diagnostics::Level;
 use mesh_core::kinds::eks::Does;
+use mesh_core::model::ids::StepId;
 use mesh_core::plan::Action;
-use mesh_core::survey::Level;
+use mesh_core::plan::job::{Job, Observation};
 
 use super::{check, request_token, restore, scale};
 use crate::aws::eks::{Issue, NodeGroup, Sizes};

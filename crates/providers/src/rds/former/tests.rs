@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
+use mesh_core::model::resource_id::ResourceId;
+use mesh_core::model::time::Timestamp;
 use mesh_core::plan::FormerInstance;
-use mesh_core::resource_id::ResourceId;
-use mesh_core::time::Timestamp;
+use mesh_core::plan::job::Observation;
 
 use super::{Looked, Place, check, create, exchanged, parameter_group, set_aside};
 use crate::aws::rds::{Instance, Settings};

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::ids::StepId;
 use mesh_core::manifest::{RecordData, RecordKind, Steer};
+use mesh_core::model::ids::StepId;
 
 use super::*;
 use crate::test_jobs;
@@ -89,7 +89,7 @@ fn a_name_follows_health_checks_only_with_a_checked_failover_set_for_each_region
         routing: Routing::Simple,
         ..set("", Routing::Simple, value, None)
     };
-    let region = |name: &str| mesh_core::ids::RegionId::new(name).expect("a region");
+    let region = |name: &str| mesh_core::model::ids::RegionId::new(name).expect("a region");
     let traffic = TrafficRecord {
         name: "api".to_owned(),
         zone_id: "Z1".to_owned(),

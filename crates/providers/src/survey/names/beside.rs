@@ -1,7 +1,7 @@
 //! Finds what else answers for a name or writes its records: other zones, other record types, other controllers.
 
+use mesh_core::diagnostics::{Finding, Zone};
 use mesh_core::manifest::{Manifest, Risk, TrafficRecord};
-use mesh_core::survey::{Finding, Zone};
 
 use crate::aws::dynamodb::Dynamodb;
 use crate::aws::error::ReadError;
@@ -118,7 +118,7 @@ pub(super) fn other_zone(
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
+    use mesh_core::diagnostics::Level;
 
     use super::*;
 

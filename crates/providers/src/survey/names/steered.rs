@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use mesh_core::controller::routing::follows_health;
+use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::kinds::dns::{failover_sets, url};
 use mesh_core::manifest::{Manifest, TrafficRecord};
-use mesh_core::steer::follows_health;
-use mesh_core::survey::{Examination, Finding};
 
 use crate::aws::error::ReadError;
 use crate::aws::route53::Route53;
@@ -112,7 +112,7 @@ fn judge(subject: &str, check: &str, is_active: bool, reports: &[String]) -> Fin
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::survey::Level;
+    use mesh_core::diagnostics::Level;
 
     use super::*;
 

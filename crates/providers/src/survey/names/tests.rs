@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
+use mesh_core::diagnostics::Level;
 use mesh_core::manifest::{RecordKind, Routing, Steer};
-use mesh_core::survey::Level;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Names in zones that agents update on the zone's own server: does it take this agent's updates, and what does it answer?
 
+use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::TrafficRecord;
-use mesh_core::survey::{Examination, Finding};
 
 use super::judge;
 use crate::probe::files::Files;

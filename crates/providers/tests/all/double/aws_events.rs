@@ -1,7 +1,7 @@
 //! The queue and the table of AWS Health events, with requests that are signed here and not by an SDK.
 
-use mesh_core::aws_event::SentBy;
-use mesh_core::aws_event::intake::Known;
+use mesh_core::state::aws_event::SentBy;
+use mesh_core::state::aws_event::intake::Known;
 use mesh_double::sqs::{Message, QueueKey};
 use mesh_providers::{AwsEventsConfig, AwsInbox, Inbox};
 use serde_json::json;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mesh_core::execute::Observation;
 use mesh_core::plan::Action;
+use mesh_core::plan::job::Observation;
 use mesh_double::cloudwatch::{Datum, MetricKey};
 
 use super::rig::{Rig, job, region};

@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::eks::{Does, EksCluster, Nodes};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_double::WorldFile;
 use mesh_providers::Provider;
 use mesh_providers::permit::while_permitted;
@@ -171,7 +171,7 @@ async fn replicas_that_someone_set_since_are_not_undone() {
     let (looked, _) = rig.carry_out(&look()).await;
     rig.carry_out(&scale(4)).await;
     let mut newer = scale_with("9.1", 6, &[("api", 6)]);
-    newer.run = mesh_core::ids::RunId::new("maip-g9").expect("a name");
+    newer.run = mesh_core::model::ids::RunId::new("maip-g9").expect("a name");
     rig.carry_out(&newer).await;
     let seen = rig.observe(&restore(&looked)).await;
     assert!(matches!(&seen, Observation::Superseded { found } if found.contains("9.1")), "{seen:?}");

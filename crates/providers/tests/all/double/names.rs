@@ -1,7 +1,7 @@
 //! What else decides whether clients follow a change of a name: other zones, other records, controllers, locks and protections.
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
 use mesh_double::WorldFile;
 use mesh_double::route53::Zone;

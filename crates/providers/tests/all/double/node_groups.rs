@@ -1,5 +1,5 @@
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::eks::{Does, EksCluster, Nodes};
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_providers::Provider;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::manifest::Placement;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, FormerInstance, RdsStep};
 use mesh_double::WorldFile;
 use mesh_double::rds::shape::Shape;

@@ -5,12 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
 use mesh_core::kinds::{Act, Deed};
-use mesh_core::plan::{Action, Retry};
-use mesh_core::run::Direction;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::{Action, Direction, Retry};
 use mesh_double::{Running, WorldFile};
 use mesh_providers::{AwsConfig, Provider, Providers, ProvidersConfig};
 use serde_json::Value;

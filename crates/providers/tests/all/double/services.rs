@@ -1,8 +1,8 @@
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::Act;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
 use mesh_core::kinds::msk::{self, Msk};
 use mesh_core::plan::Action;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde_json::{Value, json};
 
 use super::rig::{Rig, deed, job, region, undo};

@@ -1,5 +1,5 @@
-use mesh_core::execute::{CallResult, Job, Observation};
 use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, StageStep};
 use mesh_double::WorldFile;
 use serde_json::{Value, json};

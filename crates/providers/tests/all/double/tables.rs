@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation};
 use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
 use mesh_core::kinds::{Act, Declared};
 use mesh_core::plan::Action;
+use mesh_core::plan::job::{Job, Observation};
 use mesh_double::world::RegionState;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use super::rig::{Rig, carry_out};
 use mesh_core::plan::{Action, PostgresStep};
-use mesh_core::run::OutcomeResult;
+use mesh_core::state::run::OutcomeResult;
 use mesh_support::postgres::{APP, Pair};
 
 #[tokio::test(flavor = "multi_thread")]

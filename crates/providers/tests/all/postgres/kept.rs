@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use mesh_core::execute::Observation;
-use mesh_core::findings::Findings;
+use mesh_core::model::step_output::Findings;
+use mesh_core::plan::job::Observation;
 use mesh_core::plan::{Action, PostgresStep};
-use mesh_core::run::{Outcome, OutcomeResult};
+use mesh_core::state::run::{Outcome, OutcomeResult};
 use mesh_support::postgres::{MESH, PASSWORD, Pair, Server};
 use serde_json::Value;
 

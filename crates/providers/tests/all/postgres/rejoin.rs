@@ -2,7 +2,7 @@
 
 use super::rig::{Rig, Run, carry_out, providers};
 use mesh_core::plan::{Action, PostgresStep};
-use mesh_core::run::OutcomeResult;
+use mesh_core::state::run::OutcomeResult;
 use mesh_providers::PostgresConfig;
 use mesh_support::postgres::{Pair, bin_dir, wrappers};
 

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mesh_core::execute::{self, CallResult, Job, Next, Observation, Progress};
-use mesh_core::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
+use mesh_core::agent::execute::{self, Next, Progress};
 use mesh_core::manifest::PostgresInstance;
-use mesh_core::plan::{Action, PostgresStep, Retry};
-use mesh_core::run::{Direction, Outcome, OutcomeResult};
+use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::{Action, Direction, PostgresStep, Retry};
+use mesh_core::state::run::{Outcome, OutcomeResult};
 use mesh_providers::{AwsConfig, PostgresConfig, Provider, Providers, ProvidersConfig};
 use mesh_support::postgres::{MESH, PASSWORD, Pair, Server, Settings};
 use serde_json::Value;

@@ -1,9 +1,9 @@
 //! Whoever wakes late finds that something newer was there.
 
 use super::rig::{Rig, call, carry_out, observe};
-use mesh_core::execute::{CallResult, Observation};
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_core::plan::{Action, PostgresStep};
-use mesh_core::run::OutcomeResult;
+use mesh_core::state::run::OutcomeResult;
 use mesh_support::postgres::APP;
 
 #[tokio::test(flavor = "multi_thread")]

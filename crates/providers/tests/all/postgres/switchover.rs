@@ -1,8 +1,8 @@
 //! A planned switchover with a writer that does not stop.
 
 use super::rig::{Rig, observe};
-use mesh_core::execute::Observation;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::plan::job::Observation;
 use mesh_core::plan::{Action, PostgresStep};
 use mesh_support::postgres::{APP, Pair};
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use mesh_core::execute::Observation;
 use mesh_core::manifest::PostgresInstance;
+use mesh_core::plan::job::Observation;
 use mesh_core::plan::{Action, PostgresStep};
 use mesh_providers::PostgresConfig;
 use mesh_support::postgres::{MESH, Server, Settings};

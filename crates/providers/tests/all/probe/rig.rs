@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use mesh_providers::probe::{Answer, Asks, HttpQuestion, Question};
 use mesh_providers::{AwsConfig, PostgresConfig, Providers, ProvidersConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

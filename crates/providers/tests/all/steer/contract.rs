@@ -1,6 +1,6 @@
 //! The rules, in the order in which an operator meets them.
 
-use mesh_core::execute::{CallResult, Observation};
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_providers::Provider;
 
 use super::stand::{Stand, a, cname};

@@ -5,11 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::{Action, DnsStep, Retry};
-use mesh_core::run::Direction;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::{Action, Direction, DnsStep, Retry};
 use mesh_double::{Running, WorldFile};
 use mesh_providers::rfc2136::ZoneConfig;
 use mesh_providers::{AwsConfig, Provider, Providers, ProvidersConfig, Resolver};

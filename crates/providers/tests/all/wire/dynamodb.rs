@@ -1,10 +1,10 @@
 //! DynamoDB as it answers.
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::RegionId;
 use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
 use mesh_core::kinds::{Act, Deed};
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
+use mesh_core::plan::job::Observation;
 use mesh_providers::Provider;
 
 use super::jobs::job;

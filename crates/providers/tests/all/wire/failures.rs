@@ -1,6 +1,6 @@
 //! How a mutating call ends when the exchange does not go well: what was certainly not sent, and all the rest.
 
-use mesh_core::execute::{CallResult, Observation};
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_providers::Provider;
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -129,7 +129,7 @@ async fn an_agent_acts_on_databases_of_its_own_region_alone() {
     let stub = Stub::start(|_| Reply::Close).await;
     let providers = stub.providers().await;
     let mut job = jobs::promote();
-    job.region = mesh_core::ids::RegionId::new("us-east-1").expect("a region");
+    job.region = mesh_core::model::ids::RegionId::new("us-east-1").expect("a region");
     assert!(matches!(providers.observe(&job, None).await, Observation::Blocked { .. }));
     assert!(matches!(providers.call(&job, "{}").await, CallResult::Rejected { .. }));
     assert!(stub.seen().is_empty(), "nothing may be sent");

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::execute::Job;
-use mesh_core::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_core::plan::{Action, DnsStep, RdsStep, Retry, SecurityGroupPurpose};
-use mesh_core::run::Direction;
+use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
+use mesh_core::plan::job::Job;
+use mesh_core::plan::{Action, Direction, DnsStep, RdsStep, Retry, SecurityGroupPurpose};
 
 pub fn job(step: &str, action: Action) -> Job {
     Job {

@@ -4,9 +4,9 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mesh_core::execute::{CallResult, Job};
-use mesh_core::ids::ServiceId;
 use mesh_core::manifest::Outlet;
+use mesh_core::model::ids::ServiceId;
+use mesh_core::plan::job::{CallResult, Job};
 use mesh_core::plan::{Action, Alert};
 use mesh_providers::{Provider, Providers};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};

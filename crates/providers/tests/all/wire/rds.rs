@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mesh_core::execute::{CallResult, Observation};
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_core::plan::{Action, RdsStep};
 use mesh_providers::Provider;
 use serde_json::Value;
@@ -114,7 +114,7 @@ async fn a_reboot_is_proven_by_a_restart_event_later_than_the_fence() {
         job.evidence.clear();
         assert!(matches!(providers.observe(&job, None).await, Observation::Pending { .. }), "no fence, no reboot");
         let fence = r#"{"security_groups":["sg-closed"],"status":"available","provider_time_ms":1398796220000}"#;
-        let step = mesh_core::ids::StepId::new("rds-fence-database").expect("a name");
+        let step = mesh_core::model::ids::StepId::new("rds-fence-database").expect("a name");
         job.evidence.insert(step, fence.to_owned());
         let observed = providers.observe(&job, None).await;
         assert_eq!(matches!(observed, Observation::Satisfied { .. }), expected, "{at}: {observed:?}");

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use mesh_core::execute::{CallResult, Observation};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
+use mesh_core::plan::job::{CallResult, Observation};
 use mesh_core::plan::{Action, DnsStep};
 use mesh_providers::{AwsConfig, Provider};
 

@@ -1,7 +1,7 @@
 //! SNS as it answers.
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::notice;
+use mesh_core::alerts::notification;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_providers::Provider;
 
 use super::jobs;
@@ -88,7 +88,8 @@ async fn only_an_event_is_published_without_a_look_and_only_while_the_topic_work
     let providers = stub.providers().await;
     for (key, looks) in [("health/a", 1), ("health/b", 1), ("began/c", 2), ("health/lost", 2), ("health/d", 3)] {
         let step = jobs::notify("ops.fifo");
-        let job = Job { run: notice::run_name(&step.service).expect("a name"), key: format!("maip/{key}"), ..step };
+        let job =
+            Job { run: notification::run_name(&step.service).expect("a name"), key: format!("maip/{key}"), ..step };
         assert!(matches!(providers.observe(&job, None).await, Observation::Ready { .. }));
         providers.call(&job, "{}").await;
         assert_eq!(stub.seen_with("Action=GetTopicAttributes").len(), looks, "{key}");

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
 use mesh_providers::{AwsConfig, Providers, ProvidersConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

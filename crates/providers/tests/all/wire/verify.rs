@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use mesh_core::execute::{Job, Observation};
 use mesh_core::plan::Action;
+use mesh_core::plan::job::{Job, Observation};
 use mesh_providers::Provider;
 
 use super::dns::DnsStub;

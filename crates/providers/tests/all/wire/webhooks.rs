@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use mesh_core::execute::{CallResult, Job, Observation};
-use mesh_core::ids::ServiceId;
 use mesh_core::manifest::{Outlet, Payload};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, Alert};
-use mesh_core::time::Timestamp;
 use mesh_providers::{Provider, Providers};
 use serde_json::{Value, json};
 

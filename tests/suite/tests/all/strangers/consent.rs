@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh_core::access::loss_subject;
-use mesh_core::ids::{RunId, StepId};
-use mesh_core::run::{Approval, Need, RunState, WorkState};
-use mesh_core::time::Timestamp;
+use mesh_core::auth::loss_subject;
+use mesh_core::model::ids::{RunId, StepId};
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::{Approval, Need, RunState, WorkState};
 use mesh_runtime::clock::unix_now;
 use mesh_suite::Rig;
 use meshctl::exit::Exit;

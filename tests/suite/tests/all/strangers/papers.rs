@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mesh_core::access::Identity;
+use mesh_core::auth::Identity;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::pki::{Authority, Issued, write_pair};
 use mesh_runtime::tls::{Identities, TlsFiles};

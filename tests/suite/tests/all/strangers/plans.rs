@@ -1,6 +1,6 @@
 //! Plans that are not what the planner made.
 
-use mesh_core::ids::Hash32;
+use mesh_core::model::ids::Hash32;
 use mesh_core::plan::{Action, Plan, PlanKind, RdsStep};
 use mesh_proto::plan_hash;
 use mesh_suite::Rig;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::time::Timestamp;
+use mesh_core::model::time::Timestamp;
 use mesh_runtime::clock::unix_now;
 use mesh_runtime::identity::Subject;
 use mesh_runtime::pki::{self, write_pair};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::ids::RunId;
-use mesh_core::run::{Need, RunState};
-use mesh_core::time::Timestamp;
+use mesh_core::model::ids::RunId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::state::run::{Need, RunState};
 use meshctl::mesh::Mesh;
 use meshctl::signing::Signer;
 use reqwest::header::ORIGIN;
@@ -35,7 +35,7 @@ impl Form {
     fn signed(&self, signer: &Signer) -> Self {
         let (subject, at) = (&self.fields["subject"], self.fields["shown_at"].parse().expect("a time"));
         let approval = signer.sign("demo", subject, Timestamp::from_millis(at), SIGNATURE_FOR).expect("signed");
-        let message = mesh_core::access::approval_message("demo", subject, approval.expires_at);
+        let message = mesh_core::auth::approval_message("demo", subject, approval.expires_at);
         assert_eq!(between(&self.page, "<pre id=\"statement\">", "</pre>").as_bytes(), message);
         self.with("key", signer.key.as_str()).with("signature", &hex::encode(&approval.signature))
     }
@@ -221,7 +221,7 @@ async fn two_people_approve(rig: &Rig, operator: &Visit, run: &RunId, (leader, f
     ann.send(&any_loss, 403, "did not make this form").await;
     assert!(rig.mesh().run(run).await.expect("the run").approvals.is_empty(), "nothing came of it");
 
-    let subject = mesh_core::access::enroll_subject(&public.key, "ann", &public.public_key);
+    let subject = mesh_core::auth::enroll_subject(&public.key, "ann", &public.public_key);
     let now = mesh_runtime::clock::unix_now();
     let both = ["ann", "bob"].map(|person| key_of(person).sign("demo", &subject, now, SIGNATURE_FOR).expect("signed"));
     let (_, bytes) = meshctl::signing::load_public(&meshctl::signing::public_path(&file)).expect("the public half");

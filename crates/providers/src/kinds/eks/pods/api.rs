@@ -15,7 +15,7 @@ use kube::api::{ListParams, ObjectList, Patch, PatchParams};
 use kube::config::Kubeconfig;
 use kube::core::Request;
 use kube::{Client, Config, Resource};
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

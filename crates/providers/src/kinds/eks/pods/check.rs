@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::RegionId;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::Observation;
 
 use super::Recorded;
 use super::objects::{Autoscaler, Deployment, by_deployment};

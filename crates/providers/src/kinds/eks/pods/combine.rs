@@ -1,6 +1,6 @@
 //! One answer for the patches of one call.
 
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 
 /// If all patches were accepted, so is the call. If no patch was applied, the worst result counts. If only some were
 /// applied, the result is unknown, and the next observation shows what remains.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt;
 use kube::api::ListParams;
-use mesh_core::survey::{DEPLOYMENTS_MAX, NAMESPACES_MAX};
+use mesh_core::diagnostics::{DEPLOYMENTS_MAX, NAMESPACES_MAX};
 
 use super::api::Api;
 use super::objects::replicas;

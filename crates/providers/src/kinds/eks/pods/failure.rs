@@ -2,7 +2,7 @@
 
 use hyper_util::client::legacy;
 use kube::core::Status;
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 
 use crate::aws::error::ReadError;
 use crate::trouble::{cause, chain};

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::ResourceExt;
 use kube::api::ListParams;
-use mesh_core::execute::CallResult;
+use mesh_core::plan::job::CallResult;
 use serde_json::json;
 
 use super::api::Api;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
-use mesh_core::execute::Observation;
+use mesh_core::plan::job::Observation;
 
 /// Amounts by their name in a quota: `pods`, `requests.cpu`, `limits.memory`. The unit is billionths, the finest that
 /// Kubernetes uses.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::execute::{Job, Observation};
+use mesh_core::plan::job::{Job, Observation};
 use serde_json::json;
 
 use super::objects::{Autoscaler, Deployment, by_deployment};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::execute::Observation;
-use mesh_core::ids::Token;
+use mesh_core::model::ids::Token;
+use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::check::missing;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
-use mesh_core::execute::{Job, Observation};
-use mesh_core::ids::RegionId;
 use mesh_core::kinds::eks::Does;
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::job::{Job, Observation};
 
 use super::objects::{Autoscaler, Deployment, WaitingPod};
 use super::quota::{self, Amounts, Quota};
@@ -344,7 +344,7 @@ fn an_undo_takes_an_autoscalers_number_for_ours_and_a_persons_not() {
 
 #[test]
 fn two_services_do_not_fence_each_other_by_numbers_that_cannot_be_compared() {
-    let service = mesh_core::ids::ServiceId::new("maip").expect("a name");
+    let service = mesh_core::model::ids::ServiceId::new("maip").expect("a name");
     let others = Deployment { run: Some("billing-g9".to_owned()), ..scaled("api", 4) };
     let found = [others, scaled("worker", 4), deployment("batch", 1)];
     let blocked = super::moved_by_another(&found, &service, |_| true);

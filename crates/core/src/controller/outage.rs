@@ -1,0 +1,223 @@
+//! Alerts people if clients fail where the mesh sends them, whether or not the mesh can decide anything (invariant
+//! NoSilentOutage).
+//!
+//! A verdict needs a quorum, and concerns the active region. This module needs neither: it times the failure of every
+//! region that serves, and raises an alert after `policy.sustained`, unless another page already reports the outage.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::controller::evaluation::{Conclusion, Judgement, left_standing};
+use crate::controller::rollout;
+use crate::health::{self, Evidence, Impact, SETTLE, Verdict};
+use crate::model::ids::{Hash32, RegionId, ServiceId};
+use crate::model::text::quoted;
+use crate::model::time::Timestamp;
+use crate::plan::Plan;
+use crate::state::alert::Kind;
+use crate::state::{Command, Fleet, Service};
+
+mod serving;
+mod shares;
+
+pub use serving::serving;
+
+/// Added to `policy.sustained`, so that a verdict's more specific page usually comes first and is the only one.
+const GRACE: Duration = Duration::from_secs(2);
+/// A rollback that is due normally starts within one commit.
+const ROLLBACK_GRACE: Duration = Duration::from_secs(3);
+
+/// One leader's timers. A new leader starts without any: observers report for how long a check has failed.
+#[derive(Clone, Debug, Default)]
+pub struct Monitor {
+    services: BTreeMap<ServiceId, Timers>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Timers {
+    /// The regions that serve. Empty before the first evaluation.
+    regions: BTreeMap<RegionId, RegionTimer>,
+    rollback_blocked_since: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug)]
+struct RegionTimer {
+    /// Earlier failures hit no client: a standby may fail its checks while it is idle.
+    serves_since: Timestamp,
+    evaluated_at: Timestamp,
+    impact: Impact,
+    /// Grows while the region fails and shrinks while it passes, so a region that fails most of the time is reported.
+    impaired_for: Duration,
+}
+
+impl Monitor {
+    /// The commands that are due for the service that was just judged by `evidence`. Call it at least once a second.
+    pub fn due(
+        &mut self,
+        fleet: &Fleet,
+        judgement: &Judgement,
+        evidence: &Evidence,
+        hash: &dyn Fn(&Plan) -> Hash32,
+    ) -> Vec<Command> {
+        let Some(service) = fleet.services.get(&judgement.service) else { return Vec::new() };
+        let timers = self.services.entry(judgement.service.clone()).or_default();
+        timers.update(fleet, service, judgement, evidence);
+        // The first agents that reach a new leader may be the ones that are wrong.
+        if evidence.now.since(evidence.led_since) < SETTLE {
+            return Vec::new();
+        }
+        let sustained = service.manifest.policy.sustained;
+        let failed = timers.regions.iter().filter(|(_, timer)| timer.impaired_for >= sustained);
+        let failed: Vec<&RegionId> = failed.map(|(region, _)| region).collect();
+        let mut commands: Vec<Command> =
+            shares::take_back(fleet, service, judgement, &failed, hash).into_iter().collect();
+        commands.extend(timers.outage(fleet, service, judgement, evidence));
+        commands.extend(timers.blocked_rollback(fleet, service, judgement, evidence));
+        commands
+    }
+
+    pub fn forget(&mut self, service: &ServiceId) {
+        self.services.remove(service);
+    }
+}
+
+impl Timers {
+    fn update(&mut self, fleet: &Fleet, service: &Service, judgement: &Judgement, evidence: &Evidence) {
+        let now = evidence.now;
+        let serves_since = if self.regions.is_empty() { Timestamp::default() } else { now };
+        let serving = serving(fleet, service);
+        self.regions.retain(|region, _| serving.contains(region));
+        for region in serving {
+            let by_checks = || match is_healthy(judgement, region) || !service.is_managed() {
+                true => Impact::None,
+                false => health::impact(service, region, evidence),
+            };
+            let fenced = || serving::seen_fenced(service, region, judgement);
+            let impact = serving::left_fenced(fleet, service, region, now).or_else(fenced).unwrap_or_else(by_checks);
+            let new =
+                RegionTimer { serves_since, evaluated_at: now, impact: Impact::None, impaired_for: Duration::ZERO };
+            self.regions.entry(region.clone()).or_insert(new).record(impact, alert_after(service), now);
+        }
+    }
+
+    fn outage(&self, fleet: &Fleet, service: &Service, judgement: &Judgement, evidence: &Evidence) -> Vec<Command> {
+        let (mut failing, mut unobserved) = (BTreeMap::new(), BTreeMap::new());
+        for (region, timer) in self.regions.iter().filter(|(_, timer)| timer.impaired_for >= alert_after(service)) {
+            let (list, since, reason) = match &timer.impact {
+                Impact::Failing { since, reason } => (&mut failing, *since, reason),
+                Impact::Unobserved { since, reason } => (&mut unobserved, *since, reason),
+                Impact::None | Impact::Pending => continue,
+            };
+            list.insert(region, (since.max(timer.serves_since), reason.as_str()));
+        }
+        let is_silent = |regions: &Affected<'_>| {
+            regions.iter().any(|(region, (since, _))| !serving::is_handled(fleet, service, region, *since, evidence))
+        };
+        let mut commands = Vec::new();
+        if is_silent(&failing) {
+            commands.extend(raise(service, judgement, Kind::Outage, &failing));
+        } else if is_silent(&unobserved) && service.open_alert(Kind::Outage).is_none() {
+            commands.extend(raise(service, judgement, Kind::Unobserved, &unobserved));
+        }
+        let impacts = || self.regions.values().map(|timer| &timer.impact);
+        // Without data, an outage is not known to be over.
+        if impacts().all(|impact| *impact == Impact::None) {
+            commands.extend(resolve(service, Kind::Outage));
+        }
+        if !impacts().any(|impact| matches!(impact, Impact::Unobserved { .. })) {
+            commands.extend(resolve(service, Kind::Unobserved));
+        }
+        commands
+    }
+
+    fn blocked_rollback(
+        &mut self,
+        fleet: &Fleet,
+        service: &Service,
+        judgement: &Judgement,
+        evidence: &Evidence,
+    ) -> Option<Command> {
+        let kind = Kind::RollbackBlocked;
+        let Some(text) = rollout::blocked::reason(fleet, service, &judgement.regions, evidence) else {
+            self.rollback_blocked_since = None;
+            return resolve(service, kind);
+        };
+        let since = *self.rollback_blocked_since.get_or_insert(evidence.now);
+        let subject = service.rollout.as_ref()?.started_at.as_millis().to_string();
+        let is_known = service.open_alert(kind).is_some_and(|alert| alert.is_about(&subject));
+        (!is_known && evidence.now.since(since) >= ROLLBACK_GRACE).then(|| Command::RaiseAlert {
+            service: judgement.service.clone(),
+            kind,
+            subjects: BTreeSet::from([subject]),
+            to: service.active.clone(),
+            text,
+        })
+    }
+}
+
+impl RegionTimer {
+    fn record(&mut self, impact: Impact, limit: Duration, now: Timestamp) {
+        let elapsed = now.since(self.evaluated_at);
+        let counted = match onset(&self.impact) {
+            Some(_) => self.impaired_for.saturating_add(elapsed),
+            None => self.impaired_for.saturating_sub(elapsed),
+        };
+        let reported = onset(&impact).map(|since| now.since(since.max(self.serves_since)));
+        self.impaired_for = counted.max(reported.unwrap_or_default()).min(limit);
+        (self.impact, self.evaluated_at) = (impact, now);
+    }
+}
+
+/// Regions, each with the start and the cause of its problem.
+type Affected<'a> = BTreeMap<&'a RegionId, (Timestamp, &'a str)>;
+
+/// The command that opens the alert, or updates it if other regions are affected now.
+fn raise(service: &Service, judgement: &Judgement, kind: Kind, regions: &Affected<'_>) -> Option<Command> {
+    let subjects: BTreeSet<String> = regions.keys().map(ToString::to_string).collect();
+    if service.open_alert(kind).is_some_and(|alert| alert.subjects().eq(subjects.iter().map(String::as_str))) {
+        return None;
+    }
+    let (id, shares) = (&judgement.service, service.shares_now());
+    let describe = |(region, (_, reason)): (&&RegionId, &(Timestamp, &str))| {
+        let share = match service.shares.is_empty() {
+            true => String::new(),
+            false => format!(", which gets {} of the traffic", shares.percent_in(&service.manifest, region)),
+        };
+        match kind == Kind::Outage {
+            true => format!("Clients of {id} fail in {region}{share}: {reason}."),
+            false => format!("It is unknown whether {id} works in {region}{share}: {reason}."),
+        }
+    };
+    let mut sentences: Vec<String> = regions.iter().map(describe).collect();
+    let standby = left_standing(service, &judgement.regions).filter(|region| is_healthy(judgement, region));
+    if regions.contains_key(&service.active) {
+        match &judgement.conclusion {
+            Conclusion::Blocked { text } => {
+                sentences.push(format!("No failover starts automatically: {}.", quoted(text)))
+            }
+            Conclusion::Nothing { .. } | Conclusion::Notify { .. } | Conclusion::Act { .. } => {}
+        }
+        sentences.extend(standby.is_none().then(|| "No other region is known to be healthy.".to_owned()));
+    }
+    let to = standby.filter(|_| regions.contains_key(&service.active)).unwrap_or(&service.active).clone();
+    Some(Command::RaiseAlert { service: id.clone(), kind, subjects, to, text: sentences.join(" ") })
+}
+
+fn resolve(service: &Service, kind: Kind) -> Option<Command> {
+    service.open_alert(kind).map(|_| Command::EndEpisode { service: service.manifest.service.clone(), kind })
+}
+
+fn alert_after(service: &Service) -> Duration {
+    service.manifest.policy.sustained.saturating_add(GRACE)
+}
+
+fn is_healthy(judgement: &Judgement, region: &RegionId) -> bool {
+    judgement.regions.get(region).is_some_and(|health| health.verdict == Verdict::Healthy)
+}
+
+const fn onset(impact: &Impact) -> Option<Timestamp> {
+    match impact {
+        Impact::Failing { since, .. } | Impact::Unobserved { since, .. } => Some(*since),
+        Impact::None | Impact::Pending => None,
+    }
+}

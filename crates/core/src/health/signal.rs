@@ -1,0 +1,120 @@
+//! What agents report about the world. Soft state: it lives in the leader's memory only.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{AgentId, RegionId, ServiceId};
+use crate::model::time::Timestamp;
+
+/// Prefix of the subject of a DNS record check; the name of the traffic entry follows. No health check has such a name,
+/// and these signals do not count for a verdict.
+pub const RECORDS: &str = "records/";
+
+/// Prefix of the subject of a fence's state; the id of the step that closes the fence follows.
+pub const FENCES: &str = "fence/";
+
+/// One agent's present view of one subject.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signal {
+    pub observer: AgentId,
+    pub observer_region: RegionId,
+    pub service: ServiceId,
+    /// The region that it is about.
+    pub region: RegionId,
+    /// Name of the check, or of the resource whose lag it is.
+    pub subject: String,
+    pub reading: Reading,
+    /// For a failure: the region answered, though with an error, so the observer is not cut off from it. A refused
+    /// connection does not count, since a firewall on the path does the same.
+    #[serde(default)]
+    pub answered: bool,
+    /// Wall time of the observation at the observer.
+    pub at: Timestamp,
+}
+
+impl Signal {
+    /// Is it about published records, and not about a region's health?
+    pub fn is_of_records(&self) -> bool {
+        self.subject.starts_with(RECORDS)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "reading")]
+pub enum Reading {
+    Passing {
+        latency: Duration,
+    },
+    Failing {
+        reason: String,
+        since: Timestamp,
+    },
+    ReplicaLag {
+        lag: Duration,
+    },
+    /// A table was counted at both ends, `from` first.
+    Items {
+        from: RegionId,
+        there: u64,
+        here: u64,
+    },
+    /// The state of a fence in the observer's own region, whether or not that region is active.
+    Fence {
+        state: FenceState,
+        /// How long the observer has seen it open or partial without interruption.
+        open_for: Duration,
+    },
+    /// A DNS name does not have the committed record sets.
+    Drift {
+        reason: String,
+        /// See [`NameDrift::leads_to`].
+        leads_to: Option<RegionId>,
+    },
+    /// The observer could not determine a result.
+    Unknown {
+        reason: String,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FenceState {
+    /// The resource accepts no writes: it is fenced, or a replica.
+    Closed,
+    /// The fence is not intact, but the service's own clients may be unable to write.
+    Partial,
+    Open,
+    Unknown,
+}
+
+impl FenceState {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Closed => "closed",
+            Self::Partial => "partial",
+            Self::Open => "open",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    /// Whether somebody can get past the fence.
+    pub const fn admits(self) -> bool {
+        matches!(self, Self::Open | Self::Partial)
+    }
+}
+
+/// How a DNS name differs from its committed record sets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NameDrift {
+    pub reason: String,
+    /// The region whose record sets the name has, apart from their TTL. `None` if they are those of no region, or if a
+    /// repair would not last.
+    pub leads_to: Option<RegionId>,
+}
+
+impl From<String> for NameDrift {
+    fn from(reason: String) -> Self {
+        Self { reason, leads_to: None }
+    }
+}

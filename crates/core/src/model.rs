@@ -1,0 +1,10 @@
+//! Identifiers, times and other plain values that every other module uses.
+
+pub mod aws;
+pub mod command_line;
+pub mod ids;
+pub mod resource_id;
+pub mod role;
+pub mod step_output;
+pub(crate) mod text;
+pub mod time;

@@ -1,0 +1,95 @@
+//! One step as an agent receives it, and what a provider reports about it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{RegionId, RunId, ServiceId, StepId, Token};
+use crate::model::time::Timestamp;
+use crate::plan::{Action, Direction, Retry};
+
+/// The key in a notice's evidence whose value describes the expected and the measured loss.
+pub const NOTICE_LOSS: &str = "loss";
+
+/// Everything that an executor receives about one intent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    pub service: ServiceId,
+    pub run: RunId,
+    pub step: StepId,
+    pub direction: Direction,
+    /// Generation and number of the intent: what a guarded record will carry.
+    pub token: Token,
+    /// The idempotency key, shared by all attempts at this effect.
+    pub key: String,
+    pub region: RegionId,
+    pub action: Action,
+    /// Time left for the whole step when the offer was sent.
+    pub time_left: Duration,
+    pub retry: Retry,
+    /// An earlier attempt at the same effect may have sent its call at this time (leader's clock).
+    pub maybe_sent_since: Option<Timestamp>,
+    /// The mesh's time when the job was offered. In the copy for a provider: the current mesh time, if the agent has
+    /// received it since the process started.
+    pub mesh_time: Option<Timestamp>,
+    /// An earlier attempt was permanently refused, and a person retried the run. A missing fencing token may then be
+    /// created.
+    pub retried_by_person: bool,
+    /// `read_back` of every step that is done in this run: what later steps compare with.
+    pub evidence: BTreeMap<StepId, String>,
+}
+
+impl Job {
+    /// The job as passed to a provider: with the current mesh time, and with this intent's own doubtful call, which
+    /// only this agent knows about. That call was dated by the wall clock, so the time of the offer is used if it is
+    /// earlier.
+    pub fn for_provider(&self, doubtful_since: Option<Timestamp>, mesh_now: Option<Timestamp>) -> Self {
+        let own = doubtful_since.map(|at| self.mesh_time.map_or(at, |offered| offered.min(at)));
+        Self { maybe_sent_since: self.maybe_sent_since.or(own), mesh_time: mesh_now, ..self.clone() }
+    }
+}
+
+/// Key in the read-back of a check. Its value lists warnings that do not stop a failover but that a person should know
+/// beforehand. In each, the remedy follows the first semicolon.
+pub const WARNINGS: &str = "warnings";
+
+/// Key in the read-back of a PostgreSQL fence. Its value lists the clients whose sessions the fence ended, each with
+/// `application`, `address` and `sessions`.
+pub const ENDED_CLIENTS: &str = "ended_clients";
+
+/// The state of a job's resource, as the provider shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Observation {
+    /// The resource was read back in the desired terminal state. `read_back` is JSON.
+    Satisfied { read_back: String },
+    /// The call can be made now. `before` is JSON of what it would replace; the call gets it back.
+    Ready { before: String },
+    /// A change is in progress, started by this agent or by someone else: observe again.
+    Pending { note: String },
+    /// The precondition does not hold, and waiting will not fix it.
+    Blocked { reason: String },
+    /// Blocked, because the provider refused to report the state of the resource.
+    Denied { reason: String },
+    /// Blocked, because the target's database has no primary: somebody may have promoted it by hand, and clients may write there.
+    WritesAlone { reason: String },
+    /// A newer mutation has already been applied.
+    Superseded { found: String },
+    /// An earlier call may or may not have been applied, the provider cannot tell, and repeating is not safe.
+    Ambiguous { reason: String },
+    /// The provider did not answer.
+    Unreadable { reason: String },
+}
+
+/// How a mutating call ended. It answers two questions: may I try again, and did it happen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CallResult {
+    /// The provider accepted it; `reference` is its change id, message id or the like.
+    Accepted { reference: String },
+    /// Certainly not applied; the same call may succeed later.
+    NotApplied { reason: String },
+    /// Certainly not applied, and the same call will be refused again.
+    Rejected { reason: String },
+    /// A timeout or a lost connection after sending: it may have been applied, now or later.
+    Unknown { reason: String },
+}

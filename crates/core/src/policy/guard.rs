@@ -1,0 +1,149 @@
+//! The one check before every effect (invariant GuardAtEffect).
+//!
+//! A plan is made from the state of one moment, and its steps may run minutes or weeks later. So each step has declared
+//! [effects](Effect), and [`check`] decides about them when the step is about to be given to an agent: from the current
+//! state, from steps that have just read the databases, and from the leader's current health checks. Every intent is
+//! opened this way: forward, undo and retry, automatic runs and `meshctl emergency` alike.
+
+use crate::model::ids::{RegionId, StepId};
+use crate::model::time::Timestamp;
+use crate::plan::{Direction, Step};
+use crate::state::run::{Run, WorkState};
+use crate::state::{Fleet, Service};
+
+mod data;
+mod effect;
+pub mod health;
+pub(crate) mod writer;
+
+pub use effect::{Effect, effects};
+pub use health::Health;
+pub use writer::READ_VALID_FOR;
+
+/// Ordered by severity: a step gets the most severe decision about any of its effects.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Decision {
+    Allow,
+    /// These steps must read their databases again first.
+    Recheck(Vec<StepId>),
+    /// Another step must end first.
+    Wait {
+        reason: String,
+    },
+    /// Agents must report the DNS names first.
+    Unread {
+        reason: String,
+    },
+    /// A region that the effect relies on fails its health checks, or has no results. That may change within seconds.
+    Unhealthy {
+        reason: String,
+    },
+    /// The effect would destroy writes that only `region` has had since `since`. Two people can give them up.
+    OnlyCopy {
+        reason: String,
+        region: RegionId,
+        since: Timestamp,
+    },
+    Deny {
+        reason: String,
+    },
+}
+
+impl Decision {
+    /// Whether only a person can let the step continue.
+    pub const fn is_final(&self) -> bool {
+        match self {
+            Self::OnlyCopy { .. } | Self::Deny { .. } => true,
+            Self::Allow | Self::Recheck(_) | Self::Wait { .. } | Self::Unread { .. } | Self::Unhealthy { .. } => false,
+        }
+    }
+
+    /// Why the step may not start now. `None` if it may.
+    pub fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Allow => None,
+            Self::Recheck(_) => Some("the other region's databases must be read again first"),
+            Self::Wait { reason }
+            | Self::Unread { reason }
+            | Self::Unhealthy { reason }
+            | Self::OnlyCopy { reason, .. }
+            | Self::Deny { reason } => Some(reason),
+        }
+    }
+}
+
+/// Decides whether `step` may be carried out in `direction` at `now`.
+///
+/// `health` is what only the leader knows. It is `None` when a replica checks the leader's proposal again.
+pub fn check(
+    fleet: &Fleet,
+    run: &Run,
+    step: &Step,
+    direction: Direction,
+    now: Timestamp,
+    health: Option<&Health>,
+) -> Decision {
+    let Some(service) = fleet.services.get(&run.plan.service) else {
+        return Decision::Deny { reason: format!("the mesh has no service {}", run.plan.service) };
+    };
+    let observed = |require: &dyn Fn(&Health) -> Decision| health.map_or(Decision::Allow, require);
+    let healthy = |region: &RegionId| observed(&|health| health.require(service, region));
+    let no_writer_in = |region: &RegionId| observed(&|health| health.require_no_writer(service, |it| it == region));
+    let opens = |region: &RegionId| {
+        let read = writer::only_writer(service, run, direction, region, now);
+        // An agent may see the target open although the run has no step that reads it, or two people have skipped that.
+        let is_other = |other: &RegionId| match *other == run.plan.to {
+            true => direction == Direction::Undo && read == Decision::Allow,
+            false => *other != run.plan.from,
+        };
+        observed(&|health| health.require_no_writer(service, is_other)).max(read)
+    };
+    let decide = |effect: &Effect| match effect {
+        Effect::Modifies(region) => data::not_active(fleet, service, run, region),
+        Effect::Overwrites(region) => data::not_active(fleet, service, run, region)
+            .max(data::without_own_writes(fleet, service, region))
+            .max(no_writer_in(region)),
+        Effect::Removes(region) => data::removable(fleet, service, run, region)
+            .max(healthy(&service.active))
+            .max(no_writer_in(region))
+            .max(observed(&|health| health.require_names(service, run))),
+        Effect::OpensForWrites(region) => opens(region).max(undisturbed(fleet, service, run, region)),
+        Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
+        Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
+        Effect::KeepsClients(region) => observed(&|health| health.require_no_gain(service, region)),
+        Effect::DivertsClients { to, .. } if was_fenced_on_return(fleet, service, to) => Decision::Allow,
+        Effect::DivertsClients { from, to } => observed(&|health| health.require_no_worse(service, from, to)),
+    };
+    effects(service, run, step, direction).iter().map(decide).max().unwrap_or(Decision::Allow)
+}
+
+/// The decision about the question of a migration that lets its clean-up begin.
+pub(crate) fn check_finish(service: &Service, run: &Run) -> Decision {
+    data::in_target(service, run)
+}
+
+/// Such a region may fail its checks until the abort that is in progress has reopened it.
+fn was_fenced_on_return(fleet: &Fleet, service: &Service, region: &RegionId) -> bool {
+    let closing = service.closing.get(region).and_then(|closing| fleet.runs.get(&closing.run));
+    closing.is_some_and(|run| {
+        let mut fences = run.steps.values().filter(|step| step.undo.is_some());
+        fences.any(|step| step.forward.state == WorkState::Done)
+    })
+}
+
+/// No region starts to serve while a command of the service's procedure still changes it. The leader withdraws that
+/// command, since [`check`] no longer allows it.
+fn undisturbed(fleet: &Fleet, service: &Service, run: &Run, region: &RegionId) -> Decision {
+    let other = service.procedure.as_ref().filter(|id| **id != run.id).and_then(|id| fleet.runs.get(id));
+    let Some(other) = other else { return Decision::Allow };
+    let disturbs = |(step, direction): &(&Step, Direction)| {
+        effects(service, other, step, *direction).iter().any(|effect| effect.destroys() == Some(region))
+            && check(fleet, other, step, *direction, fleet.now, None).is_final()
+    };
+    match other.open_intents().map(|(step, direction, _)| (step, direction)).find(disturbs) {
+        Some((step, _)) => {
+            Decision::Wait { reason: format!("step {} of {} still changes {region}", step.id, other.id) }
+        }
+        None => Decision::Allow,
+    }
+}

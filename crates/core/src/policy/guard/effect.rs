@@ -1,0 +1,176 @@
+//! What a step can destroy, open for writes, or send clients to. It follows from the step's role, so a new kind of
+//! resource is guarded without further code.
+
+use std::collections::BTreeSet;
+
+use crate::manifest::{Manifest, WriterMode};
+use crate::model::ids::RegionId;
+use crate::plan::shift::Shares;
+use crate::plan::{Action, Direction, PlanKind, Program, Role, Step};
+use crate::policy::migration::{self, BUILD, CLEAN_UP};
+use crate::policy::progress::fence::{before_grant, leaves_old_region, was_given_up};
+use crate::state::Service;
+use crate::state::run::{Run, WorkState};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Changes a region that the plan assumes to be a standby. A rebuilt database keeps a copy of its data.
+    Modifies(RegionId),
+    /// Copies another region's data over this region's.
+    Overwrites(RegionId),
+    /// Deletes the region's resources, with their data.
+    Removes(RegionId),
+    OpensForWrites(RegionId),
+    /// Sends clients to the region that has the writer, or is about to get it. They have no other region to use, and its
+    /// checks may fail until it is open.
+    MovesClients(RegionId),
+    /// Sends more clients to the region, although another one serves them now.
+    SendsClients(RegionId),
+    /// Leaves the region a share of the clients. That is a gain if the name no longer has its committed answers.
+    KeepsClients(RegionId),
+    /// Publishes `to`, although `from` may serve those clients now. Unlike with `SendsClients`, `to` need not have results
+    /// of its checks: it may be idle.
+    DivertsClients {
+        from: RegionId,
+        to: RegionId,
+    },
+}
+
+impl Effect {
+    /// The region in which data can be destroyed.
+    pub const fn destroys(&self) -> Option<&RegionId> {
+        match self {
+            Self::Modifies(region) | Self::Overwrites(region) | Self::Removes(region) => Some(region),
+            Self::OpensForWrites(_)
+            | Self::MovesClients(_)
+            | Self::SendsClients(_)
+            | Self::KeepsClients(_)
+            | Self::DivertsClients { .. } => None,
+        }
+    }
+}
+
+pub fn effects(service: &Service, run: &Run, step: &Step, direction: Direction) -> Vec<Effect> {
+    let Some(action) = step.action_in(direction) else { return Vec::new() };
+    let plan = &run.plan;
+    match action.role() {
+        Role::Promote | Role::Admit => vec![Effect::OpensForWrites(destination(run, direction).clone())],
+        Role::Rebuild if matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) && step.region == plan.to => {
+            vec![Effect::Modifies(plan.to.clone())]
+        }
+        Role::Traffic => traffic(service, run, direction),
+        Role::Custom => command(&service.manifest, run, step, action, direction),
+        Role::Rebuild
+        | Role::LookAtTarget
+        | Role::Look
+        | Role::Fence
+        | Role::StopRequests
+        | Role::CatchUp
+        | Role::AwaitLag
+        | Role::Grant
+        | Role::Capacity
+        | Role::Verify
+        | Role::Clients
+        | Role::Notify
+        | Role::CustomCheck
+        | Role::Pause => Vec::new(),
+    }
+}
+
+const fn destination(run: &Run, direction: Direction) -> &RegionId {
+    match direction {
+        Direction::Forward => &run.plan.to,
+        Direction::Undo => &run.plan.from,
+    }
+}
+
+fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<Effect> {
+    let (plan, before) = (&run.plan, service.shares_now());
+    let sends = |regions: Vec<&RegionId>| regions.into_iter().cloned().map(Effect::SendsClients).collect();
+    match (plan.kind, direction) {
+        (PlanKind::Shift, Direction::Forward) => shift(&service.manifest, &before, &plan.shares),
+        (PlanKind::Shift, Direction::Undo) => shift(&service.manifest, &plan.shares, &before),
+        (PlanKind::TrafficRepair, _) => sends(gaining(&service.manifest, &Shares::default(), &before)),
+        (PlanKind::Failover | PlanKind::Switchover, Direction::Undo) if !has_closed_old_region(run) => {
+            sends(gaining(&service.manifest, &Shares::whole(plan.to.as_str()), &before))
+        }
+        (PlanKind::Failover | PlanKind::Switchover, _) => {
+            let (to, from) = match direction {
+                Direction::Forward => (plan.to.clone(), plan.from.clone()),
+                Direction::Undo => (plan.from.clone(), plan.to.clone()),
+            };
+            let has_choice = match direction {
+                Direction::Forward => !has_closed_old_region(run),
+                Direction::Undo => was_given_up(run),
+            };
+            // Without a single writer, any region may have the clients.
+            let may_serve = |region: &&RegionId| **region == from || service.manifest.writer == WriterMode::Multi;
+            let others = service.manifest.regions.keys().filter(may_serve).filter(|_| has_choice);
+            let diverts = others.map(|from| Effect::DivertsClients { from: from.clone(), to: to.clone() });
+            diverts.chain([Effect::MovesClients(to.clone())]).collect()
+        }
+        // A setup keeps the answers of its names, and the other plans have no step on names.
+        (PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure, _) => {
+            Vec::new()
+        }
+    }
+}
+
+/// Regions with variants are exempt: a failing variant fails the checks of its region, and the way back to the other must
+/// stay open.
+fn shift(manifest: &Manifest, before: &Shares, after: &Shares) -> Vec<Effect> {
+    let has_variants = |region: &RegionId| {
+        manifest.traffic.iter().flat_map(|name| name.variants.values()).any(|variant| variant.region == *region)
+    };
+    let published = manifest.regions.keys().filter(|to| after.weight_in(manifest, to) > 0 && !has_variants(to));
+    let keeps = published.cloned().map(Effect::KeepsClients);
+    gaining(manifest, before, after).into_iter().cloned().map(Effect::SendsClients).chain(keeps).collect()
+}
+
+/// The regions whose share grows. A shift between two variants in one region leaves that region's share as it is.
+fn gaining<'m>(manifest: &'m Manifest, before: &Shares, after: &Shares) -> Vec<&'m RegionId> {
+    let gains = |region: &&RegionId| {
+        let (was, is) = (before.weight_in(manifest, region), after.weight_in(manifest, region));
+        u64::from(is) * u64::from(before.total().max(1)) > u64::from(was) * u64::from(after.total())
+    };
+    manifest.regions.keys().filter(gains).collect()
+}
+
+/// Whether the old region may fail its checks because this run has closed it.
+fn has_closed_old_region(run: &Run) -> bool {
+    let closing = |step: &&Step| leaves_old_region(&run.plan, step) || step.action == Action::Grant;
+    let mut works = run.plan.steps.iter().filter(closing).filter_map(|step| run.steps.get(&step.id));
+    works.any(|work| work.undo.is_some() || work.forward.state == WorkState::Done)
+}
+
+/// The mesh cannot see what a command does. So it assumes the worst for each standby that the command runs in or names.
+fn command(manifest: &Manifest, run: &Run, step: &Step, action: &Action, direction: Direction) -> Vec<Effect> {
+    let (plan, Action::RunProgram { program }) = (&run.plan, action) else { return Vec::new() };
+    if plan.kind == PlanKind::Switchover {
+        let copies = direction == Direction::Forward && step.region == plan.to && before_grant(plan).contains(&step.id);
+        return copies.then(|| Effect::Overwrites(plan.to.clone())).into_iter().collect();
+    }
+    if plan.kind != PlanKind::Procedure {
+        return Vec::new();
+    }
+    let mut standbys = named(manifest, step, program);
+    standbys.remove(&plan.from);
+    if plan.is_migration() {
+        let (phase, _) = migration::names(&step.id);
+        let touches_target = phase == BUILD || standbys.contains(&plan.to);
+        match direction {
+            _ if migration::is_copy(&step.id) => return vec![Effect::Overwrites(step.region.clone())],
+            _ if phase == CLEAN_UP => return vec![Effect::Removes(plan.from.clone())],
+            Direction::Undo if touches_target => return vec![Effect::Removes(plan.to.clone())],
+            Direction::Forward if touches_target => standbys.extend([&plan.to]),
+            Direction::Forward | Direction::Undo => {}
+        }
+    }
+    standbys.into_iter().cloned().map(Effect::Modifies).collect()
+}
+
+fn named<'m>(manifest: &'m Manifest, step: &Step, program: &Program) -> BTreeSet<&'m RegionId> {
+    let is_named =
+        |region: &&RegionId| **region == step.region || program.run.iter().any(|word| word.contains(region.as_str()));
+    manifest.regions.keys().filter(is_named).collect()
+}

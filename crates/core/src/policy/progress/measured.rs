@@ -1,0 +1,185 @@
+//! What was lost, as far as the promotions show it: nothing where the target had caught up with a fenced primary; what a
+//! promotion counted; or the moment up to which the target certainly has everything. A lag that was read after the
+//! primary may have died counts here as little as in the prediction (invariant RpoGate).
+
+use std::time::Duration;
+
+use crate::health::loss;
+use crate::model::step_output::Findings;
+use crate::model::time::Timestamp;
+use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, Role, Step, System};
+use crate::policy::progress::consent::consented;
+use crate::policy::progress::fence::closes_old_region;
+use crate::state::Service;
+use crate::state::run::{Cause, MeasuredLoss, OutcomeResult, Run, WorkState};
+
+/// Once every promotion is done. If data is only copied: once the target has the authority to write.
+pub(crate) fn measure(run: &mut Run, service: Option<&Service>, now: Timestamp) {
+    let promotions: Vec<&Step> = run.plan.steps.iter().filter(|step| step.action.is_promotion()).collect();
+    if run.measured.is_some() || !promotions.iter().all(|step| is_done(run, step)) {
+        return;
+    }
+    if run.plan.kind == PlanKind::Failover && service.is_some_and(|service| service.manifest.copies_data()) {
+        let is_granted = run.plan.steps.iter().all(|step| step.action != Action::Grant || is_done(run, step));
+        let Plan { from, to, .. } = &run.plan;
+        let reason =
+            format!("`migration.data` is copied, not replicated: {to} lacks what {from} accepted after the last copy");
+        run.measured = is_granted.then_some(MeasuredLoss::Unknown { reason });
+        return;
+    }
+    if promotions.is_empty() {
+        return;
+    }
+    // A count for one database is no bound for another one.
+    let counted: Option<Vec<_>> = promotions.iter().map(|step| counted_by(run, step)).collect();
+    let counted = counted.and_then(|all| all.into_iter().max_by_key(|(size, _)| *size));
+    let measured = match (had_caught_up(run), counted) {
+        (true, _) | (false, Some((0, _))) if has_unfenced_writers(run) => MeasuredLoss::Unknown {
+            reason: "the target had every write up to the fence, but the old primary had a superuser's session or a \
+                     subscription, which the fence does not stop. A rejoin keeps their later writes, and `meshctl \
+                     reconcile` lists them then"
+                .to_owned(),
+        },
+        (true, _) => MeasuredLoss::Nothing {
+            because: "the target had every write of the fenced primary before it was promoted".to_owned(),
+        },
+        (false, Some((_, loss))) => loss,
+        (false, None) => after(run, &promotions, service, now),
+    };
+    run.measured = Some(measured);
+}
+
+fn has_unfenced_writers(run: &Run) -> bool {
+    let checks = run.plan.steps.iter().filter(|step| step.action.role() == Role::LookAtTarget);
+    checks.filter_map(|step| findings(run, step)).any(|found| found.unfenced_writers)
+}
+
+fn is_done(run: &Run, step: &Step) -> bool {
+    run.steps.get(&step.id).is_some_and(|work| work.forward.state == WorkState::Done)
+}
+
+fn had_caught_up(run: &Run) -> bool {
+    let waits = |step: &&Step| step.action.role() == Role::CatchUp;
+    let mut waits = run.plan.steps.iter().filter(waits).peekable();
+    // A fence can be given up after the wait, if it gets no answer when it is read again.
+    waits.peek().is_some()
+        && !super::fence::was_given_up(run)
+        && waits.all(|step| is_done(run, step) && !was_promoted_before(run, step))
+}
+
+/// Whether somebody had promoted the RDS instance before. For PostgreSQL, the wait compares positions even then; RDS
+/// shows none.
+fn was_promoted_before(run: &Run, step: &Step) -> bool {
+    step.action.system() == System::Rds && findings(run, step).is_some_and(|found| found.standalone)
+}
+
+fn counted_by(run: &Run, step: &Step) -> Option<(u64, MeasuredLoss)> {
+    let found = findings(run, step)?;
+    let source = step.id.to_string();
+    if let Some(ms) = found.measured_loss_ms {
+        return Some((ms, MeasuredLoss::Time { lost: Duration::from_millis(ms), source }));
+    }
+    let lost = found.measured_loss_bytes?;
+    Some((lost, MeasuredLoss::Bytes { lost, source }))
+}
+
+fn after(run: &Run, promotions: &[&Step], service: Option<&Service>, now: Timestamp) -> MeasuredLoss {
+    let outage = outage(run);
+    let lived =
+        outage.unwrap_or(run.started_at).minus(service.map(|it| loss::unseen(&it.manifest)).unwrap_or_default());
+    // The expectation is that of the database which is farthest behind, so it holds for each of them.
+    let expected = run.loss.through().map(|through| (through, expected_by(&run.loss)));
+    let reached = promotions.iter().map(|step| shown_by(run, step, lived).into_iter().chain(expected.clone()).max());
+    let Some((through, source)) = reached.min().flatten() else {
+        return MeasuredLoss::Unknown {
+            reason: "not measurable: lag was never measured while both regions were up, and the old primary could not \
+                     be compared with the target at the promotion. When it is back, `meshctl reconcile` lists what \
+                     only it has"
+                .to_owned(),
+        };
+    };
+    let bytes = promotions.iter().filter_map(|step| findings(run, step)?.lost_bytes_at_least);
+    let bytes_at_least = bytes.reduce(u64::saturating_add).filter(|bytes| *bytes > 0);
+    MeasuredLoss::After { through, outage, closed: closed(run, service, now), bytes_at_least, source }
+}
+
+/// When the outage was first seen or, for a manual run, when the plan was made.
+fn outage(run: &Run) -> Option<Timestamp> {
+    let judged = match &run.cause {
+        Cause::Asked | Cause::DespiteFreeze { .. } => None,
+        Cause::Automatic { judgement } => judgement.regions.get(&run.plan.from).and_then(|verdict| verdict.since),
+    };
+    judged.or_else(|| run.loss.counted_to())
+}
+
+fn expected_by(loss: &PredictedLoss) -> String {
+    match loss {
+        PredictedLoss::Lag { signal, observer, .. } => format!("{signal}, measured by {observer} before the outage"),
+        PredictedLoss::Nothing | PredictedLoss::Unknown => "what was expected".to_owned(),
+    }
+}
+
+/// Up to when the promoted database has everything, as its promotion shows.
+fn shown_by(run: &Run, step: &Step, lived: Timestamp) -> Option<(Timestamp, String)> {
+    let found = findings(run, step)?;
+    if let Some(through) = found.replicated_through_ms {
+        let source =
+            format!("{}: the old primary's WAL positions as last read, and where the target left them", step.id);
+        return Some((through, source));
+    }
+    let (at, lag) = found.replica_lag.into_iter().filter(|(at, _)| *at <= lived).max()?;
+    Some((at.minus(lag), format!("{}: the last ReplicaLag published from before the outage", step.id)))
+}
+
+/// The time from which the old region certainly accepted no writes.
+fn closed(run: &Run, service: Option<&Service>, now: Timestamp) -> Option<Timestamp> {
+    let fences =
+        || run.plan.steps.iter().filter(|step| closes_old_region(&run.plan, step) && step.region == run.plan.from);
+    if fences().next().is_some() && fences().all(|step| is_done(run, step)) {
+        return fences().filter_map(|step| run.steps.get(&step.id)?.forward.ended_at).max();
+    }
+    let fencing = &service?.manifest.fence;
+    if consented(run, now) || !fencing.is_leased() || fencing.accepts_unfenced() {
+        return None;
+    }
+    let grant = run.plan.steps.iter().find(|step| step.action == Action::Grant)?;
+    run.steps.get(&grant.id)?.forward.ended_at
+}
+
+/// What the fenced PostgreSQL servers of `closing` have in their logs beyond the point at which the servers that
+/// `failover` promoted left the common history. None: a server of another kind is among them, or one cannot be compared.
+pub(crate) fn bytes_beyond(closing: &Run, failover: &Run) -> Option<u64> {
+    let fences = closing.plan.steps.iter().filter(|step| step.action.mutates() && step.region == closing.plan.from);
+    let mut total = None;
+    for fence in fences {
+        let Action::Postgres(PostgresStep::Fence { .. }) = fence.action else { return None };
+        let name = fence.id.as_str().strip_prefix(fence.action.name())?;
+        let promotion = failover.plan.steps.iter().find(|step| {
+            step.action.is_promotion() && step.id.as_str().strip_prefix(step.action.name()) == Some(name)
+        })?;
+        let (old, new) = (findings(closing, fence)?, findings(failover, promotion)?);
+        let same_history = old.timeline? == new.from_timeline?;
+        let beyond = old.last_lsn?.saturating_sub(new.left_at?.0);
+        total = Some(u64::saturating_add(total.unwrap_or_default(), beyond)).filter(|_| same_history);
+        total?;
+    }
+    total
+}
+
+/// The copy that the provider kept of what a closed region had.
+pub(crate) fn kept(run: &Run, step: &Step) -> Option<String> {
+    findings(run, step)?.snapshot
+}
+
+/// The copies of PostgreSQL data directories that the steps of a rebuild kept.
+pub(crate) fn kept_directories(run: &Run) -> Vec<String> {
+    run.plan.steps.iter().filter_map(|step| findings(run, step)).flat_map(|found| found.kept_directories).collect()
+}
+
+fn findings(run: &Run, step: &Step) -> Option<Findings> {
+    let intents = &run.steps.get(&step.id)?.forward.intents;
+    intents.iter().rev().find_map(|intent| {
+        let outcome = intent.outcome.as_ref().filter(|outcome| outcome.result == OutcomeResult::Done);
+        outcome.map(|outcome| Findings::read(&outcome.read_back))
+    })
+}

@@ -1,0 +1,75 @@
+//! What replicas must agree on: the state without its wording.
+//!
+//! `apply` composes sentences for people (why a run is held, its timeline). Two versions may word them differently, and
+//! still hold the same state. Text from people and agents is part of the commands, which are compared separately.
+
+use super::Service;
+use crate::state::alert::Telling;
+use crate::state::run::{MeasuredLoss, Run, RunState, Work, WorkState};
+
+impl Run {
+    /// The run without the sentences that were composed about it.
+    pub fn facts(&self) -> Self {
+        let mut run = Self { timeline: Vec::new(), events_omitted: 0, ..self.clone() };
+        match &mut run.state {
+            RunState::Held { reason, .. } | RunState::Refused { reason } => reason.clear(),
+            RunState::Running | RunState::Unwinding | RunState::Done | RunState::Compensated => {}
+        }
+        match &mut run.measured {
+            Some(MeasuredLoss::Nothing { because: text } | MeasuredLoss::Unknown { reason: text }) => text.clear(),
+            Some(
+                MeasuredLoss::Time { source, .. }
+                | MeasuredLoss::Bytes { source, .. }
+                | MeasuredLoss::After { source, .. },
+            ) => source.clear(),
+            None => {}
+        }
+        if let Some(unwind) = &mut run.unwind {
+            unwind.reason.clear();
+        }
+        run.former_targets.values_mut().for_each(String::clear);
+        run.plan.warnings.clear();
+        run.plan.steps.iter_mut().for_each(|step| step.title.clear());
+        for step in run.steps.values_mut() {
+            strip(&mut step.forward);
+            step.undo.as_mut().into_iter().for_each(strip);
+        }
+        run
+    }
+}
+
+fn strip(work: &mut Work) {
+    match &mut work.state {
+        WorkState::Backoff { reason, .. } | WorkState::Skipped { reason } | WorkState::Failed { reason } => {
+            reason.clear()
+        }
+        WorkState::Waiting | WorkState::Open | WorkState::Done => {}
+    }
+    if let Some(stall) = &mut work.stall {
+        stall.reason.clear();
+    }
+    work.intents.iter_mut().filter_map(|intent| intent.outcome.as_mut()).for_each(|outcome| outcome.detail.clear());
+}
+
+impl Service {
+    /// The service without the sentences that were composed about it.
+    pub fn facts(&self) -> Self {
+        let mut service = self.clone();
+        for episode in service.episodes.values_mut() {
+            episode.text.clear();
+            for telling in episode.told.values_mut() {
+                if let Telling::Refused { reason } | Telling::Failed { reason } = telling {
+                    reason.clear();
+                }
+            }
+        }
+        service.left_behind.iter_mut().for_each(|left| left.copies.clear());
+        if let Some(rollout) = &mut service.rollout {
+            rollout.note.clear();
+        }
+        for ended in service.drills.iter_mut().filter_map(|drill| drill.ended.as_mut()) {
+            ended.reason.clear();
+        }
+        service
+    }
+}

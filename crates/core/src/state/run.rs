@@ -1,0 +1,558 @@
+//! One execution of a plan, as it is replicated. How it moves is in [`crate::state`]; what to do next is in
+//! [`crate::controller::engine`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::manifest::AutomaticMode;
+use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, ServiceId, StepId};
+use crate::model::text::words;
+use crate::model::time::Timestamp;
+use crate::plan::{Action, Direction, Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
+use crate::state::evaluation::Conclusion;
+use crate::state::evaluation::record::JudgementRecord;
+use crate::state::soak::SoakTimer;
+
+/// Most intents one direction of one step may use, whatever its retry says: a bound on the log.
+pub const INTENTS_MAX: usize = 64;
+/// Most lines a run's timeline keeps.
+pub const TIMELINE_MAX: usize = 1024;
+/// Nobody can write while an aborted run reads its target again, so people are asked after this time.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// A timeline that is full keeps this many of its first lines, and its newest ones.
+pub const TIMELINE_FIRST_KEPT: usize = 256;
+/// The requester of an automatic run, as recorded in the audit and in the run.
+pub const BY_MESH: &str = "mesh";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    pub id: RunId,
+    pub plan: Plan,
+    pub plan_hash: Hash32,
+    pub requested_by: String,
+    pub started_at: Timestamp,
+    pub state: RunState,
+    pub paused: Option<Pause>,
+    pub unwind: Option<Unwind>,
+    pub approvals: Vec<Approval>,
+    pub steps: BTreeMap<StepId, StepRun>,
+    pub timeline: Vec<TimelineEntry>,
+    /// The number of events that were removed from the middle of a full timeline.
+    #[serde(default)]
+    pub events_omitted: u64,
+    pub ended_at: Option<Timestamp>,
+    /// Why it began.
+    pub cause: Cause,
+    /// The currently expected loss: the plan's, or more.
+    pub loss: PredictedLoss,
+    /// What was lost, once the promotion has shown it.
+    pub measured: Option<MeasuredLoss>,
+    /// In mode `fence`, no one-way step is opened until this is set.
+    pub released: Option<Release>,
+    /// Safety rules that two people set aside for exactly this plan, by name.
+    pub overrides: BTreeSet<String>,
+    /// The run's earlier targets, and why each could not take over.
+    pub former_targets: BTreeMap<RegionId, String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "cause")]
+pub enum Cause {
+    /// A person asked for it.
+    #[default]
+    Asked,
+    /// A person requested the run despite a freeze of its service, for this reason. A later freeze halts the run.
+    DespiteFreeze { reason: String },
+    /// The mesh started the run automatically, based on this judgement.
+    Automatic { judgement: Box<JudgementRecord> },
+}
+
+/// How many accepted writes the target lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "kind")]
+pub enum MeasuredLoss {
+    Nothing {
+        because: String,
+    },
+    /// The writes of a period of length `lost`.
+    Time {
+        lost: Duration,
+        source: String,
+    },
+    /// `lost` bytes of the old primary's log.
+    Bytes {
+        lost: u64,
+        source: String,
+    },
+    /// The old primary is unreachable. It is only known that the target has all writes up to `through`.
+    After {
+        through: Timestamp,
+        /// When the outage was first seen.
+        outage: Option<Timestamp>,
+        /// The old region accepted no writes after this time. `None` if there is no proof.
+        closed: Option<Timestamp>,
+        /// Bytes of the old primary's log that were seen there before the outage and are missing at the target.
+        bytes_at_least: Option<u64>,
+        source: String,
+    },
+    Unknown {
+        reason: String,
+    },
+}
+
+/// The approval that lets a run in mode `fence` continue with steps that cannot be undone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    pub keys: Vec<KeyId>,
+    pub at: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "state")]
+pub enum RunState {
+    Running,
+    /// Undoing what is reversible, in reverse order, at a generation of its own.
+    Unwinding,
+    /// Stopped until a person decides: `retry`, `approve` or `abort`. The run keeps its claim on the service.
+    Held {
+        reason: String,
+        need: Need,
+    },
+    Done,
+    Compensated,
+    Refused {
+        reason: String,
+    },
+}
+
+/// The decision that a held run waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "kind")]
+pub enum Need {
+    /// Two enrolled keys accept that `region` is not proven closed and that its last writes may be lost.
+    Consent { region: RegionId },
+    /// A person reviews `step`, then retries or aborts.
+    Decision { step: StepId },
+    /// `people` enrolled keys must approve before the run continues with `step`, which cannot be undone.
+    Approval { step: StepId, people: u32 },
+    /// Two enrolled keys give up the writes that only `region` has had since `since`, because `step` could destroy them.
+    Discard { step: StepId, region: RegionId, since: Timestamp },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pause {
+    pub by: String,
+    pub at: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unwind {
+    pub generation: Generation,
+    pub by: String,
+    pub reason: String,
+    pub at: Timestamp,
+}
+
+/// One enrolled key's signature over a subject (see [`crate::auth::approval_message`]), with an expiry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Approval {
+    pub key: KeyId,
+    pub subject: String,
+    pub expires_at: Timestamp,
+    /// Ed25519, 64 bytes.
+    pub signature: Vec<u8>,
+    /// Set by the leader; zero until then.
+    pub at: Timestamp,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepRun {
+    pub forward: Work,
+    /// Set once the run unwinds, if the step has something to undo.
+    pub undo: Option<Work>,
+}
+
+/// The execution of a step in one direction.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Work {
+    pub state: WorkState,
+    /// When its timeout began. A retry, a resume and a repeated read set it again.
+    pub started_at: Option<Timestamp>,
+    pub ended_at: Option<Timestamp>,
+    /// Oldest first; at most one, the last, has no outcome.
+    pub intents: Vec<Intent>,
+    /// Why the open intent makes no progress, as its agent reported it.
+    pub stall: Option<Stall>,
+    /// When a person last requested a retry.
+    pub retried_at: Option<Timestamp>,
+    /// For a step that starts another run: the runs that it started, oldest first.
+    pub runs: Vec<RunId>,
+    /// For a wait with gates: for how long they have passed.
+    #[serde(default, skip_serializing_if = "SoakTimer::is_unused")]
+    pub soak: SoakTimer,
+}
+
+/// An open intent that makes no progress at its provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stall {
+    pub kind: StallKind,
+    /// The message from the provider, or the error in reaching it.
+    pub reason: String,
+    pub since: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StallKind {
+    /// The provider does not answer: nothing can be read or changed there.
+    Unanswered,
+    /// The provider has taken the change and is still carrying it out.
+    Pending,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "state")]
+pub enum WorkState {
+    #[default]
+    Waiting,
+    /// An intent is open: an agent may be carrying it out.
+    Open,
+    /// The last intent ended without success; the next may be opened from `until`.
+    Backoff {
+        until: Timestamp,
+        reason: String,
+    },
+    Done,
+    /// The step was not needed, or a decision of two people replaced it.
+    Skipped {
+        reason: String,
+    },
+    Failed {
+        reason: String,
+    },
+}
+
+/// The committed permission for one agent to carry out one direction of one step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Intent {
+    pub seq: IntentSeq,
+    /// Same for every attempt at the same logical effect: `<run>/<step>` or `<run>/<step>/undo`.
+    pub key: String,
+    pub generation: Generation,
+    pub agent: AgentId,
+    pub opened_at: Timestamp,
+    pub closed_at: Option<Timestamp>,
+    pub outcome: Option<Outcome>,
+}
+
+/// How an intent ended. A timeout is `Unknown`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    pub result: OutcomeResult,
+    /// Text for people.
+    pub detail: String,
+    /// JSON of what the provider showed when it was done; later steps may read it.
+    pub read_back: String,
+    /// JSON of what the provider showed before the first call that can have been applied.
+    pub before: String,
+    /// Mutating calls that were sent.
+    pub calls: u32,
+    /// Time spent waiting for the provider to reach its terminal state.
+    pub provider_wait: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OutcomeResult {
+    Done,
+    /// Nothing was changed by this intent. `retry`: another attempt can succeed.
+    Refused {
+        retry: bool,
+    },
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimelineEntry {
+    pub at: Timestamp,
+    pub step: Option<StepId>,
+    pub text: String,
+}
+
+impl Cause {
+    /// The automatic mode that started the run. `None` if a person requested the run.
+    pub fn mode(&self) -> Option<AutomaticMode> {
+        match self {
+            Self::Asked | Self::DespiteFreeze { .. } => None,
+            Self::Automatic { judgement } => match &judgement.conclusion {
+                Conclusion::Act { mode, .. } => Some(*mode),
+                // These conclusions never start a run. Assume the stricter of the modes that act.
+                Conclusion::Nothing { .. } | Conclusion::Blocked { .. } | Conclusion::Notify { .. } => {
+                    Some(AutomaticMode::Fence)
+                }
+            },
+        }
+    }
+}
+
+impl RunState {
+    /// Has the run given up its claim on the service?
+    pub const fn is_terminal(&self) -> bool {
+        match self {
+            Self::Done | Self::Compensated | Self::Refused { .. } => true,
+            Self::Running | Self::Unwinding | Self::Held { .. } => false,
+        }
+    }
+
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Unwinding => "unwinding",
+            Self::Held { .. } => "held",
+            Self::Done => "done",
+            Self::Compensated => "compensated",
+            Self::Refused { .. } => "refused",
+        }
+    }
+}
+
+impl WorkState {
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Open => "open",
+            Self::Backoff { .. } => "backoff",
+            Self::Done => "done",
+            Self::Skipped { .. } => "skipped",
+            Self::Failed { .. } => "failed",
+        }
+    }
+
+    /// Nothing more will be tried in this direction without a person.
+    pub const fn is_settled(&self) -> bool {
+        match self {
+            Self::Done | Self::Skipped { .. } | Self::Failed { .. } => true,
+            Self::Waiting | Self::Open | Self::Backoff { .. } => false,
+        }
+    }
+}
+
+impl Work {
+    pub fn open_intent(&self) -> Option<&Intent> {
+        self.intents.last().filter(|intent| intent.outcome.is_none())
+    }
+
+    /// When the step was first given to an agent. Unlike `started_at`, it never changes.
+    pub fn first_attempt_at(&self) -> Option<Timestamp> {
+        self.intents.first().map(|intent| intent.opened_at)
+    }
+
+    /// Whether the provider does not answer the agent that has the open intent.
+    pub fn is_unanswered(&self) -> bool {
+        self.state == WorkState::Open && self.stall.as_ref().is_some_and(|stall| stall.kind == StallKind::Unanswered)
+    }
+
+    /// When a mutating call for this work may first have been sent, if an intent ended unknown.
+    pub fn maybe_sent_since(&self) -> Option<Timestamp> {
+        self.intents
+            .iter()
+            .find(|intent| intent.outcome.as_ref().is_some_and(|outcome| outcome.result == OutcomeResult::Unknown))
+            .map(|intent| intent.opened_at)
+    }
+
+    /// For a program: when the last attempt with an unknown outcome ended. Attempts that ended before a person's retry
+    /// do not count, since that person has checked them.
+    pub fn in_doubt_since(&self) -> Option<Timestamp> {
+        let unknown = |intent: &&Intent| {
+            intent.outcome.as_ref().is_some_and(|outcome| outcome.result == OutcomeResult::Unknown)
+                && self.retried_at.is_none_or(|retried| intent.closed_at.is_none_or(|closed| closed > retried))
+        };
+        self.intents.iter().rev().find(unknown).map(|intent| intent.closed_at.unwrap_or(intent.opened_at))
+    }
+
+    /// Whether an intent was permanently refused. That failed the step, so only a person's retry can have resumed it.
+    pub fn retried_by_person(&self) -> bool {
+        let refused = |outcome: &Outcome| outcome.result == OutcomeResult::Refused { retry: false };
+        self.intents.iter().any(|intent| intent.outcome.as_ref().is_some_and(refused))
+    }
+}
+
+impl Run {
+    pub fn new(id: RunId, plan: &Plan, plan_hash: Hash32, by: &str, cause: &Cause, at: Timestamp) -> Self {
+        Self {
+            id,
+            plan: plan.clone(),
+            plan_hash,
+            requested_by: by.to_owned(),
+            started_at: at,
+            state: RunState::Running,
+            paused: None,
+            unwind: None,
+            approvals: Vec::new(),
+            steps: plan.steps.iter().map(|step| (step.id.clone(), StepRun::default())).collect(),
+            timeline: Vec::new(),
+            events_omitted: 0,
+            ended_at: None,
+            cause: cause.clone(),
+            loss: plan.loss.clone(),
+            measured: None,
+            released: None,
+            overrides: BTreeSet::new(),
+            former_targets: BTreeMap::new(),
+        }
+    }
+
+    pub fn step(&self, id: &StepId) -> Option<(&Step, &StepRun)> {
+        Some((self.plan.step(id)?, self.steps.get(id)?))
+    }
+
+    pub fn work(&self, id: &StepId, direction: Direction) -> Option<&Work> {
+        let step = self.steps.get(id)?;
+        match direction {
+            Direction::Forward => Some(&step.forward),
+            Direction::Undo => step.undo.as_ref(),
+        }
+    }
+
+    /// Whether the currently expected loss is within the bound that an approval accepted. An older approval has no
+    /// bound: it accepted the loss stated in the plan.
+    pub fn covers(&self, bound: Option<&str>) -> bool {
+        match bound {
+            Some(bound) => self.loss.is_covered_by(bound),
+            None => !self.loss.exceeds(&self.plan.loss),
+        }
+    }
+
+    /// Whether the run has moved the service and only waits for clients to follow. Such a run no longer blocks
+    /// anything.
+    pub fn has_moved(&self) -> bool {
+        let is_clients = |step: &&Step| self.plan.follows_move(step);
+        let is_over = |step: &Step| {
+            self.steps.get(&step.id).is_some_and(|work| {
+                matches!(work.forward.state, WorkState::Done | WorkState::Skipped { .. })
+                    && work.forward.open_intent().is_none()
+            })
+        };
+        self.plan.kind.moves()
+            && self.state == RunState::Running
+            && self.plan.steps.iter().any(|step| is_clients(&step))
+            && self.plan.steps.iter().filter(|step| !is_clients(step)).all(is_over)
+    }
+
+    /// Whether the run is a procedure that only waits for an approval. Its repeating steps continue meanwhile.
+    pub fn only_asks(&self) -> bool {
+        let asks = matches!(self.state, RunState::Held { need: Need::Approval { .. }, .. });
+        asks && self.plan.kind == PlanKind::Procedure && self.unwind.is_none()
+    }
+
+    /// Must a person approve before this step is opened?
+    pub fn awaits_release(&self, step: &Step) -> bool {
+        let notice = step.action.role() == Role::Notify;
+        self.cause.mode() == Some(AutomaticMode::Fence)
+            && self.released.is_none()
+            && step.reversibility == Reversibility::OneWay
+            && !notice
+    }
+
+    pub const fn direction(&self) -> Direction {
+        if self.unwind.is_some() { Direction::Undo } else { Direction::Forward }
+    }
+
+    /// Generation that the run's newest mutations carry.
+    pub fn generation(&self) -> Generation {
+        self.unwind.as_ref().map_or(self.plan.generation, |unwind| unwind.generation)
+    }
+
+    /// The open intents, with the step and direction they belong to.
+    pub fn open_intents(&self) -> impl Iterator<Item = (&Step, Direction, &Intent)> {
+        self.plan.steps.iter().flat_map(|step| {
+            let run = self.steps.get(&step.id);
+            let forward = run.and_then(|r| r.forward.open_intent()).map(|i| (step, Direction::Forward, i));
+            let undo =
+                run.and_then(|r| r.undo.as_ref()).and_then(Work::open_intent).map(|i| (step, Direction::Undo, i));
+            forward.into_iter().chain(undo)
+        })
+    }
+}
+
+impl Step {
+    /// The action in this direction, if there is one. The check of a replica has nothing to undo, but an aborted run repeats
+    /// it before it reopens the old region.
+    pub fn action_in(&self, direction: Direction) -> Option<&Action> {
+        match direction {
+            Direction::Forward => Some(&self.action),
+            Direction::Undo => self.undo.as_ref().or(Some(&self.action).filter(|action| action.checks_replica())),
+        }
+    }
+
+    /// Whether this is the repeated check of a replica.
+    pub fn is_recheck(&self, direction: Direction) -> bool {
+        direction == Direction::Undo && self.action.checks_replica()
+    }
+
+    /// The bound on all attempts in this direction.
+    pub fn timeout_in(&self, direction: Direction) -> Duration {
+        let reopens = direction == Direction::Undo && self.undo.as_ref().is_some_and(Action::lets_write);
+        match self.is_recheck(direction) {
+            true => self.timeout.min(RECHECK_TIMEOUT),
+            // The read that it waits for must fail first: two people can skip only that.
+            false if reopens => self.timeout.max(RECHECK_TIMEOUT.saturating_mul(2)),
+            false => self.timeout,
+        }
+    }
+}
+
+/// The key that all attempts at one logical effect share.
+pub fn effect_key(run: &RunId, step: &StepId, direction: Direction) -> String {
+    match direction {
+        Direction::Forward => format!("{run}/{step}"),
+        Direction::Undo => format!("{run}/{step}/undo"),
+    }
+}
+
+impl MeasuredLoss {
+    /// The loss as text for people.
+    pub fn in_words(&self) -> String {
+        match self {
+            Self::Nothing { because } => format!("nothing: {because}"),
+            Self::Time { lost, source } => format!("the writes of {} (by {source})", words(*lost)),
+            Self::Bytes { lost, source } => format!("{lost} bytes of the old primary's log (by {source})"),
+            Self::After { through, outage, closed, bytes_at_least, source } => {
+                let before = outage.map_or_else(
+                    || format!("up to {through}"),
+                    |outage| format!("up to {} before the outage was first seen", words(outage.since(*through))),
+                );
+                let closed = closed.map_or_else(
+                    || "no proof of when the old region stopped accepting writes".to_owned(),
+                    |closed| {
+                        format!(
+                            "the old region was certainly closed {} after that moment",
+                            words(closed.since(*through))
+                        )
+                    },
+                );
+                let bytes = bytes_at_least.map(|bytes| format!("; at least {bytes} bytes of it were seen"));
+                format!(
+                    "not measurable exactly: the target has everything {before} ({source}), and lacks what was \
+                     accepted later; {closed}{}",
+                    bytes.unwrap_or_default()
+                )
+            }
+            Self::Unknown { reason } => reason.clone(),
+        }
+    }
+}
+
+impl Run {
+    /// Whether steps in this direction are retried without limit, until the provider shows the result.
+    pub fn is_endless(&self, direction: Direction) -> bool {
+        self.plan.kind == PlanKind::Fence && direction == Direction::Forward
+    }
+}
+
+/// `<service>-g<generation>`; fails only for a service name that the manifest check would have refused.
+pub fn run_id(service: &ServiceId, generation: Generation) -> Result<RunId, crate::model::ids::NameError> {
+    RunId::new(format!("{service}-g{generation}"))
+}

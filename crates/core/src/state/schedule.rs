@@ -1,0 +1,79 @@
+//! A service's scheduled move and the TTLs of its names, as the replicated state keeps them. [`crate::controller::schedule`] decides what is due.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::manifest::{RecordData, Steer};
+use crate::model::ids::RegionId;
+use crate::model::time::Timestamp;
+use crate::plan::PlanKind;
+use crate::state::Service;
+
+/// Longest wait for a switchover that cannot start at its time. Later, people may have come to work, or clients may be back.
+pub const LATE_MAX: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scheduled {
+    pub to: RegionId,
+    pub at: Timestamp,
+    /// The SPIFFE id of the person who scheduled it. The run is started in that name.
+    pub by: String,
+    /// Why it did not start. It stays until people schedule another one, cancel this one, or move the service.
+    pub missed: Option<String>,
+}
+
+impl Scheduled {
+    /// Is it too late to start it?
+    pub fn is_over(&self, now: Timestamp) -> bool {
+        now.since(self.at) > LATE_MAX
+    }
+}
+
+/// How long resolvers may cache the answers for a service's names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Ttls {
+    /// At most `policy.ttl-before-move`, whatever the records of the manifest say.
+    pub short: bool,
+    /// No run has written the names since that changed.
+    pub unwritten: bool,
+}
+
+impl Service {
+    /// The service with the TTLs that its names are published with now.
+    pub fn published(&self) -> Cow<'_, Self> {
+        let Some(most) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {
+            return Cow::Borrowed(self);
+        };
+        let mut service = self.clone();
+        let names = service.manifest.traffic.iter_mut().filter(|record| is_changed(record.steer));
+        let sets = names.flat_map(|record| {
+            record.active.values_mut().chain(record.variants.values_mut().map(|variant| &mut variant.answers)).flatten()
+        });
+        for set in sets {
+            if let RecordData::Values { ttl_seconds, .. } = &mut set.data {
+                *ttl_seconds = (*ttl_seconds).min(u32::try_from(most.as_secs()).unwrap_or(u32::MAX));
+            }
+        }
+        Cow::Owned(service)
+    }
+
+    /// A run of this kind writes the names, as they are to be published.
+    pub(crate) fn sees_names_written(&mut self, kind: PlanKind) {
+        self.ttls.unwritten &= match kind {
+            PlanKind::Failover | PlanKind::Switchover | PlanKind::TrafficRepair | PlanKind::Shift => false,
+            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Protect | PlanKind::Fence | PlanKind::Procedure => {
+                true
+            }
+        };
+    }
+}
+
+/// Whether a move changes the name's records. A name that follows health checks keeps the records of its setup.
+pub(crate) const fn is_changed(steer: Steer) -> bool {
+    match steer {
+        Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => true,
+        Steer::Route53Health => false,
+    }
+}

@@ -1,0 +1,372 @@
+//! Rules of manifests and plans.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::fixtures::{EAST, WEST, at, fleet, global_table, region, service, start, task_service};
+use crate::kinds::Declared;
+use crate::kinds::eks::{Eks, EksCluster, Nodes};
+use crate::kinds::msk::Msk;
+use crate::manifest::{Check, Manifest, Probe, Resource, ResourceKind, Vantage};
+use crate::model::ids::StepId;
+use crate::plan::{Action, DnsStep, Plan, PredictedLoss, RdsStep, Step};
+use crate::planner::{Evidence, plan_failover};
+use crate::state::{Command, Fleet, RefusalCode, Reply};
+
+use super::{accepted, refused};
+
+#[test]
+fn a_manifest_changes_only_from_the_version_that_was_looked_at_and_not_under_a_run() {
+    let mut fleet = fleet();
+    let mut manifest = crate::fixtures::maip();
+    manifest.description = "new".to_owned();
+    let apply = |expected_version| Command::ApplyManifest {
+        manifest: Box::new(manifest.clone()),
+        source: "b".to_owned(),
+        by: "admin".to_owned(),
+        expected_version,
+    };
+    assert_eq!(refused(&mut fleet, at(1), &apply(0)), RefusalCode::Conflict);
+    let begin = start(&fleet, WEST);
+    let mut running = fleet.clone();
+    accepted(&mut running, at(1), &begin);
+    assert_eq!(refused(&mut running, at(2), &apply(1)), RefusalCode::Conflict);
+    assert_eq!(accepted(&mut fleet, at(1), &apply(1)), Reply::ManifestApplied { version: 2 });
+    assert_eq!(accepted(&mut fleet, at(1), &apply(1)), Reply::ManifestApplied { version: 2 }, "a lost reply");
+}
+
+/// Somebody mends a manifest while a region is lost: what its observers have seen so far must not be forgotten.
+#[test]
+fn what_observers_saw_stands_until_they_ask_something_else() {
+    let mut fleet = fleet();
+    let mut manifest = crate::fixtures::maip();
+    let mut since = |second: u64, manifest: &Manifest| {
+        let expected_version = fleet.services[&service("maip")].version;
+        let (manifest, source, by) = (Box::new(manifest.clone()), format!("at {second}"), "admin".to_owned());
+        accepted(&mut fleet, at(second), &Command::ApplyManifest { manifest, source, by, expected_version });
+        fleet.services[&service("maip")].checks_since
+    };
+    manifest.checks.push(Check {
+        name: "status".to_owned(),
+        probe: Probe::AwsStatus { resource: "database".to_owned() },
+        interval: Duration::from_secs(5),
+        timeout: Duration::from_secs(2),
+        fail_after: 3,
+        pass_after: 2,
+        critical: true,
+        observe_only: false,
+        from: Vantage::Both,
+    });
+    assert_eq!(since(10, &manifest), at(10), "another question");
+    manifest.policy.sustained = Duration::from_secs(60);
+    manifest.resources.push(Resource { name: "sessions".to_owned(), kind: global_table("sessions", &[EAST, WEST]) });
+    assert_eq!(since(20, &manifest), at(10), "nobody asks about it");
+    let Some(ResourceKind::Rds { instances, .. }) = manifest.resources.first_mut().map(|one| &mut one.kind) else {
+        panic!("the fixture has a database")
+    };
+    instances.get_mut(&region(WEST)).expect("a replica").instance = "another".to_owned();
+    assert_eq!(since(30, &manifest), at(30), "the same question about another instance");
+}
+
+#[test]
+fn the_loss_to_expect_is_the_newest_lag_or_unknown() {
+    use crate::fixtures::agent;
+    use crate::health::loss::{LagSample, Onset};
+    let fleet = fleet();
+    let sample = |at_s: u64, lag_s: u64| LagSample {
+        resource: "database".into(),
+        region: region(WEST),
+        lag: Duration::from_secs(lag_s),
+        at: at(at_s),
+        observer: agent("west-a"),
+        signal: "lag of database".into(),
+    };
+    let loss = |lag: Vec<LagSample>| {
+        plan_failover(&fleet.services[&service("maip")], &region(WEST), &Evidence { onset: Onset::now(at(20)), lag })
+            .expect("a plan")
+            .loss
+    };
+    assert_eq!(loss(Vec::new()), PredictedLoss::Unknown);
+    let lag = loss(vec![sample(10, 9), sample(15, 2), sample(12, 8)]);
+    let expected = PredictedLoss::Lag {
+        lag: Duration::from_secs(2),
+        age: Duration::from_secs(5),
+        observer: "west-a".to_owned(),
+        signal: "lag of database".to_owned(),
+        measured_at: at(15),
+    };
+    assert_eq!(lag, expected);
+}
+
+/// A start of a plan that states a loss of `stated`, where the leader expects `expected`.
+fn start_with(fleet: &Fleet, stated: PredictedLoss, expected: PredictedLoss) -> Command {
+    let Command::StartRun { mut plan, plan_hash, by, cause, safety, approvals, .. } = start(fleet, WEST) else {
+        panic!("a start")
+    };
+    plan.loss = stated;
+    Command::StartRun { plan, plan_hash, by, cause, loss: Some(expected), safety, approvals }
+}
+
+fn behind(seconds: u64) -> PredictedLoss {
+    PredictedLoss::Lag {
+        lag: Duration::from_secs(seconds),
+        age: Duration::ZERO,
+        observer: "west-a".to_owned(),
+        signal: String::new(),
+        measured_at: at(1),
+    }
+}
+
+#[test]
+fn a_plan_that_states_less_than_the_leader_expects_is_refused() {
+    let fleet = fleet();
+    let hours = behind(4 * 3600);
+    for (stated, expected) in [
+        (behind(1), hours.clone()),
+        (PredictedLoss::Nothing, hours),
+        (PredictedLoss::Nothing, behind(1)),
+        (behind(1), PredictedLoss::Unknown),
+    ] {
+        let begin = start_with(&fleet, stated.clone(), expected.clone());
+        let Reply::Refused(refusal) = fleet.clone().apply(at(1), &begin).reply else { panic!("{begin:?} is accepted") };
+        assert_eq!(refusal.code, RefusalCode::Conflict);
+        for loss in [stated, expected] {
+            assert!(refusal.message.contains(&loss.in_words()), "both losses are named: {}", refusal.message);
+        }
+    }
+}
+
+#[test]
+fn a_run_has_the_loss_that_the_leader_expects() {
+    for (stated, expected) in [(behind(1), behind(61)), (PredictedLoss::Unknown, behind(1))] {
+        let mut fleet = fleet();
+        let begin = start_with(&fleet, stated, expected.clone());
+        accepted(&mut fleet, at(1), &begin);
+        assert_eq!(fleet.runs[&super::run_id()].loss, expected);
+    }
+}
+
+#[test]
+fn services_move_after_those_they_depend_on_and_a_circle_is_refused() {
+    let fleet = fleet();
+    let named = |name: &str, needs: &[&str]| {
+        let mut service = fleet.services[&service("maip")].clone();
+        service.manifest.service = crate::fixtures::service(name);
+        service.manifest.depends_on = needs.iter().map(|need| crate::fixtures::service(need)).collect();
+        service
+    };
+    let services = [named("web", &["api"]), named("api", &["db"]), named("db", &[]), named("cron", &["elsewhere"])];
+    let all: Vec<_> = services.iter().collect();
+    let waves = crate::planner::waves(&all, 10).expect("no circle");
+    let names: Vec<Vec<&str>> = waves.iter().map(|wave| wave.iter().map(|id| id.as_str()).collect()).collect();
+    assert_eq!(names, vec![vec!["cron", "db"], vec!["api"], vec!["web"]]);
+    let one = crate::planner::waves(&all, 1).expect("no circle");
+    assert!(one.iter().all(|wave| wave.len() == 1));
+    let circle = [named("a", &["b"]), named("b", &["a"])];
+    assert!(crate::planner::waves(&circle.iter().collect::<Vec<_>>(), 9).is_err());
+}
+
+#[test]
+fn a_plan_that_the_planner_would_not_make_is_not_genuine() {
+    let fleet = fleet();
+    let maip = &fleet.services[&service("maip")];
+    let Command::StartRun { mut plan, .. } = start(&fleet, WEST) else { panic!("a start") };
+    assert_eq!(crate::planner::is_genuine(maip, &plan), Ok(true));
+    plan.steps.retain(|step| !matches!(step.action, Action::Rds(RdsStep::Reboot { .. })));
+    assert_eq!(crate::planner::is_genuine(maip, &plan), Ok(false));
+}
+
+#[test]
+fn an_untouched_manifest_has_no_problem_and_each_rule_finds_its_breach() {
+    use crate::manifest::{Manifest, RecordData, ResourceKind, WriterMode};
+    use crate::planner::validation::check;
+    let good = crate::fixtures::maip();
+    assert_eq!(check(&good), Vec::new());
+    type Break = fn(&mut Manifest);
+    let breaches: BTreeMap<&str, Break> = BTreeMap::from([
+        ("writer", (|m| m.writer = WriterMode::Multi) as Break),
+        ("regions", |m| {
+            m.regions.remove(&region(EAST));
+        }),
+        ("depends-on", |m| {
+            m.depends_on.insert(service("maip"));
+        }),
+        ("objectives.rto", |m| m.objectives.rto = Duration::ZERO),
+        ("resources[0].rds.backup-retention-days", |m| {
+            if let ResourceKind::Rds { backup_retention_days, .. } = &mut m.resources[0].kind {
+                *backup_retention_days = 0;
+            }
+        }),
+        ("resources[0].rds.instances", |m| {
+            if let ResourceKind::Rds { instances, .. } = &mut m.resources[0].kind {
+                instances.remove(&region(WEST));
+            }
+        }),
+        ("resources[0].rds.instances.us-east-1.closed-security-group", |m| {
+            if let ResourceKind::Rds { instances, .. } = &mut m.resources[0].kind {
+                instances.get_mut(&region(EAST)).expect("there").closed_security_group = "sg-open".to_owned();
+            }
+        }),
+        ("traffic[0].active.us-west-2", |m| m.traffic[0].active.get_mut(&region(WEST)).expect("there").clear()),
+        ("traffic[0].active", |m| {
+            m.traffic[0].active.remove(&region(WEST));
+        }),
+        ("traffic[0].record", |m| m.traffic[0].record = "API.example.com.".to_owned()),
+        ("traffic[0].active.us-east-1[0].values", |m| {
+            m.traffic[0].active.get_mut(&region(EAST)).expect("there")[0].data =
+                RecordData::Values { ttl_seconds: 60, values: vec!["not an address".to_owned()] };
+        }),
+        ("verify[0].url", |m| m.verify[0].url = "ftp://x".to_owned()),
+        ("verify[0].consecutive", |m| m.verify[0].consecutive = 0),
+        ("notices[0].sns.us-west-2", |m| {
+            m.notices[0].topics_mut().insert(region(WEST), "arn:aws:sns:us-east-1:1:x".to_owned());
+        }),
+        ("policy.verify-timeout", |m| m.policy.verify_timeout = Duration::ZERO),
+    ]);
+    for (path, breach) in breaches {
+        let mut manifest = good.clone();
+        breach(&mut manifest);
+        let found = check(&manifest);
+        assert!(found.iter().any(|problem| problem.path == path), "{path} was not reported, but {found:?}");
+    }
+}
+
+/// The service of the fixtures with all that its runbook has beside the database.
+fn with_resources(fleet: &mut Fleet) {
+    let eks = |desired| EksCluster {
+        cluster: "dr".to_owned(),
+        node_group: Some("nodes".to_owned()),
+        nodes: Some(Nodes { min: 4, max: 20, desired }),
+        namespace: "maip-services".to_owned(),
+        replicas: 4,
+        deployments: BTreeMap::new(),
+    };
+    let clusters = BTreeMap::from([(region(EAST), eks(8)), (region(WEST), eks(8))]);
+    let kafka = Msk { clusters: BTreeMap::from([(region(WEST), "dr-kafka".to_owned())]) };
+    let resource = |name: &str, kind| Resource { name: name.to_owned(), kind };
+    let manifest = &mut fleet.services.get_mut(&service("maip")).expect("the service").manifest;
+    manifest.resources.extend([
+        resource("analytics", global_table("analytics", &[EAST, WEST])),
+        resource("cluster", ResourceKind::Declared(Declared::Eks(Eks { clusters }))),
+        resource("reports", task_service("reports", &[(WEST, "dr")])),
+        resource("kafka", ResourceKind::Declared(Declared::Msk(kafka))),
+    ]);
+}
+
+fn failover(fleet: &Fleet) -> Plan {
+    plan_failover(&fleet.services[&service("maip")], &region(WEST), &Evidence::default()).expect("a plan")
+}
+
+/// All steps that `id` waits for, directly or not.
+fn waits_for(plan: &Plan, id: &str) -> BTreeSet<String> {
+    let Some(step) = plan.steps.iter().find(|step| step.id.as_str() == id) else { panic!("{id} is in the plan") };
+    let before = |after: &StepId| {
+        let mut all = waits_for(plan, after.as_str());
+        all.insert(after.to_string());
+        all
+    };
+    step.after.iter().flat_map(before).collect()
+}
+
+#[test]
+fn nothing_is_touched_before_every_part_of_the_target_was_looked_at() {
+    let mut fleet = fleet();
+    with_resources(&mut fleet);
+    let plan = failover(&fleet);
+    let looks: BTreeSet<&str> =
+        plan.steps.iter().take_while(|step| !step.action.mutates()).map(|step| step.id.as_str()).collect();
+    assert_eq!(
+        looks,
+        BTreeSet::from([
+            "rds-check-replica-database",
+            "dynamodb-check-analytics",
+            "eks-check-nodegroup-cluster",
+            "kubernetes-check-cluster",
+            "ecs-check-reports",
+            "msk-check-kafka",
+            "route53-check-api",
+        ])
+    );
+    for step in plan.steps.iter().filter(|step| step.action.mutates()) {
+        let before = waits_for(&plan, step.id.as_str());
+        assert!(looks.iter().all(|look| before.contains(*look)), "{} waits for every look", step.id);
+    }
+}
+
+#[test]
+fn capacity_and_data_are_made_ready_beside_the_promotion_and_before_traffic() {
+    let mut fleet = fleet();
+    with_resources(&mut fleet);
+    let plan = failover(&fleet);
+    assert!(waits_for(&plan, "kubernetes-scale-cluster").contains("eks-scale-nodegroup-cluster"), "nodes before pods");
+    let scaling = [
+        "eks-scale-nodegroup-cluster",
+        "kubernetes-scale-cluster",
+        "ecs-scale-reports",
+        "dynamodb-await-lag-analytics",
+    ];
+    let promotion = waits_for(&plan, "rds-promote-database");
+    let traffic = waits_for(&plan, "route53-replace-api");
+    for id in scaling {
+        assert!(!promotion.contains(id), "the promotion does not wait for {id}");
+        assert!(!waits_for(&plan, id).contains("rds-fence-database"), "{id} does not wait for the fence");
+        assert!(traffic.contains(id), "traffic waits for {id}");
+    }
+}
+
+#[test]
+fn what_was_scaled_is_undone_to_what_a_look_has_recorded() {
+    let mut fleet = fleet();
+    with_resources(&mut fleet);
+    let plan = failover(&fleet);
+    let as_of = |step: &Step| {
+        let Some(Action::Kind { act }) = &step.undo else { return None };
+        Some((step.id.clone(), act.as_of()?.clone()))
+    };
+    let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(as_of).collect();
+    assert_eq!(restores.len(), 3);
+    for (step, as_of) in restores {
+        assert!(
+            waits_for(&plan, step.as_str()).contains(as_of.as_str()),
+            "{step} is undone by what {as_of} saw before"
+        );
+    }
+}
+
+#[test]
+fn a_service_that_is_only_observed_is_not_moved() {
+    let mut fleet = fleet();
+    let arm = |armed| Command::SetArmed { service: service("maip"), armed, writer: None, by: "admin".to_owned() };
+    assert_eq!(fleet.apply(at(1), &arm(false)).reply, Reply::Ok);
+    let start = start(&fleet, WEST);
+    let Reply::Refused(refusal) = fleet.apply(at(2), &start).reply else { panic!("it must be refused") };
+    assert_eq!(refusal.code, RefusalCode::Precondition);
+    assert!(refusal.message.contains("meshctl arm maip"), "{}", refusal.message);
+    assert_eq!(fleet.apply(at(3), &arm(true)).reply, Reply::Ok);
+    assert!(matches!(fleet.apply(at(4), &start).reply, Reply::RunStarted { .. }));
+    let Reply::Refused(refusal) = fleet.apply(at(5), &arm(false)).reply else { panic!("a run is going") };
+    assert_eq!(refusal.code, RefusalCode::Conflict);
+}
+
+#[test]
+fn before_anything_is_fenced_every_record_is_looked_at() {
+    let fleet = fleet();
+    let plan = plan_failover(&fleet.services[&service("maip")], &region(WEST), &Evidence::default()).expect("a plan");
+    let fence = plan.steps.iter().find(|step| step.action.name() == "rds-fence").expect("a fence");
+    let looks: Vec<&Step> = plan.steps.iter().filter(|step| step.action.name() == "route53-check").collect();
+    assert!(!looks.is_empty());
+    assert!(looks.iter().all(|look| fence.after.contains(&look.id)), "{:?}", fence.after);
+}
+
+#[test]
+fn a_repair_points_the_records_at_the_active_region_and_touches_nothing_else() {
+    let fleet = fleet();
+    let service = &fleet.services[&service("maip")];
+    let plan = crate::planner::plan_traffic_repair(service).expect("a plan");
+    assert_eq!((&plan.from, &plan.to), (&service.active, &service.active));
+    for step in &plan.steps {
+        let Action::Dns(DnsStep::Route53Replace { record, sets, .. }) = &step.action else { panic!("{step:?}") };
+        let traffic = service.manifest.traffic.iter().find(|traffic| traffic.record == *record).expect("its record");
+        assert_eq!(sets, &traffic.active[&service.active]);
+    }
+}
