@@ -13,7 +13,7 @@ use aws_smithy_runtime_api::client::interceptors::context::{
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
-use aws_smithy_runtime_api::http::NonUtf8HeaderHandling;
+use aws_smithy_runtime_api::http::Headers;
 use aws_smithy_types::DateTime;
 use aws_smithy_types::body::SdkBody;
 use aws_smithy_types::config_bag::ConfigBag;
@@ -77,15 +77,24 @@ impl Intercept for Observer {
         &self,
         context: &mut BeforeDeserializationInterceptorContextMut<'_>,
         _: &RuntimeComponents,
-        config: &mut ConfigBag,
+        _: &mut ConfigBag,
     ) -> Result<(), BoxError> {
-        // One object with a file name in Latin-1 must not end the copy of its bucket.
-        config.interceptor_state().store_put(NonUtf8HeaderHandling::Skip);
         let response = context.response_mut();
+        remove_non_utf8(response.headers_mut());
         let body = response.take_body();
         *response.body_mut() = SdkBody::from_body_1_x(Limited::new(body, BODY_MAX));
         let date = response.headers().get("date").and_then(|date| DateTime::from_str(date, Format::HttpDate).ok());
         let date_ms = date.as_ref().and_then(unix_ms);
         Ok(OBSERVED.try_with(|observed| observed.set(Observed { is_sent: true, date_ms }))?)
+    }
+}
+
+/// One object with a file name in Latin-1 must not end the copy of its bucket. The SDK's own way to skip such a header
+/// drops all of the object's metadata with it.
+fn remove_non_utf8(headers: &mut Headers) {
+    let invalid = headers.iter_bytes().filter(|(_, value)| std::str::from_utf8(value).is_err());
+    let names: Vec<String> = invalid.map(|(name, _)| name.to_owned()).collect();
+    for name in names {
+        headers.remove(name);
     }
 }

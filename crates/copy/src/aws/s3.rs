@@ -392,6 +392,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_header_in_latin_1_does_not_hide_the_other_metadata() {
+        let mut sent = response(200, &[("x-amz-meta-owner", "ann")], "").try_into_http1x().expect("a response");
+        sent.headers_mut().insert("x-amz-meta-city", b"M\xfcnchen".as_slice().try_into().expect("a header value"));
+        let fake = Fake::new([HttpResponse::try_from(sent).expect("a response")]);
+        let head = bucket(&fake).head("key").await.expect("readable").expect("it exists");
+        assert_eq!(head.metadata, Some([("owner".to_owned(), "ann".to_owned())].into()));
+    }
+
+    #[tokio::test]
     async fn a_bucket_is_called_in_its_own_region_at_the_configured_endpoint() {
         let headers = [("x-amz-bucket-region", "us-west-2"), ("date", "Tue, 29 Apr 2014 18:30:38 GMT")];
         for (endpoint, is_fips, name, url) in [
