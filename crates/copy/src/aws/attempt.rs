@@ -8,7 +8,8 @@ use std::time::Duration;
 use aws_smithy_runtime_api::box_error::BoxError;
 use aws_smithy_runtime_api::client::interceptors::Intercept;
 use aws_smithy_runtime_api::client::interceptors::context::{
-    BeforeDeserializationInterceptorContextMut, BeforeTransmitInterceptorContextRef,
+    AfterDeserializationInterceptorContextRef, BeforeDeserializationInterceptorContextMut,
+    BeforeTransmitInterceptorContextRef,
 };
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
@@ -37,7 +38,7 @@ struct Observed {
     date_ms: Option<u64>,
 }
 
-/// Reports to the [`run`] that polls the request, and limits the size of the response.
+/// Reports to the [`run`] that polls the request, limits the size of the response, and refuses truncated XML.
 #[derive(Debug)]
 pub(crate) struct Observer;
 
@@ -87,6 +88,20 @@ impl Intercept for Observer {
         let date_ms = date.as_ref().and_then(unix_ms);
         Ok(OBSERVED.try_with(|observed| observed.set(Observed { is_sent: true, date_ms }))?)
     }
+
+    fn read_after_deserialization(
+        &self,
+        context: &AfterDeserializationInterceptorContextRef<'_>,
+        _: &RuntimeComponents,
+        _: &mut ConfigBag,
+    ) -> Result<(), BoxError> {
+        let response = context.response();
+        let body = std::str::from_utf8(response.body().bytes().unwrap_or_default()).unwrap_or_default();
+        if response.status().is_success() && is_truncated_xml(body) {
+            return Err("the response ends too early".into());
+        }
+        Ok(())
+    }
 }
 
 /// One object with a file name in Latin-1 must not end the copy of its bucket. The SDK's own way to skip such a header
@@ -96,5 +111,33 @@ fn remove_non_utf8(headers: &mut Headers) {
     let names: Vec<String> = invalid.map(|(name, _)| name.to_owned()).collect();
     for name in names {
         headers.remove(name);
+    }
+}
+
+/// Whether the root element is not closed. The SDK parses such a document without an error, so its missing rules or tags
+/// would look absent.
+fn is_truncated_xml(body: &str) -> bool {
+    let Some(markup) = body.trim_start().strip_prefix('<') else { return false };
+    let mut tags = markup.split('<').map(str::trim_end).filter(|tag| !tag.starts_with(['?', '!']));
+    let Some(root) = tags.next() else { return false };
+    let name = root.split(['>', ' ', '\t', '\r', '\n']).next().unwrap_or_default();
+    match tags.next_back() {
+        Some(last) => last.strip_prefix('/').and_then(|last| last.strip_suffix('>')) != Some(name),
+        None => !root.ends_with("/>"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn xml_is_truncated_until_its_root_is_closed() {
+        for whole in ["", r#"{"a":"<b>"}"#, "<A/>", "<?xml version=\"1.0\"?>\n <A xmlns=\"a/b\"><B/></A>\n"] {
+            assert!(!is_truncated_xml(whole), "{whole}");
+        }
+        for cut in ["<A", "<A>", "<A><B/>", "<A><B>1</B>", "<A><B>1</B><", "<?xml version=\"1.0\"?><A></A"] {
+            assert!(is_truncated_xml(cut), "{cut}");
+        }
     }
 }

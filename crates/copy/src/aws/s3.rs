@@ -94,7 +94,7 @@ impl Bucket {
         let mut request = listing.clone().start_after(after);
         loop {
             let output = self.call(LIST, || request.clone().send()).await?;
-            // The SDK parses a document that ends too early without an error. Its missing keys would look deleted.
+            // The SDK stops at malformed XML without an error. The keys after it would look deleted.
             let is_whole = output.key_count.is_none_or(|count| usize::try_from(count) == Ok(output.contents().len()));
             let objects: Option<Vec<_>> = output.contents.into_iter().flatten().map(listed).collect();
             let (Some(objects), Some(is_truncated), true) = (objects, output.is_truncated, is_whole) else {
@@ -375,8 +375,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_listing_that_ends_too_early_is_refused() {
-        for cut in [listing(2, ENTRY), response(200, &[], "<ListBucketResult>")] {
+    async fn a_listing_that_lacks_keys_is_refused() {
+        for cut in [listing(2, &format!("{ENTRY}</ListBucketResult>")), response(200, &[], "<ListBucketResult/>")] {
             let listed = bucket(&Fake::new([cut])).list("", "").await;
             assert!(matches!(listed, Err(CallError::Unreadable { .. })), "{listed:?}");
         }

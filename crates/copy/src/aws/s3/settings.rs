@@ -180,6 +180,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_configuration_that_ends_too_early_is_read_again() {
+        let rule = "<Rule><Status>Enabled</Status></Rule>";
+        let cut = format!("<LifecycleConfiguration>{rule}");
+        let whole = format!("{cut}{rule}</LifecycleConfiguration>");
+        let fake = Fake::new([response(200, &[], &cut), response(200, &[], &whole)]);
+        assert_eq!(bucket(&fake).lifecycle().await.expect("readable").len(), 2);
+    }
+
+    #[tokio::test]
     async fn the_names_and_the_order_of_lifecycle_rules_are_not_compared_but_their_filters_are() {
         let rule = |id: &str, prefix: &str| {
             let filter = format!("<Filter><And><Prefix>{prefix}</Prefix></And></Filter>");
