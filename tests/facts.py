@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the tables of crates/core/src/facts with AWS's newest public service models.
+"""Compares the tables of crates/core/src/model/aws with AWS's newest public service models.
 
 AWS publishes a new `botocore` on most days. What it has and our tables lack is a fact that a user would meet first.
 
@@ -15,7 +15,8 @@ import subprocess
 import sys
 import tempfile
 
-FACTS = pathlib.Path(__file__).resolve().parent.parent / "crates/core/src/facts"
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+FACTS = ROOT / "crates/core/src/model/aws"
 
 # Regions of the newest models whose load balancers' zones AWS has not published yet ("Elastic Load Balancing endpoints and
 # quotas"), and partitions that publish none. An alias into them is written by hand.
@@ -93,7 +94,7 @@ def route53(data):
     """The page size of the record listing, which stands in the documentation of the model alone."""
     text = re.sub(r"<[^>]+>", "", model(data, "route53")["operations"]["ListResourceRecordSets"]["documentation"])
     stated = re.search(r"returns up to (\d+) resource record sets", text)
-    source = (FACTS.parents[2] / "providers/src/aws/route53.rs").read_text()
+    source = (ROOT / "crates/providers/src/aws/route53.rs").read_text()
     page = re.search(r"const PAGE: i32 = (\d+);", source)
     if stated is None or page is None:
         return ["route53: the size of a page was not found, there or here"]
@@ -109,7 +110,7 @@ def private_checks(data):
         print("route53: this botocore has no private health checks yet, so the commands for them are not compared")
         return []
     shapes, problems = route53["shapes"], []
-    source = (FACTS.parents[3] / "cli/src/commands/private_checks.rs").read_text()
+    source = (ROOT / "cli/src/commands/private_checks.rs").read_text()
     named = lambda words: words.title().replace("-", "")  # noqa: E731
     given = {}
     for command, rest in re.findall(r"aws route53 ([a-z-]+) (.*?'\{\w+\}')", source, re.S):
