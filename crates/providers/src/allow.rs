@@ -2,7 +2,8 @@
 //!
 //! The rule knows no program. A pattern has one word for each argument, and its only wildcard stands for a name: letters,
 //! digits, `_` and `-`, beginning with a letter or digit. A name cannot be an option, a path, a URL, a file reference or
-//! an escape, so every one of those in an allowed command is fixed text of the agent's own configuration.
+//! an escape. It can still select a server, a file or a program, as in `--host *`, and only the program defines where.
+//! So a configuration with any wildcard must accept that risk.
 
 use std::iter::once;
 
@@ -62,6 +63,10 @@ impl TryFrom<String> for Pattern {
 }
 
 impl Pattern {
+    pub(crate) fn has_wildcard(&self) -> bool {
+        self.words.iter().any(Word::has_wildcard)
+    }
+
     /// Whether the pattern allows these arguments, which are templates of [`words`]. An argument with a saved output is
     /// compared only up to that output, so it must be checked again when the output is known.
     pub(crate) fn allows(&self, arguments: &[String]) -> bool {
@@ -241,7 +246,7 @@ mod tests {
         for line in [r#"-c "SELECT * FROM t WHERE a = 'b'""#, "--exclude *.tmp --query 'a[0] | length(@)'", "'$1' ''"] {
             let pattern = suggest(&command_line::split(line).expect("words"));
             assert!(allows(&pattern, line), "{pattern}");
-            assert!(!parse(&pattern).expect("a pattern").words.iter().any(Word::has_wildcard), "{pattern}");
+            assert!(!parse(&pattern).expect("a pattern").has_wildcard(), "{pattern}");
         }
         assert_eq!(suggest(&command_line::split("get --id $ID").expect("words")), "get --id *");
     }

@@ -154,9 +154,19 @@ pub struct ProgramConfig {
     /// In place of `allow`: a manifest may give it any arguments.
     #[serde(default)]
     pub allow_any_arguments: bool,
+    #[serde(default)]
+    pub accepted_risks: Vec<ProgramRisk>,
     /// Further variables of its environment.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
+}
+
+/// A use of a program that is refused unless the configuration accepts its risk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ProgramRisk {
+    /// A `*` in `allow`. The agent cannot check what the name that a manifest puts there means to the program.
+    WildcardCanSelectServerOrProgram,
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 
 use crate::allow;
 pub use crate::config::ProgramConfig;
-use crate::config::{AwsConfig, ProvidersConfig, Supervisor};
+use crate::config::{AwsConfig, ProgramRisk, ProvidersConfig, Supervisor};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
 /// Programs of one agent, patterns of one program, and its variables.
@@ -41,6 +41,8 @@ const SAVED_MAX: usize = 1024;
 const INHERITED: [&str; 3] = ["HOME", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// A program gets each in upper and in lower case: curl, for one, ignores `HTTP_PROXY`.
 const PROXIES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"];
+/// The line of a program's table that permits wildcards.
+const WILDCARD_RISK: &str = r#"accepted_risks = ["wildcard-can-select-server-or-program"]"#;
 
 type Environment = BTreeMap<String, OsString>;
 
@@ -58,6 +60,14 @@ pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
         }
         if program.allow.is_empty() != program.allow_any_arguments {
             return Some(format!("{name}: set either `allow` or `allow_any_arguments = true` (docs/steps.md)"));
+        }
+        if program.allow.iter().any(allow::Pattern::has_wildcard)
+            && !program.accepted_risks.contains(&ProgramRisk::WildcardCanSelectServerOrProgram)
+        {
+            return Some(format!(
+                "{name}: a `*` in `allow` could let a manifest select a server, a file or a program. Write each value in \
+                 full, or check every `*` and add `{WILDCARD_RISK}` (docs/steps.md#allow-a-program)"
+            ));
         }
         let own = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));
         own.map(|variable| format!("{name}: {variable} cannot be set here"))
@@ -263,18 +273,24 @@ fn environment(own: impl Iterator<Item = (OsString, OsString)>, region: &RegionI
 /// Why this agent does not run the command, whose words are templates of [`words`].
 pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[String]) -> Option<Refusal> {
     let (name, arguments) = templates.split_first()?;
+    let has_output = arguments.iter().any(|template| command_line::fill(template, |_| None).is_err());
+    let risk = if has_output { format!(". A `*` also needs `{WILDCARD_RISK}`") } else { String::new() };
     let Some(program) = programs.get(name) else {
         let pattern = allow::suggest(arguments);
         return Some(Refusal {
             problem: format!("this agent does not allow {name}"),
-            hint: format!("add `[programs.{name}]` with `allow = [{pattern:?}]` to its configuration and restart it"),
+            hint: format!(
+                "add `[programs.{name}]` with `allow = [{pattern:?}]` to its configuration and restart it{risk}"
+            ),
         });
     };
     if !program.allow_any_arguments && !program.allow.iter().any(|pattern| pattern.allows(arguments)) {
         let pattern = allow::suggest(arguments);
         return Some(Refusal {
             problem: format!("this agent does not allow `{}`", command_line::join(templates)),
-            hint: format!("add {pattern:?} to `allow` in `[programs.{name}]` of its configuration and restart it"),
+            hint: format!(
+                "add {pattern:?} to `allow` in `[programs.{name}]` of its configuration and restart it{risk}"
+            ),
         });
     }
     executable(name, program).err()

@@ -18,6 +18,7 @@ impl Host {
             path: Some(PathBuf::from("/bin/sh")),
             allow: allow.iter().map(|pattern| (*pattern).to_owned().try_into().expect("a pattern")).collect(),
             allow_any_arguments: allow.is_empty(),
+            accepted_risks: vec![ProgramRisk::WildcardCanSelectServerOrProgram],
             environment: BTreeMap::from([("KUBECONFIG".to_owned(), "/etc/mesh/kubeconfig".to_owned())]),
         };
         let programs = Programs {
@@ -306,6 +307,26 @@ async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step
         let program = Program { run: vec![name.to_owned()], ..host.program("", "", None) };
         let Observation::Blocked { reason } = host.observe(&program, None).await else { panic!("{name} is missing") };
         assert!(reason.contains(&format!("{name} is not installed")) && reason.contains("`path`"), "{reason}");
+    }
+}
+
+#[test]
+fn a_wildcard_is_refused_unless_its_risk_is_accepted() {
+    let fault_of = |table: Value| fault(&serde_json::from_value(json!({ "echo": table })).expect("a table"));
+    for pattern in ["--name *", "-n a-*", "a/*"] {
+        let reason = fault_of(json!({ "allow": ["a", pattern] })).expect("it is refused");
+        assert!(reason.contains(WILDCARD_RISK), "{pattern}: {reason}");
+        let accepted = json!({ "allow": [pattern], "accepted_risks": ["wildcard-can-select-server-or-program"] });
+        assert_eq!(fault_of(accepted), None, "{pattern}");
+    }
+    assert_eq!(fault_of(json!({ "allow": ["--exclude **.tmp"] })), None, "an asterisk is no wildcard");
+}
+
+#[test]
+fn a_hint_that_suggests_a_wildcard_names_its_risk() {
+    for (line, has_wildcard) in [("echo --id $ZONE", true), ("echo --exclude *.tmp", false)] {
+        let refused = refusal(&BTreeMap::new(), &command_line::split(line).expect("words")).expect("it is refused");
+        assert_eq!(refused.hint.contains(WILDCARD_RISK), has_wildcard, "{refused}");
     }
 }
 
