@@ -26,7 +26,7 @@ use crate::clock::{Clock, Stamp};
 const HELD_UP: Duration = Duration::from_secs(1);
 /// The pause after a count, as a multiple of the time that the count took.
 const COUNT_REST: u32 = 10;
-/// The slip that is recorded when a turn finds no slot. It costs this agent its vote (`core/detect`).
+/// The slip that is recorded when a turn finds no slot. It costs this agent its vote (`core/health`).
 const LOST_TURN: Duration = Duration::from_secs(1);
 
 pub(super) struct Asker {

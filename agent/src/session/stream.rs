@@ -49,7 +49,7 @@ const SILENCE_SHARE: u32 = 3;
 const SILENCE_MIN: Duration = Duration::from_millis(1_500);
 /// An outcome that is not acknowledged is sent again in the same session: its commit may have failed.
 const REPORT_AGAIN: Duration = Duration::from_secs(5);
-/// New observations are reported at least this often. The leader relies on that (`core/detect`).
+/// New observations are reported at least this often. The leader relies on that (`core/health`).
 const SIGNALS_EVERY: Duration = Duration::from_secs(1);
 /// Urgent signals within this interval are sent together, since a lost region fails hundreds of probes.
 const SIGNALS_APART: Duration = Duration::from_millis(100);

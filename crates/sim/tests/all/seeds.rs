@@ -1,5 +1,5 @@
-//! Mixed faults from a seed: no violation, the same bytes each time. Planted bugs: `planted.rs`. `volume.rs` plays
-//! thousands more.
+//! Mixed faults from a seed: no violation, the same bytes each time. Planted bugs: `planted.rs`. `make simulate`
+//! plays more.
 
 use mesh_sim::minimise::minimised;
 use mesh_sim::plant::Bug;
