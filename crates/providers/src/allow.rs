@@ -67,7 +67,7 @@ impl Pattern {
         self.words.iter().any(Word::has_wildcard)
     }
 
-    /// Whether the pattern allows these arguments, which are templates of [`words`]. An argument with a saved output is
+    /// Whether the pattern allows these arguments, which are templates of [`command_line`]. An argument with a saved output is
     /// compared only up to that output, so it must be checked again when the output is known.
     pub(crate) fn allows(&self, arguments: &[String]) -> bool {
         self.words.len() == arguments.len()

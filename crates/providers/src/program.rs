@@ -270,7 +270,7 @@ fn environment(own: impl Iterator<Item = (OsString, OsString)>, region: &RegionI
     variables
 }
 
-/// Why this agent does not run the command, whose words are templates of [`words`].
+/// Why this agent does not run the command, whose words are templates of [`command_line`].
 pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[String]) -> Option<Refusal> {
     let (name, arguments) = templates.split_first()?;
     let has_output = arguments.iter().any(|template| command_line::fill(template, |_| None).is_err());
