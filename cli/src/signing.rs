@@ -56,7 +56,7 @@ impl Signer {
     /// Makes a key pair and writes `path` (mode 0600) and `path.pub`. Existing files are not replaced.
     pub fn generate(key: KeyId, owner: &str, path: &Path) -> Result<PublicKeyFile, Failure> {
         let pair = approval::generate().map_err(|error| Failure::failed(error.to_string()))?;
-        let public_key = hex::encode(&pair.public_key);
+        let public_key = hex::encode(pair.public_key);
         let private = PrivateFile {
             key: key.clone(),
             owner: owner.to_owned(),
@@ -72,7 +72,7 @@ impl Signer {
     pub fn load(path: &Path) -> Result<Self, Failure> {
         let file: PrivateFile = decode(path)?;
         match approval::public_key(&file.private_key) {
-            Ok(public) if hex::encode(&public) == file.public_key => {
+            Ok(public) if hex::encode(public) == file.public_key => {
                 Ok(Self { key: file.key, owner: file.owner, key_pem: file.private_key })
             }
             Ok(_) | Err(_) => Err(not_a_key(path)),
