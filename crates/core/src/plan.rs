@@ -247,7 +247,7 @@ pub enum Action {
     ApiGateway(StageStep),
 }
 
-/// A program that an agent of the step's region runs, without a shell. Its words are templates of [`command_line`](crate::model::command_line).
+/// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::model::command_line).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
     /// The name of the program's step.

@@ -178,9 +178,9 @@ fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, Str
     if config.cluster_url.scheme_str() != Some("https") || config.root_cert.as_ref().is_none_or(Vec::is_empty) {
         return Err("EKS reports no HTTPS endpoint with a certificate authority".to_owned());
     }
-    // The error of `kube` would quote the URL with its password.
-    if config.proxy_url.as_ref().is_some_and(|url| !matches!(url.scheme_str(), Some("http" | "https"))) {
-        return Err("HTTPS_PROXY must begin with http:// or https://".to_owned());
+    // `kube` would check an HTTPS proxy against the cluster's authority, and its errors quote the URL with its password.
+    if config.proxy_url.as_ref().is_some_and(|url| url.scheme_str() != Some("http")) {
+        return Err("HTTPS_PROXY must begin with http:// for calls to Kubernetes".to_owned());
     }
     // Only the executor may repeat a request, after an observation.
     config.default_retry = false;
