@@ -24,25 +24,37 @@ def until(holds, what):
         time.sleep(0.01)
 
 
-class Region:
-    """An agent's lease endpoint, a database that answers with what it gets, and the proxy before it."""
+class Agent:
+    """A lease endpoint. It holds its answers back while `answers` is not set."""
 
-    def __init__(self, directory):
-        self.may_write = True
+    def __init__(self, region):
         self.questions = 0
-        region = self
+        self.answers = threading.Event()
+        self.answers.set()
+        agent = self
 
         class Lease(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
-                region.questions += 1
+                agent.questions += 1
+                agent.answers.wait()
                 self.send_response(200 if region.may_write and self.path == "/v1/lease/orders" else 503)
                 self.end_headers()
 
             def log_message(self, *_):
                 pass
 
-        self.lease = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Lease)
-        threading.Thread(target=self.lease.serve_forever, daemon=True).start()
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Lease)
+        server.handle_error = lambda *_: None  # HAProxy does not wait for a late answer
+        self.port = server.server_port
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+
+
+class Region:
+    """Two agents, a database that answers with what it gets, and the proxy before it."""
+
+    def __init__(self, directory):
+        self.may_write = True
+        self.agents = [Agent(self), Agent(self)]
         self.database = socket.create_server(("127.0.0.1", 0))
         threading.Thread(target=self.accept, daemon=True).start()
         with socket.create_server(("127.0.0.1", 0)) as free:
@@ -51,8 +63,8 @@ class Region:
         for name, value in {
             "127.0.0.1:5433": f"127.0.0.1:{self.port}",
             "pg.us-east-1.example.com:5432": f"127.0.0.1:{self.database.getsockname()[1]}",
-            "use1-a.example.com port 9180": f"127.0.0.1 port {self.lease.server_port}",
-            "use1-b.example.com port 9180": f"127.0.0.1 port {self.lease.server_port}",
+            "use1-a.example.com port 9180": f"127.0.0.1 port {self.agents[0].port}",
+            "use1-b.example.com port 9180": f"127.0.0.1 port {self.agents[1].port}",
         }.items():
             assert name in text
             text = text.replace(name, value)
@@ -72,6 +84,12 @@ class Region:
                 connection.sendall(data)
         except OSError:
             pass
+
+    def never_time_out(self):
+        """A check then lasts until its agent answers, as it may on a host that is short of processor time."""
+        text = self.config.read_text()
+        assert "timeout check 250ms" in text
+        self.config.write_text(text.replace("timeout check 250ms", "timeout check 1h"))
 
     def start(self):
         with self.log.open("w") as log:
@@ -97,6 +115,15 @@ class Region:
         except OSError:
             return None
         return session if passes(session) else None
+
+    def rejects_everybody(self):
+        """For longer than a grace period after the start would last. A slow machine only makes fewer attempts."""
+        deadline = time.monotonic() + 2
+        while time.monotonic() < deadline:
+            if self.session():
+                return False
+            time.sleep(0.01)
+        return self.session() is None
 
     def writer(self):
         found = []
@@ -137,8 +164,40 @@ def test_a_reload_leaves_no_session_that_outlasts_the_lease(region):
 def test_a_proxy_that_starts_in_a_closed_region_lets_nobody_through(region):
     region.may_write = False
     for _ in range(5):
-        asked = region.questions
+        asked = region.agents[0].questions
         region.start()
-        while region.questions < asked + 10:
+        while region.agents[0].questions < asked + 5:
             assert region.session() is None, "let through before the first check"
         region.stop()
+
+
+def test_nobody_passes_before_the_first_check_has_ended(region):
+    region.never_time_out()
+    region.may_write = False
+    for agent in region.agents:
+        agent.answers.clear()
+    region.start()
+    until(lambda: all(agent.questions for agent in region.agents), "both checks begin")
+    assert region.rejects_everybody()
+
+
+def test_a_reload_does_not_inherit_a_passed_check(region):
+    region.never_time_out()
+    region.start()
+    writer = region.writer()
+    for agent in region.agents:
+        agent.answers.clear()
+    region.reload()
+    until(lambda: not passes(writer), "the old process ends")
+    assert region.rejects_everybody()
+
+
+@pytest.mark.parametrize("silent", [0, 1])
+def test_one_agent_opens_the_proxy_and_an_unfinished_check_does_not_keep_it_open(region, silent):
+    region.never_time_out()
+    region.agents[silent].answers.clear()
+    region.start()
+    writers = [region.writer() for _ in range(4)]
+    region.may_write = False
+    until(lambda: not any(passes(writer) for writer in writers), "a session uses the server that was never checked")
+    assert region.rejects_everybody()
