@@ -7,12 +7,17 @@ from one process that has imported the services already.
 import multiprocessing
 import os
 
+import botocore.config
+
+# CloudFormation imports the models of many other services. A call to OpenSearch goes through `es`.
 SERVICES = (
-    "autoscaling awslambda cloudwatch dynamodb ec2 ecs eks elasticache elbv2 events iam kafka kms rds route53 s3 sns sqs ssm "
-    "stepfunctions sts"
+    "autoscaling awslambda cloudformation cloudfront cloudwatch dax dynamodb ec2 ecr ecs eks elasticache elbv2 es events "
+    "firehose iam kafka kinesis kms logs opensearch rds route53 s3 sns sqs ssm stepfunctions sts wafv2"
 ).split()
 FORKS = multiprocessing.get_context("forkserver")
-FORKS.set_forkserver_preload(["moto.server", *(f"moto.{service}.urls" for service in SERVICES)])
+FORKS.set_forkserver_preload(["moto.server", "moto.iam.access_control", *(f"moto.{service}.urls" for service in SERVICES)])
+# For the tests' own calls. moto builds the data of a region at the first call there, and a repeated creation would fail.
+CLIENT_CONFIG = botocore.config.Config(connect_timeout=600, read_timeout=600, retries={"max_attempts": 0})
 
 
 def serve(port, log):

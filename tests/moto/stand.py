@@ -12,7 +12,6 @@ import time
 import urllib.request
 
 import boto3
-import botocore.config
 
 import fresh_moto
 from names import Names
@@ -115,7 +114,7 @@ class Stand:
             endpoint_url=self.aws,
             aws_access_key_id="test",
             aws_secret_access_key="test",
-            config=botocore.config.Config(retries={"max_attempts": 0}),
+            config=fresh_moto.CLIENT_CONFIG,
         )
 
     def raise_moto(self):

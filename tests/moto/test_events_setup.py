@@ -46,7 +46,8 @@ def endpoint():
 
 
 def client(url, service, region=REGION):
-    return boto3.client(service, region_name=region, endpoint_url=url, aws_access_key_id="test", aws_secret_access_key="test")
+    keys = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+    return boto3.client(service, region_name=region, endpoint_url=url, config=fresh_moto.CLIENT_CONFIG, **keys)
 
 
 def test_events_setup_can_be_applied_twice_and_brings_an_event_to_each_queue(endpoint, tmp_path):
