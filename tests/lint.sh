@@ -20,9 +20,9 @@ fail=0
 complain() { echo "lint: $*" >&2; fail=1; }
 
 # The core decides and does nothing else; clippy.toml bans the calls, this the dependencies.
-allowed='^(hex|serde|serde_json|thiserror)$'
+allowed='^(hex|schemars|serde|serde_json|thiserror)$'
 while read -r dependency; do
-  [[ $dependency =~ $allowed ]] || complain "mesh-core depends on $dependency: it may use std, hex, serde, serde_json and thiserror only"
+  [[ $dependency =~ $allowed ]] || complain "mesh-core depends on $dependency: it may use std, hex, schemars, serde, serde_json and thiserror only"
 done < <(cargo tree --locked -p mesh-core -e normal --depth 1 --prefix none | tail -n +2 | cut -d' ' -f1)
 
 # One module names openraft, one sled, one each SDK.
