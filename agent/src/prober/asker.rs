@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::controller::routing::follows_agents;
 use mesh_core::health::hysteresis::{Hysteresis, Seen};
 use mesh_core::health::signal::{FenceState, NameDrift, Reading, Signal};
-use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::manifest::TrafficRecord;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
@@ -140,7 +141,7 @@ impl Asker {
         let reading = match answer {
             Some(Ok(None)) => Reading::Passing { latency: now.since(began) },
             // An agent that has just restarted answers differently for a moment.
-            Some(Ok(Some(NameDrift { reason, .. }))) if traffic.steer == Steer::MeshDns && !differed => {
+            Some(Ok(Some(NameDrift { reason, .. }))) if follows_agents(traffic) && !differed => {
                 Reading::Unknown { reason }
             }
             Some(Ok(Some(NameDrift { reason, leads_to }))) => Reading::Drift { reason, leads_to },

@@ -128,7 +128,10 @@ impl Records {
         let listing = self.route53.list(&traffic.zone_id, &traffic.record).await?;
         let found = match traffic.steer {
             Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => astray::astray(traffic, active, &listing),
-            Steer::Route53Health => health::not_set_up(traffic, &listing).map(NameDrift::from),
+            Steer::Route53Health => match health::not_set_up(traffic, &listing) {
+                Some(reason) => Some(reason.into()),
+                None => return self.answer_drift(traffic, active).await.map_err(ReadError::Unreadable),
+            },
         };
         let Some(found) = found else { return Ok(None) };
         // The name is wrong whether or not the cause can be read.

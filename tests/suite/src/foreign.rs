@@ -77,6 +77,15 @@ impl Foreign {
         sent.unwrap_or_else(|error| panic!("change {changes:?}: {error:?}"));
     }
 
+    /// Route 53 counts a disabled health check as healthy.
+    pub async fn disable_health_checks(&self) {
+        let listed = self.route53.list_health_checks().send().await.expect("the health checks");
+        for check in listed.health_checks() {
+            let sent = self.route53.update_health_check().health_check_id(check.id()).disabled(true).send().await;
+            sent.unwrap_or_else(|error| panic!("disable {}: {error:?}", check.id()));
+        }
+    }
+
     pub async fn upsert(&self, set: ResourceRecordSet) {
         self.change(&[(ChangeAction::Upsert, set)]).await;
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::apply::GENERATION_MARGIN;
 use crate::auth;
 use crate::controller::drift;
+use crate::controller::routing::follows_agents;
 use crate::health::signal::{FenceState, Reading, Signal};
 use crate::lease::stretched;
 use crate::manifest::{Manifest, WriterMode};
@@ -18,7 +19,6 @@ use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId,
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, PlanKind, Role, Step, System};
 use crate::planner::{self, Evidence};
-use crate::policy::guard::health::is_editable;
 use crate::state::run::{Approval, Cause, Need, Run, RunState, run_id};
 use crate::state::{AgentRecord, Authority, AuthorityState, Command, EnrolledKey, Fleet, Removed, Reply, Service};
 
@@ -348,12 +348,12 @@ fn give(fleet: &mut Fleet, now: Timestamp, command: &Command) -> Result<(), Refu
 fn carried_out(manifest: &Manifest) -> Manifest {
     let mut manifest = manifest.clone();
     manifest.safety.retain(|rule| !rule.rule.is_about_data());
-    manifest.traffic.retain(|record| is_editable(record.steer));
+    manifest.traffic.retain(|record| !follows_agents(record));
     manifest
 }
 
 fn left_out(manifest: &Manifest) -> Vec<String> {
-    let names = manifest.traffic.iter().filter(|record| !is_editable(record.steer));
+    let names = manifest.traffic.iter().filter(|record| follows_agents(record));
     let mut left_out: Vec<String> = names
         .map(|record| {
             format!(

@@ -94,6 +94,12 @@ impl Timers {
             };
             let fenced = || serving::seen_fenced(service, region, judgement);
             let impact = serving::left_fenced(fleet, service, region, now).or_else(fenced).unwrap_or_else(by_checks);
+            let impact = match impact {
+                Impact::Failing { .. } => impact,
+                Impact::None | Impact::Pending | Impact::Unobserved { .. } => {
+                    serving::failing_open(fleet, service, region, evidence).unwrap_or(impact)
+                }
+            };
             let new =
                 RegionTimer { serves_since, evaluated_at: now, impact: Impact::None, impaired_for: Duration::ZERO };
             self.regions.entry(region.clone()).or_insert(new).record(impact, alert_after(service), now);

@@ -114,6 +114,14 @@ pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
     })
 }
 
+/// Whether the agents' answers decide where the name leads. Only a leader changes those answers.
+pub const fn follows_agents(name: &TrafficRecord) -> bool {
+    match name.steer {
+        Steer::Route53Health | Steer::MeshDns => true,
+        Steer::Route53Records | Steer::Rfc2136 => false,
+    }
+}
+
 /// Does a name of the service follow health checks?
 pub fn follows_health(manifest: &Manifest) -> bool {
     manifest.traffic.iter().any(|record| record.steer == Steer::Route53Health)
@@ -137,7 +145,7 @@ pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
 /// Where the committed state sends clients. `run`: the service's current one. A move changes it with the first intent of a
 /// step that steers, which the plan opens only after grant and promotion; an unwinding run with the first intent that undoes
 /// one.
-fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
+pub(crate) fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
     let Some(run) = run.filter(|run| run.plan.kind.moves()) else { return &service.active };
     let steers = run.plan.steps.iter().filter(|step| matches!(step.action, Action::Dns(DnsStep::SteerMove { .. })));
     let (mut forward, mut undone) = (false, false);

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use hickory_proto::rr::RecordType;
-use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
+use mesh_core::health::signal::NameDrift;
+use mesh_core::manifest::{RecordData, RecordKind, RecordSet, TrafficRecord};
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::Observation;
 use serde_json::json;
 use tokio::time::timeout;
@@ -44,7 +46,7 @@ impl Records {
         let asked = asked_for(record);
         let answers = join_all(servers.iter().map(|server| dns::values(*server, &asked, RecordType::A))).await;
         if let Some(Err(trouble)) = answers.iter().find(|_| answers.iter().all(Result::is_err)) {
-            return unanswered(record, &String::from(trouble.clone()));
+            return Observation::Unreadable { reason: unanswered(record, &String::from(trouble.clone())) };
         }
         let listed = timeout(CONTROL_PLANE_WITHIN, self.route53().list(zone_id, record)).await.ok();
         match set_up(record, sets, listed) {
@@ -58,45 +60,64 @@ impl Records {
 
     /// Do the zone's name servers answer these sets by now?
     pub(crate) async fn observe_steered(&self, record: &str, sets: &[RecordSet]) -> Observation {
-        let servers = match self.authorities(record).await {
-            Ok(servers) => servers,
-            Err(reason) => return Observation::Unreadable { reason },
-        };
-        let mut shown_by = BTreeSet::new();
+        match self.compare_answers(record, sets).await {
+            Ok(Comparison::Equal { servers }) => {
+                Observation::Satisfied { read_back: json!({ "sets": sets, "shown_by": servers }).to_string() }
+            }
+            Ok(Comparison::Different { server, answer }) => Observation::Pending {
+                note: format!(
+                    "{server} still answers {answer} for {record}: it follows the health checks within about 30 s"
+                ),
+            },
+            Err(reason) => Observation::Unreadable { reason },
+        }
+    }
+
+    /// Intact failover sets can still lead to the wrong region: a firewall may block the health checkers, or somebody may
+    /// have disabled or inverted a health check.
+    pub(crate) async fn answer_drift(
+        &self,
+        name: &TrafficRecord,
+        active: &RegionId,
+    ) -> Result<Option<NameDrift>, String> {
+        let record = &name.record;
+        let sets = name.active.get(active).ok_or_else(|| format!("{record} has no record sets for {active}"))?;
+        Ok(match self.compare_answers(record, sets).await? {
+            Comparison::Equal { .. } => None,
+            // Without the answer, which varies for a load balancer: a new text would be a new commit.
+            Comparison::Different { .. } => Some(NameDrift::from(format!(
+                "{record} does not lead to {active}, although its failover sets are intact. Check that its health checks are \
+                 enabled and reach the agents"
+            ))),
+        })
+    }
+
+    async fn compare_answers(&self, record: &str, sets: &[RecordSet]) -> Result<Comparison, String> {
+        let (servers, asked) = (self.authorities(record).await?, asked_for(record));
+        let mut equal = BTreeSet::new();
         for set in sets {
-            let wanted = match self.wanted(set).await {
-                Ok(wanted) => wanted,
-                Err(reason) => return Observation::Unreadable { reason },
-            };
-            let asked = asked_for(record);
-            let kind = wire_kind(set.kind);
+            let (wanted, kind) = (self.wanted(set).await?, wire_kind(set.kind));
             let answers = join_all(servers.iter().map(|server| dns::values(*server, &asked, kind))).await;
-            let mut answered = 0;
-            let mut silence = String::new();
+            let (mut answered, mut last_error) = (0, String::new());
             for (server, answer) in servers.iter().zip(answers) {
                 match answer {
                     Ok(values) if wanted.is_shown(&values) => {
                         answered += 1;
-                        shown_by.insert(server.to_string());
+                        equal.insert(server.to_string());
                     }
                     Ok(values) => {
-                        let shown = if values.is_empty() { "nothing".to_owned() } else { values.join(", ") };
-                        let note = format!(
-                            "{server} still answers {shown} for {record}: it follows the health checks within about 30 s"
-                        );
-                        return Observation::Pending { note };
+                        let answer = if values.is_empty() { "nothing".to_owned() } else { values.join(", ") };
+                        return Ok(Comparison::Different { server: *server, answer });
                     }
-                    Err(trouble) => silence = trouble.into(),
+                    Err(error) => last_error = error.into(),
                 }
             }
             // A few name servers may be down without harm, because resolvers ask the others.
             if answered * 2 < servers.len() {
-                return unanswered(record, &silence);
+                return Err(unanswered(record, &last_error));
             }
         }
-        let servers: Vec<String> = shown_by.into_iter().collect();
-        let read_back = json!({ "sets": sets, "shown_by": servers });
-        Observation::Satisfied { read_back: read_back.to_string() }
+        Ok(Comparison::Equal { servers: equal })
     }
 
     async fn wanted(&self, set: &RecordSet) -> Result<Wanted, String> {
@@ -154,13 +175,17 @@ fn set_up(
     }
 }
 
-fn unanswered(record: &str, trouble: &str) -> Observation {
-    Observation::Unreadable {
-        reason: format!(
-            "no name server says what {record} answers: {trouble}. Open UDP and TCP port 53 from the agents. If their VPC has a \
-             private zone of the same name, set `[dns] route53_nameservers` to the name servers of the public one"
-        ),
-    }
+fn unanswered(record: &str, error: &str) -> String {
+    format!(
+        "no name server answered the query for {record}: {error}. Open UDP and TCP port 53 from the agents. If their VPC has a \
+         private zone of the same name, set `[dns] route53_nameservers` to the name servers of the public one"
+    )
+}
+
+/// The answers of a zone's name servers, compared with record sets.
+enum Comparison {
+    Equal { servers: BTreeSet<String> },
+    Different { server: SocketAddr, answer: String },
 }
 
 /// What a name server has to answer.

@@ -15,6 +15,7 @@ use mesh_demo::double::Double;
 use mesh_demo::maip::{NEW, OLD};
 use mesh_demo::{lookup, ports};
 use mesh_suite::Rig;
+use mesh_suite::foreign::Foreign;
 use mesh_suite::rig::{LONG, describe};
 use mesh_support::name_server::{self, KEY, Kind, NameServer};
 
@@ -73,6 +74,34 @@ async fn without_a_quorum_the_name_stays_where_it_is_in_either_region() {
     rig.until_without_lease(NEW).await;
     assert_eq!((rig.answer(NEW).await, rig.answer(OLD).await), (200, 503));
     rig.until_checked(OLD, NEW, "the old region says no", |checked| !checked.healthy).await;
+}
+
+#[tokio::test]
+async fn people_are_alerted_if_health_checks_send_clients_back_to_the_fenced_region() {
+    let mut rig = Rig::raise_steered().await;
+    fail_over(&rig).await;
+    let agents = ["agent-usw2-a", "agent-usw2-b"];
+    agents.iter().for_each(|name| rig.kill(name));
+    until_alert(&rig, "no agent of us-west-2 is connected. If none answers").await;
+
+    Foreign::new(&rig).await.disable_health_checks().await;
+    agents.iter().for_each(|name| rig.restart(name));
+    until_alert(&rig, "does not lead to us-west-2").await;
+    assert_eq!(rig.named().await, OLD);
+}
+
+async fn until_alert(rig: &Rig, text: &str) {
+    // Agents read a name every 30 s, and report the second different answer.
+    let deadline = Instant::now() + 2 * LONG;
+    loop {
+        let status = rig.ctl(&["--json", "status"]).await.stdout;
+        let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+        if status["attention"].to_string().contains(text) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "no alert contains {text:?}: {}", status["attention"]);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 const ZONE: &str = "svc.example.com";

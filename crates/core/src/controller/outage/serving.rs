@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::controller::routing;
 use crate::health::{Evidence, Impact, SILENCE_MAX};
 use crate::manifest::WriterMode;
 use crate::model::ids::RegionId;
@@ -62,6 +63,24 @@ pub(super) fn seen_fenced(service: &Service, region: &RegionId, judgement: &Judg
     let resource = judgement.readings.fenced.as_ref().filter(|_| *region == service.active && service.is_managed())?;
     let reason = format!("{resource} accepts no writes: it is fenced, or a replica. Open it, or move the service");
     Some(Impact::Failing { since: judgement.at, reason })
+}
+
+/// A region that keeps its clients only while its agents answer health checks, and has no connected agent. Its own checks
+/// still pass, and nobody is left there to report that the name has drifted.
+pub(super) fn failing_open(fleet: &Fleet, service: &Service, region: &RegionId, evidence: &Evidence) -> Option<Impact> {
+    let is_target = routing::target(service, fleet.moving(service)) == region;
+    if !is_target || !service.is_managed() || !routing::follows_health(&service.manifest) {
+        return None;
+    }
+    let agents = evidence.observers.values().filter(|observer| observer.region == *region);
+    let since = agents.filter_map(|agent| agent.heard_at).max();
+    since.is_none_or(|at| evidence.now.since(at) >= SILENCE_MAX).then(|| Impact::Unobserved {
+        since: since.unwrap_or(evidence.led_since),
+        reason: format!(
+            "no agent of {region} is connected. If none answers the DNS health checks, clients can be sent to the \
+             other region. Start an agent in {region}"
+        ),
+    })
 }
 
 /// Whether people were already paged about the failure of `region` that began at `since`, or a move that makes progress

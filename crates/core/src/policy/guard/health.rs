@@ -138,11 +138,11 @@ impl Health {
     }
 }
 
-/// Whether the name's answer is in a zone. Otherwise agents give it, from the committed state.
+/// Whether the name has records in a zone, which others can change. Otherwise agents answer it from the committed state.
 pub(crate) const fn is_editable(steer: Steer) -> bool {
     match steer {
-        Steer::Route53Records | Steer::Rfc2136 => true,
-        Steer::Route53Health | Steer::MeshDns => false,
+        Steer::Route53Records | Steer::Route53Health | Steer::Rfc2136 => true,
+        Steer::MeshDns => false,
     }
 }
 
