@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mesh_core::agent::emergency::Known;
 use mesh_core::agent::execute::{self, Next, Progress};
-use mesh_core::controller::engine;
+use mesh_core::controller::{engine, routing};
 use mesh_core::lease::{Ack, Holder, Stamp};
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq};
 use mesh_core::model::time::Timestamp;
@@ -40,6 +40,8 @@ pub struct Agent {
     pub order: Option<(Generation, bool)>,
     /// The leader's last report about `orders`.
     pub known: Option<Rc<Known>>,
+    /// The leader's last report of where health checks lead, and its time.
+    pub routing: Option<(routing::News, u64)>,
     pub intents: Vec<Intent>,
     accepted: BTreeSet<(usize, IntentSeq)>,
 }
@@ -75,6 +77,7 @@ impl Agent {
             holders: Default::default(),
             order: None,
             known: None,
+            routing: None,
             intents: Vec::new(),
             accepted: BTreeSet::new(),
         }
@@ -82,7 +85,7 @@ impl Agent {
 
     /// Leases do not survive the process.
     pub fn restart(&mut self, now: u64) {
-        (self.killed, self.orders_ruled_out_at) = (false, None);
+        (self.killed, self.orders_ruled_out_at, self.routing) = (false, None, None);
         for holder in &mut self.holders {
             *holder = Holder::restarted(holder.record().clone(), stamp(now));
         }

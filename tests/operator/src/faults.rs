@@ -8,9 +8,9 @@ use mesh_core::state::Command;
 use mesh_core::state::aws_event::AwsFacts;
 
 use crate::agent::CallFault;
-use crate::setup::{ORDERS, SERVICES, region_id, region_in};
+use crate::setup::{Engine, ORDERS, SERVICES, region_id, region_in};
 use crate::simulation::Simulation;
-use crate::world::{Gate, Link, Name, SECOND};
+use crate::world::{Gate, Link, Membership, Name, SECOND};
 
 impl Simulation {
     /// Returns an error if the fault hits nothing in this state.
@@ -33,6 +33,12 @@ impl Simulation {
             ("errors-rise", _) => application.has_errors = true,
             ("stop-application", Some(region)) => application.stopped[region] = true,
             ("start-application", Some(region)) => application.stopped[region] = false,
+            ("move-record", _) if self.world.setup.routing(service) == "mesh-dns" => {
+                return Err("the name has no records in a zone".to_owned());
+            }
+            ("reopen" | "fence", Some(region)) if self.world.setup.engine() == Some(Engine::Aurora) => {
+                self.switch_over_by_hand(region)?;
+            }
             ("move-record", Some(region)) => {
                 let shares = [0, 1, 2].map(|other| if other == region { 100 } else { 0 });
                 application.name = Name { shares, changed_at: self.world.now, edited: true, ..application.name };
@@ -56,6 +62,8 @@ impl Simulation {
                     agents.into_iter().for_each(|agent| self.agents[agent].restart(now));
                 }
             }
+            "block-health-checks" if self.world.setup.follows_health_checks(ORDERS) => here.blocks_health_checks = true,
+            "allow-health-checks" if here.blocks_health_checks => here.blocks_health_checks = false,
             "kill-agent" => {
                 let agent = agents.into_iter().find(|agent| !self.agents[*agent].killed).ok_or("none runs")?;
                 self.agents[agent].killed = true;
@@ -72,6 +80,7 @@ impl Simulation {
             "resume-replication" if here.database.replication_paused => here.database.replication_paused = false,
             "promote" if here.link != Link::Lost && here.database.is_running() && here.database.source.is_some() => {
                 here.database.promote();
+                here.database.membership = Membership::Detached;
                 self.opened_by_hand(region);
             }
             "reopen" if here.link != Link::Lost && here.database.is_running() && here.database.fenced => {
@@ -89,6 +98,13 @@ impl Simulation {
             _ => return Err(format!("nothing to {verb}")),
         }
         self.elect();
+        Ok(())
+    }
+
+    /// Aurora has no fence of its own: an outsider opens a region by making it the writer, which closes another.
+    fn switch_over_by_hand(&mut self, region: usize) -> Result<(), String> {
+        self.world.switch_global_cluster(region)?;
+        self.opened_by_hand(region);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use crate::coverage::Coverage;
 use crate::judge::Violations;
 use crate::plant::Bug;
 use crate::script::{LAST_LINE, Script};
-use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, SERVICES, Setup, region_of};
+use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, ROUTINGS, SERVICES, Setup, region_of};
 use crate::simulation::Simulation;
 use crate::world::{Gate, Link};
 
@@ -52,7 +52,13 @@ const THEMES: [&[(u64, &str)]; 14] = [
         (1, "kill-before-next-call"),
         (1, "kill-after-next-call"),
     ],
-    &[(3, "promote {o}"), (4, "reopen {r}"), (1, "fence {a}"), (2, "move-record {s} {r}")],
+    &[
+        (3, "promote {o}"),
+        (4, "reopen {r}"),
+        (1, "fence {a}"),
+        (2, "move-record {s} {r}"),
+        (1, "block-health-checks {r}"),
+    ],
     &[
         (2, "meshctl apply orders no-migration"),
         (1, "meshctl apply orders migration"),
@@ -109,7 +115,9 @@ pub struct Played {
 pub fn play(seed: u64, bug: Option<Bug>) -> Played {
     let mut rng = Rng(seed.wrapping_mul(0xd134_2543_de82_ef95));
     let options = u32::try_from(rng.below(1 << OPTIONS.len())).expect("few options");
-    let mut setup = Setup { kind: rng.below(KINDS.len()), mode: rng.below(MODES.len()), options };
+    // Half of the sequences have the default.
+    let routing = rng.below(2) * (1 + rng.below(ROUTINGS.len() - 1));
+    let mut setup = Setup { kind: rng.below(KINDS.len()), mode: rng.below(MODES.len()), routing, options };
     let themes: Vec<usize> =
         (0..THEMES.len()).filter(|theme| rng.below(if *theme == 0 { 5 } else { 12 }) < 4).collect();
     let lines: Vec<(u64, &str)> = themes.iter().flat_map(|theme| THEMES[*theme]).copied().collect();
@@ -211,6 +219,7 @@ fn repairs(simulation: &Simulation) -> Vec<String> {
         let repairs = [
             (region.link != Link::Up, "return"),
             (region.link != Link::Up, "return"),
+            (region.blocks_health_checks, "allow-health-checks"),
             (region.database.stopped, "start-database"),
             (region.database.replication_paused, "resume-replication"),
             (world.applications[ORDERS].destroyed[index], "deploy"),

@@ -19,6 +19,7 @@ mod faults;
 pub mod generate;
 pub mod judge;
 mod leader;
+mod names;
 mod people;
 pub mod plant;
 mod providers;

@@ -2,9 +2,11 @@
 //!
 //! These are models of `crates/providers`: each has the checks of the real provider, and no others.
 
+mod aurora;
 mod postgres;
 mod rds;
 
+use mesh_core::kinds::Act;
 use mesh_core::manifest::{RecordData, RecordSet, Routing};
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{CallResult, Job, Observation};
@@ -20,6 +22,7 @@ pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
     match &job.action {
         Action::Postgres(step) => postgres::observe(world, job, step),
         Action::Rds(step) => rds::observe(world, job, step),
+        Action::Kind { act: Act::Aurora(step) } => aurora::observe(world, job, step, accepted),
         Action::Dns(_) if !world.is_up(region) => unreadable(),
         Action::Dns(step) => observe_name(&world.applications[service_of(&job.service)].name, job, step),
         Action::HookFence { .. } => done_if(world.regions[region].hook_closed),
@@ -35,6 +38,12 @@ pub fn call(world: &mut World, job: &Job) -> CallResult {
     match &job.action {
         Action::Postgres(step) => postgres::call(world, job, step),
         Action::Rds(step) => rds::call(world, job, step),
+        Action::Kind { act: Act::Aurora(step) } => {
+            if let Err(reason) = aurora::call(world, step) {
+                return CallResult::Rejected { reason: reason.to_owned() };
+            }
+        }
+        Action::Dns(DnsStep::Route53SetUp { .. }) => world.applications[service_of(&job.service)].name.edited = false,
         Action::Dns(step) => {
             let (shares, ttl) = answers(step.published().expect("only a replacement calls"));
             let name = &mut world.applications[service_of(&job.service)].name;
@@ -71,6 +80,14 @@ pub fn answers(sets: &[RecordSet]) -> ([u32; 3], u64) {
 fn observe_name(name: &Name, job: &Job, step: &DnsStep) -> Observation {
     if name.token.generation > job.token.generation {
         return Observation::Superseded { found: name.token.to_string() };
+    }
+    match step {
+        DnsStep::SteerCheck { .. } if name.edited => return blocked("the name does not follow health checks"),
+        DnsStep::Route53SetUp { .. } => return done_if(!name.edited),
+        DnsStep::SteerMove { sets, .. } | DnsStep::MeshDnsAnswer { sets, .. } => {
+            return if answers(sets).0 == name.shares { done_if(true) } else { pending("the old answer") };
+        }
+        _ => {}
     }
     match step.published() {
         None => done_if(true),

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::judge::{Violation, Violations};
 use crate::plant::Bug;
-use crate::setup::{OPTIONS, Setup};
+use crate::setup::{OPTIONS, ROUTINGS, Setup};
 use crate::simulation::Simulation;
 
 /// Every sequence ends with this line, so that the deadlines of the judges pass.
@@ -53,7 +53,7 @@ impl Script {
                 scripts.push(script);
             }
         }
-        let words = OPTIONS.iter().map(|option| format!("no-{option}")).chain(["off".to_owned()]);
+        let words = OPTIONS.iter().map(|option| format!("no-{option}")).chain(["off", ROUTINGS[0]].map(str::to_owned));
         let setups = words.filter_map(|word| self.setup.with(&word)).filter(|setup| *setup != self.setup);
         scripts.extend(setups.map(|setup| Self { setup, lines: self.lines.clone() }));
         scripts

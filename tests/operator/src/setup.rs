@@ -20,7 +20,10 @@ pub const TWIN: usize = 2;
 /// Seconds for which a gate must pass, in each stage of a rollout and in the watch of a migration.
 pub const SOAK: u64 = 120;
 
-pub const KINDS: [&str; 7] = ["postgres", "postgres-lease", "postgres-two-fences", "rds", "rds-table", "table", "web"];
+pub const KINDS: [&str; 8] =
+    ["postgres", "postgres-lease", "postgres-two-fences", "rds", "rds-table", "table", "web", "aurora"];
+/// How the name of `orders` is moved. The other services use the first.
+pub const ROUTINGS: [&str; 4] = ["route53-records", "route53-health", "rfc2136", "mesh-dns"];
 pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
 pub const OPTIONS: [&str; 8] = [
     "passive-standby",
@@ -33,11 +36,12 @@ pub const OPTIONS: [&str; 8] = [
     "short-ttl",
 ];
 
-/// Written as words: a kind, an automatic mode, and any options.
+/// Written as words: a kind, an automatic mode, a routing, and any options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Setup {
     pub kind: usize,
     pub mode: usize,
+    pub routing: usize,
     /// One bit for each of [`OPTIONS`].
     pub options: u32,
 }
@@ -46,6 +50,7 @@ pub struct Setup {
 pub enum Engine {
     Postgres,
     Rds,
+    Aurora,
 }
 
 impl Setup {
@@ -56,6 +61,8 @@ impl Setup {
             self.kind = kind;
         } else if let Some(mode) = position(&MODES, word) {
             self.mode = mode;
+        } else if let Some(routing) = position(&ROUTINGS, word) {
+            self.routing = routing;
         } else if let Some(option) = word.strip_prefix("no-") {
             self.options &= !(1 << position(&OPTIONS, option)?);
         } else {
@@ -72,6 +79,7 @@ impl Setup {
         match KINDS[self.kind] {
             "postgres" | "postgres-lease" | "postgres-two-fences" => Some(Engine::Postgres),
             "rds" | "rds-table" => Some(Engine::Rds),
+            "aurora" => Some(Engine::Aurora),
             _ => None,
         }
     }
@@ -90,8 +98,16 @@ impl Setup {
         KINDS[self.kind] != "web"
     }
 
+    pub fn routing(self, service: usize) -> &'static str {
+        ROUTINGS[if service == ORDERS { self.routing } else { 0 }]
+    }
+
+    pub fn follows_health_checks(self, service: usize) -> bool {
+        self.routing(service) == "route53-health"
+    }
+
     pub fn regions(self) -> usize {
-        if self.has("three-regions") { 3 } else { 2 }
+        if self.has("three-regions") && !self.follows_health_checks(ORDERS) { 3 } else { 2 }
     }
 
     /// The parsed manifest. Parsing takes as long as many rounds, so each thread keeps its results.
@@ -117,6 +133,12 @@ impl Setup {
         let roles = each(&|region| if region == REGIONS[0] { "primary" } else { "standby" }.to_owned());
         let urls = each(&|region| format!("\"https://{name}.{region}.example.com/healthz\""));
         let records = each(&|region| format!("[{{ type: CNAME, ttl: 60s, values: [{region}.example.net] }}]"));
+        let routing = self.routing(service);
+        let zone = if routing.starts_with("route53") { "Z0123456789EXAMPLE" } else { "example.com" };
+        let endpoints = match self.follows_health_checks(service) {
+            true => format!(", health-endpoints: {}", each(&|region| format!("\"agents.{region}.example.com:9184\""))),
+            false => String::new(),
+        };
         let mut yaml = format!(
             "apiVersion: mesh/v1
 service: {name}
@@ -126,7 +148,7 @@ checks:
   - {{ name: api, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms }}
   - {{ name: gate, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
   - {{ name: errors, http: {{ urls: {urls} }}, interval: 1s, timeout: 500ms, observe-only: true }}
-traffic: [{{ name: www, zone-id: Z0123456789EXAMPLE, record: {name}.example.com, active: {records} }}]
+traffic: [{{ name: www, steer: {routing}, zone-id: {zone}, record: {name}.example.com, active: {records}{endpoints} }}]
 notices: [{{ name: oncall, severity: info, webhook: {{ payload: pagerduty, secret-file: pagerduty }} }}]
 procedures:
   maintain:
@@ -153,7 +175,11 @@ policy:
             line("  protect: automatic");
         }
         line(if is_single { "writer: single" } else { "writer: multi" });
-        if !is_single || !self.has("passive-standby") {
+        if self.follows_health_checks(service) {
+            line("accepted-risks: [route53-health-fail-open]");
+        }
+        let has_weights = matches!(routing, "route53-records" | "mesh-dns");
+        if has_weights && (!is_single || !self.has("passive-standby")) {
             let steps = format!("[{{ percent: 50, soak: {SOAK}s }}, {{ percent: 100, soak: {SOAK}s }}]");
             line(&format!(
                 "rollouts: [{{ name: west, to: us-west-2, steps: {steps}, gates: [gate], rollback: [errors] }}]"
@@ -170,6 +196,12 @@ policy:
                 let groups = "security-groups: [sg-open], closed-security-group: sg-closed, subnet-group: private";
                 let instances = each(&|region| format!("{{ instance: db-{region}, {groups} }}"));
                 line(&format!("resources: [{{ name: database, rds: {{ instances: {instances} }} }}]"));
+            }
+            Some(Engine::Aurora) => {
+                let clusters = each(&|region| format!("db-{region}"));
+                line(&format!(
+                    "resources: [{{ name: database, aurora: {{ global-cluster: db, clusters: {clusters} }} }}]"
+                ));
             }
             None => {}
         }
@@ -216,6 +248,9 @@ policy:
 impl fmt::Display for Setup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", KINDS[self.kind], MODES[self.mode])?;
+        if self.routing > 0 {
+            write!(f, " {}", ROUTINGS[self.routing])?;
+        }
         OPTIONS.iter().filter(|option| self.has(option)).try_for_each(|option| write!(f, " {option}"))
     }
 }

@@ -130,6 +130,7 @@ impl Simulation {
         }
         self.world.advance();
         self.lead();
+        self.publish_name();
         self.conduct_emergency();
         self.run_agents();
         self.continue_failback();

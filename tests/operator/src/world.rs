@@ -1,11 +1,13 @@
 //! Everything outside the mesh: regions, applications, databases, tables, DNS names and the pager.
 
 mod database;
+mod global_cluster;
 mod writes;
 
 use mesh_core::model::ids::Token;
 
 pub use database::Database;
+pub use global_cluster::Membership;
 pub use writes::Writes;
 
 use crate::setup::{FRONT, ORDERS, Setup};
@@ -35,6 +37,8 @@ pub struct Region {
     pub hook_closed: bool,
     /// The writes in its snapshots, renamed instances and saved data directories.
     pub kept: Writes,
+    /// A firewall keeps Route 53's health checkers from the agents.
+    pub blocks_health_checks: bool,
     pub open_since: Option<u64>,
     /// An agent of the region has a write lease, so the proxy is open.
     pub has_lease: bool,
@@ -182,6 +186,7 @@ impl World {
 
     /// One round: replicas receive the writes of the previous round, and then clients write.
     pub fn advance(&mut self) {
+        self.rebuild_deposed_clusters();
         for region in 0..3 {
             let replica = self.regions[region].database;
             if let Some(source) = replica.source.filter(|_| self.is_streaming(region) && !replica.replication_paused) {

@@ -94,6 +94,7 @@ fn the_seeds_use_every_command_and_violate_no_invariant() {
         "reopen",
         "fence",
         "move-record",
+        "block-health-checks",
         "stop-database",
     ];
     let unused: Vec<&str> = verbs.chain(faults).filter(|verb| !swarm.coverage.verbs.contains_key(*verb)).collect();

@@ -55,10 +55,15 @@ impl Judge {
             }
         }
         for service in 0..3 {
+            // Only agents of the active region read a name. But their loss is what moves a name that follows them.
+            let is_failing_open =
+                world.setup.follows_health_checks(service) && !world.applications[service].name.edited;
             // Until its first run, the mesh has committed nothing about a name.
-            let idle = round
-                .armed(service)
-                .filter(|it| it.current_run.is_none() && it.generation.0 > 0 && round.has_agent[region_of(&it.active)]);
+            let idle = round.armed(service).filter(|it| {
+                it.current_run.is_none()
+                    && it.generation.0 > 0
+                    && (round.has_agent[region_of(&it.active)] || is_failing_open)
+            });
             let has_drifted = idle.is_some_and(|it| committed_shares(it) != world.applications[service].name.shares);
             let since = self.drifted[service].update(has_drifted, world.now);
             if since.is_some_and(|since| round.is_overdue(since, PAGED_WITHIN) && !round.is_paged(service, since)) {

@@ -49,7 +49,8 @@ impl Judge {
             let since = if is_third(*other) { self.seen_writing[*other] } else { self.writing[*other] };
             let is_declared = manifest.is_none_or(|it| it.regions.contains_key(&region_id(*other)));
             let is_known = is_declared && since.has_lasted(READ_AGE_MAX, after.now);
-            *other != opened && is_known && before.is_writer(*other) && !before.regions[*other].given_up
+            // One call of Aurora fences a region and opens another.
+            *other != opened && is_known && after.is_writer(*other) && !before.regions[*other].given_up
         };
         let violation = |other: usize| match !is_third(other) {
             true => violation(call, "opens a region while its other region accepts writes"),

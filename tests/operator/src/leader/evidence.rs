@@ -14,7 +14,7 @@ use crate::agent::Agent;
 use crate::providers::answers;
 use crate::setup::{FRONT, ORDERS, region_id, region_of, service_of};
 use crate::simulation::Simulation;
-use crate::world::{Gate, SECOND};
+use crate::world::{Gate, Membership, Name, SECOND};
 
 impl Simulation {
     pub fn evidence(&self) -> Evidence {
@@ -100,9 +100,14 @@ impl Simulation {
     }
 
     fn read_name(&self, service: &Service) -> Reading {
-        let shares = self.world.applications[service_of(&service.manifest.service)].name.shares;
+        let index = service_of(&service.manifest.service);
+        let Name { shares, edited, .. } = self.world.applications[index].name;
         let committed = service.answers_now(&service.manifest.traffic[0]).expect("its shares were accepted");
-        if answers(&committed).0 == shares {
+        let is_committed = answers(&committed).0 == shares;
+        if self.world.setup.follows_health_checks(index) && (edited || !is_committed) {
+            return Reading::Drift { reason: "the name does not follow the agents".to_owned(), leads_to: None };
+        }
+        if is_committed {
             return Reading::Passing { latency: Duration::ZERO };
         }
         // During a shift, agents know the mixture in place of the active region's own records.
@@ -115,6 +120,8 @@ impl Simulation {
         let here = &self.world.regions[region];
         let state = match here.open_since {
             _ if self.world.setup.engine().is_some() && !here.database.is_running() => FenceState::Unknown,
+            // AWS lists it as a reader.
+            _ if here.database.membership == Membership::Deposed => FenceState::Closed,
             // A security group does not show the sessions that have outlived it.
             Some(_) if !here.database.fenced => FenceState::Open,
             _ => FenceState::Closed,

@@ -1,8 +1,8 @@
-//! A PostgreSQL server or an RDS instance.
+//! A PostgreSQL server, an RDS instance or an Aurora cluster.
 
 use mesh_core::model::ids::Token;
 
-use super::Writes;
+use super::{Membership, Writes};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Database {
@@ -14,6 +14,7 @@ pub struct Database {
     pub former_source: Option<usize>,
     /// RDS: its source was renamed or deleted, and another instance may have that name now.
     pub orphaned: bool,
+    pub membership: Membership,
     pub fenced: bool,
     /// RDS: sessions from before the fence. They write until a reboot.
     pub old_sessions: bool,

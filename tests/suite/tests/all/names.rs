@@ -91,8 +91,7 @@ async fn people_are_alerted_if_health_checks_send_clients_back_to_the_fenced_reg
 }
 
 async fn until_alert(rig: &Rig, text: &str) {
-    // Agents read a name every 30 s, and report the second different answer.
-    let deadline = Instant::now() + 2 * LONG;
+    let deadline = Instant::now() + LONG;
     loop {
         let status = rig.ctl(&["--json", "status"]).await.stdout;
         let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
