@@ -1,7 +1,7 @@
-//! `explain`: what a key of a manifest means, from the declarations that also read manifests.
+//! `explain`: what a key of a manifest means, from the schema that also checks manifests.
 
-use mesh_manifest::fields::{Field, MANIFEST, Presence};
 use mesh_manifest::reference::{Found, Key, find};
+use mesh_manifest::schema::{Field, Schema};
 use serde_json::{Value, json};
 
 use super::Context;
@@ -10,7 +10,8 @@ use crate::failure::{Failure, Outcome};
 
 pub fn explain(context: &Context, key: Option<&str>) -> Outcome {
     let Some(wanted) = key else {
-        context.output.either(&below(MANIFEST.fields), || listed(MANIFEST.fields))?;
+        let fields = Schema::manifest().fields();
+        context.output.either(&below(&fields), || listed(&fields))?;
         return Ok(Exit::Ok);
     };
     let key = match find(wanted.trim_matches('.')) {
@@ -25,10 +26,10 @@ pub fn explain(context: &Context, key: Option<&str>) -> Outcome {
     let value = json!({
         "key": key.path,
         "type": key.kind(),
-        "required": matches!(key.field.presence, Presence::Required),
-        "default": default(key.field),
+        "required": key.field.required,
+        "default": key.field.schema.default_text(),
         "description": key.field.doc,
-        "keys": below(key.fields()),
+        "keys": below(&key.fields()),
         "example": key.example(),
     });
     context.output.either(&value, || text(&key))?;
@@ -40,26 +41,19 @@ fn unclear(message: String, paths: Vec<String>) -> Failure {
     Failure::usage(format!("{message}:")).details(paths).hint(format!("meshctl explain {first}"))
 }
 
-fn default(field: &Field) -> Option<&'static str> {
-    match field.presence {
-        Presence::Default(text) => Some(text).filter(|text| !text.is_empty()),
-        Presence::Required | Presence::Optional => None,
-    }
-}
-
 fn below(fields: &[Field]) -> Value {
     fields.iter().map(|field| json!({ "key": field.key, "description": field.doc })).collect()
 }
 
 fn text(key: &Key) -> String {
-    let given = match key.field.presence {
-        Presence::Required => "; required".to_owned(),
-        Presence::Default(text) if !text.is_empty() => format!("; default: {text}"),
-        Presence::Default(_) | Presence::Optional => String::new(),
+    let given = match key.field.schema.default_text() {
+        Some(text) => format!("; default: {text}"),
+        None if key.field.required => "; required".to_owned(),
+        None => String::new(),
     };
     let mut out = format!("{}: {}{given}\n\n{}\n", key.path, key.kind(), key.field.doc);
     if !key.fields().is_empty() {
-        out.push_str(&format!("\n{}\n", listed(key.fields())));
+        out.push_str(&format!("\n{}\n", listed(&key.fields())));
     }
     let example: String = key.example().lines().map(|line| format!("\n  {line}")).collect();
     out.push_str(&format!("\nExample:\n{example}"));
@@ -69,7 +63,7 @@ fn text(key: &Key) -> String {
 fn listed(fields: &[Field]) -> String {
     let width = fields.iter().map(|field| field.key.len()).max().unwrap_or(0);
     let line = |field: &Field| {
-        let needed = if matches!(field.presence, Presence::Required) { "required. " } else { "" };
+        let needed = if field.required { "required. " } else { "" };
         format!("  {:width$}  {needed}{}", field.key, field.doc)
     };
     fields.iter().map(line).collect::<Vec<_>>().join("\n")

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::diagnostics::alike::{self, Claim, Kinship, claim, kinship};
 use mesh_core::diagnostics::{Sight, Thing};
-use mesh_core::kinds::{Declared, FIELDS, keys_of};
-use mesh_core::manifest::keys::{Kind, Written};
+use mesh_core::kinds::{Declared, KEYS, Keys};
+use mesh_manifest::reference::keys_of;
+use mesh_manifest::schema::{Field, Kind, Scalar, Schema};
+use serde_json::Value;
 
 use super::{Pair, text};
-
-type Keys = BTreeMap<String, Written>;
 
 #[derive(Default)]
 pub struct Found<'a> {
@@ -33,8 +33,7 @@ pub struct Entry<'a> {
 impl<'a> Found<'a> {
     pub fn from_pair(pair: &Pair<'a>) -> Self {
         let mut found = Self::default();
-        for field in FIELDS {
-            let kind = field.key;
+        for &kind in KEYS {
             let things = |of: &'a BTreeMap<String, Sight<Vec<Thing>>>| {
                 of.get(kind).map_or(&[][..], |seen| seen.seen().as_slice())
             };
@@ -125,80 +124,82 @@ impl<'a> Found<'a> {
 /// Merges the keys of two regions' resources into one entry. The standby gets the sizes that the primary has now.
 fn both(pair: &Pair<'_>, kind: &str, here: &Keys, there: &Keys) -> Keys {
     let is_of_pair = |region: &str| [pair.primary, pair.standby].contains(&region);
-    let lists_regions = |key: &str| {
-        keys_of(kind)
-            .and_then(|record| record.field(key))
-            .is_some_and(|field| matches!(field.kind, Kind::List(Kind::Name)))
-    };
     let mut keys = here.clone();
-    for (key, value) in &mut keys {
-        match value {
-            Written::ByRegion(regions) => {
-                let primary =
-                    regions.iter().find(|(region, _)| region.as_str() == pair.primary).map(|(_, own)| own.clone());
-                if let Some(Written::ByRegion(others)) = there.get(key) {
+    for field in keys_of(kind).into_iter().flat_map(Schema::fields) {
+        match (keys.get_mut(field.key), field.schema.kind()) {
+            (Some(Value::Object(regions)), Kind::Regions(_)) => {
+                let primary = regions.get(pair.primary).cloned();
+                if let Some(Value::Object(others)) = there.get(field.key) {
                     regions.extend(others.iter().map(|(region, own)| (region.clone(), sized(own, primary.as_ref()))));
                 }
-                regions.retain(|region, _| is_of_pair(region.as_str()));
+                regions.retain(|region, _| is_of_pair(region));
             }
-            Written::Texts(regions) if lists_regions(key) => regions.retain(|region| is_of_pair(region)),
-            Written::Text(_) | Written::Number(_) | Written::Texts(_) | Written::ByName(_) => {}
+            (Some(Value::Array(regions)), Kind::List(of)) if of.kind() == Kind::Scalar(Scalar::Name) => {
+                regions.retain(|region| region.as_str().is_some_and(is_of_pair));
+            }
+            _ => {}
         }
     }
     keys
 }
 
 /// A record with the numbers of another one.
-fn sized(own: &Written, like: Option<&Written>) -> Written {
-    let (Written::ByName(keys), Some(Written::ByName(like))) = (own, like) else { return own.clone() };
-    let numbers = like.iter().filter(|(_, value)| matches!(value, Written::Number(_)));
-    Written::ByName(keys.iter().chain(numbers).map(|(key, value)| (key.clone(), value.clone())).collect())
+fn sized(own: &Value, like: Option<&Value>) -> Value {
+    let (Value::Object(keys), Some(Value::Object(like))) = (own, like) else { return own.clone() };
+    let numbers = like.iter().filter(|(_, value)| value.is_number());
+    Value::Object(keys.iter().chain(numbers).map(|(key, value)| (key.clone(), value.clone())).collect())
 }
 
 /// The entry of a manifest.
 pub fn yaml(pair: &Pair<'_>, name: &str, entry: &Entry<'_>) -> String {
     let kind = entry.resource.key();
     let mut out = format!("  - name: {name}\n    {kind}:\n");
-    for field in keys_of(kind).map_or(&[][..], |record| record.fields) {
-        match (entry.keys.get(field.key), field.kind) {
-            (Some(Written::ByRegion(regions)), Kind::Regions(of)) => {
+    for (field, value) in keys_of(kind).into_iter().flat_map(|record| given(record, &entry.keys)) {
+        match (value, field.schema.kind()) {
+            (Value::Object(regions), Kind::Regions(of)) => {
                 out.push_str(&format!("      {}:\n", field.key));
                 out.extend(
                     regions.iter().map(|(region, value)| format!("        {region}:{}", of_region(pair, of, value))),
                 );
             }
-            (Some(value), of) => out.push_str(&format!("      {}: {}\n", field.key, scalar(&of, value))),
-            (None, _) => {}
+            _ => out.push_str(&format!("      {}: {}\n", field.key, scalar(field.schema, value))),
         }
     }
     out
 }
 
 /// The YAML that follows a region's name.
-fn of_region(pair: &Pair<'_>, kind: &Kind, value: &Written) -> String {
-    let (Kind::Record(record), Written::ByName(keys)) = (kind, value) else {
-        return format!(" {}\n", scalar(kind, value));
+fn of_region(pair: &Pair<'_>, schema: Schema, value: &Value) -> String {
+    let (Kind::Record, Value::Object(keys)) = (schema.kind(), value) else {
+        return format!(" {}\n", scalar(schema, value));
     };
     let mut out = "\n".to_owned();
-    for (field, value) in record.fields.iter().filter_map(|field| Some((field, keys.get(field.key)?))) {
-        if matches!(value, Written::Number(_)) {
+    for (field, value) in given(schema, keys) {
+        if value.is_number() {
             let note = format!("While this region is active; the number is that of {} now.", pair.primary);
             out.push_str(&text::comment(10, &note));
         }
-        out.push_str(&format!("          {}: {}\n", field.key, scalar(&field.kind, value)));
+        out.push_str(&format!("          {}: {}\n", field.key, scalar(field.schema, value)));
     }
     out
 }
 
-fn scalar(kind: &Kind, value: &Written) -> String {
+fn scalar(schema: Schema, value: &Value) -> String {
     match value {
-        Written::Text(text) => text::scalar(text),
-        Written::Number(number) if matches!(kind, Kind::Percent) => format!("{number}%"),
-        Written::Number(number) => number.to_string(),
-        Written::Texts(texts) => {
-            format!("[{}]", texts.iter().map(|text| text::scalar(text)).collect::<Vec<_>>().join(", "))
+        Value::String(text) => text::scalar(text),
+        Value::Number(number) if schema.kind() == Kind::Scalar(Scalar::Percent) => format!("{number}%"),
+        Value::Number(_) | Value::Bool(_) => value.to_string(),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(|item| scalar(schema, item)).collect::<Vec<_>>().join(", "))
         }
         // No kind that is drafted here has maps this deep.
-        Written::ByRegion(_) | Written::ByName(_) => text::blank("its keys"),
+        Value::Object(_) | Value::Null => text::blank("its keys"),
     }
+}
+
+/// The keys that have a value, in the order of the schema.
+fn given(record: Schema, keys: &Keys) -> impl Iterator<Item = (Field, &Value)> {
+    let is_empty = |value: &Value| value.is_null() || value.as_object().is_some_and(Keys::is_empty);
+    let fields = record.fields().into_iter();
+    fields.filter_map(|field| Some((field, keys.get(field.key)?))).filter(move |(_, value)| !is_empty(value))
 }

@@ -553,7 +553,7 @@ fn a_cluster_without_a_managed_node_group_has_no_blank_for_one() {
 fn an_aurora_global_database_is_one_entry_and_its_instances_leave_no_doubt() {
     use mesh_core::kinds::aurora::Aurora;
     use mesh_core::kinds::auto_scaling::AutoScaling;
-    use mesh_core::manifest::keys::Percent;
+    use mesh_core::manifest::Percent;
 
     let mut world = maip();
     let clusters = [(region(EAST), "maip-east".to_owned()), (region(WEST), "maip-west".to_owned())].into();

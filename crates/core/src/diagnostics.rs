@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use self::shares::Measure;
-use crate::manifest::keys::Written;
+use crate::kinds::Keys;
 use crate::manifest::{Manifest, RecordSet};
 use crate::model::ids::RegionId;
 
@@ -237,7 +237,7 @@ pub struct Thing {
     /// Compared with the service's, and with those of the other region.
     pub name: String,
     /// As a manifest would have them, for the regions that this one knows of.
-    pub keys: BTreeMap<String, Written>,
+    pub keys: Keys,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

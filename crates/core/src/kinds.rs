@@ -1,6 +1,6 @@
 //! Kinds of resources that have one module each: its keys, its rules, the steps that it adds to plans, and their wording.
 //!
-//! A module declares the resource with [`keys!`] and its steps as an enum `Does` with [`Facts`] for each. Everything else
+//! A module declares the resource as a struct and its steps as an enum `Does` with [`Facts`] for each. Everything else
 //! follows: the planner orders steps by their role, the wire carries the keys, `meshctl` prints the wording. A new kind is a
 //! module here, a module in `mesh-providers`, and one line in each of the two lists (docs/adding-a-resource.md).
 //!
@@ -10,9 +10,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::manifest::keys::{Field, Kind, Record, Written, optional};
 use crate::manifest::problems::Problems;
 use crate::manifest::{Manifest, ResourceKind};
 use crate::model::ids::{RegionId, StepId};
@@ -163,61 +164,8 @@ pub trait Declares {
     fn permissions(&self, region: &RegionId) -> Permissions;
 }
 
-/// Declares a resource, or a record in one: its type, its keys with defaults and documentation, and the conversions
-/// between them. A trailing `where "a" needs "b"` names optional keys that need another one.
-macro_rules! keys {
-    ($(#[$about:meta])* pub struct $Name:ident {
-        $( $key:literal $(or $default:literal)? => $field:ident: $type:ty, $doc:literal; )+
-    } $(where $( $needing:literal needs $needed:literal ),+)?) => {
-        $(#[$about])*
-        #[derive(Clone, Debug, PartialEq, Eq, ::serde::Serialize, ::serde::Deserialize)]
-        pub struct $Name {
-            $( #[doc = $doc] pub $field: $type, )+
-        }
-
-        impl $Name {
-            pub const KEYS: $crate::manifest::keys::Record = $crate::manifest::keys::Record {
-                needs: &[$($( ($needing, $needed) ),+)?],
-                ..$crate::manifest::keys::record(&[
-                    $( $crate::manifest::keys::Field {
-                        key: $key,
-                        kind: <$type as $crate::manifest::keys::Member>::FIELD_KIND,
-                        presence: $crate::kinds::keys!(@presence $type $(, $default)?),
-                        doc: $doc,
-                    }, )+
-                ])
-            };
-
-            pub fn read(keys: &::std::collections::BTreeMap<String, $crate::manifest::keys::Written>) -> Option<Self> {
-                use $crate::manifest::keys::Member;
-                Some(Self { $( $field: Member::read_member(keys.get($key), $crate::kinds::keys!(@default $($default)?))?, )+ })
-            }
-
-            pub fn write(&self) -> ::std::collections::BTreeMap<String, $crate::manifest::keys::Written> {
-                use $crate::manifest::keys::Member;
-                let keys = [$( ($key, self.$field.write_member()), )+];
-                keys.into_iter().filter_map(|(key, written)| Some((key.to_owned(), written?))).collect()
-            }
-        }
-
-        impl $crate::manifest::keys::Key for $Name {
-            const KIND: $crate::manifest::keys::Kind = $crate::manifest::keys::Kind::Record(&Self::KEYS);
-
-            fn read(written: &$crate::manifest::keys::Written) -> Option<Self> {
-                if let $crate::manifest::keys::Written::ByName(keys) = written { Self::read(keys) } else { None }
-            }
-
-            fn write(&self) -> $crate::manifest::keys::Written {
-                $crate::manifest::keys::Written::ByName(Self::write(self))
-            }
-        }
-    };
-    (@presence $type:ty) => { <$type as $crate::manifest::keys::Member>::PRESENCE };
-    (@presence $type:ty, $default:literal) => { $crate::manifest::keys::Presence::Default($default) };
-    (@default) => { None };
-    (@default $default:literal) => { Some($default) };
-}
-pub(crate) use keys;
+/// A resource of any kind as `serde` maps it, for the wire and for drafts.
+pub type Keys = serde_json::Map<String, Value>;
 
 /// The list of kinds.
 macro_rules! kinds {
@@ -225,11 +173,17 @@ macro_rules! kinds {
         $( pub mod $module; )+
 
         /// A resource of one of these kinds, as a manifest declares it.
-        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
         #[serde(rename_all = "kebab-case")]
         pub enum Declared {
-            $( $Kind($module::$Kind), )+
+            $( #[schemars(description = $module::$Kind::DOC)] $Kind($module::$Kind), )+
         }
+
+        $( impl $module::$Kind {
+            pub fn write(&self) -> Keys {
+                if let Ok(Value::Object(keys)) = serde_json::to_value(self) { keys } else { Keys::new() }
+            }
+        } )+
 
         /// What a step does with one of them.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,20 +196,14 @@ macro_rules! kinds {
         pub const KEYS: &[&str] = &[$( $module::$Kind::KEY, )+];
         /// [`Declares::ONE`] of each, in the same order.
         pub const ONES: &[&str] = &[$( $module::$Kind::ONE, )+];
-        pub const FIELDS: &[Field] = &[
-            $( optional($module::$Kind::KEY, Kind::Record(&$module::$Kind::KEYS), $module::$Kind::DOC), )+
-        ];
 
         impl Declared {
             /// `None`: no such kind, or keys that do not fit it.
-            pub fn read(kind: &str, keys: &BTreeMap<String, Written>) -> Option<Self> {
-                match kind {
-                    $( $module::$Kind::KEY => $module::$Kind::read(keys).map(Self::$Kind), )+
-                    _ => None,
-                }
+            pub fn read(kind: &str, keys: &Keys) -> Option<Self> {
+                serde_json::from_value(serde_json::json!({ kind: keys })).ok()
             }
 
-            pub fn write(&self) -> BTreeMap<String, Written> {
+            pub fn write(&self) -> Keys {
                 match self { $( Self::$Kind(resource) => resource.write(), )+ }
             }
 
@@ -505,12 +453,6 @@ pub(crate) fn writers<'m>(
     to: &'m RegionId,
 ) -> impl Iterator<Item = writer::Found<'m>> {
     rds::writers(manifest, from, to).chain(postgres::writers(manifest, from, to))
-}
-
-/// The table of one kind's keys.
-pub fn keys_of(kind: &str) -> Option<&'static Record> {
-    let field = FIELDS.iter().find(|field| field.key == kind)?;
-    if let Kind::Record(record) = field.kind { Some(record) } else { None }
 }
 
 #[cfg(test)]

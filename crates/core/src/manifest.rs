@@ -2,23 +2,26 @@
 //!
 //! This is the model. Parsing it from YAML with positions is `mesh-manifest`; [`crate::planner::validation`] holds the rules that need no
 //! position and that a coordinator checks again before it commits.
+//!
+//! A type that derives `JsonSchema` declares keys of the file. The comments of its fields are what `meshctl explain` and
+//! docs/manifest.md show. `mesh_manifest::schema` lists the attributes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::clients::Clients;
 use self::drills::DrillPolicy;
 use self::rollouts::RolloutSpec;
 use crate::kinds::Declared;
-use crate::model::ids::{RegionId, ServiceId};
+use crate::model::ids::{Name, RegionId, ServiceId};
 
 pub mod clients;
 pub mod drills;
 mod fence;
 pub mod infrastructure;
-pub mod keys;
 pub mod migration;
 mod notice;
 mod risks;
@@ -83,7 +86,7 @@ pub struct Manifest {
     pub accepted_risks: BTreeSet<Risk>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum StandbyServes {
     /// No traffic can be shifted to it.
@@ -95,7 +98,7 @@ pub enum StandbyServes {
     Everything,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum WriterMode {
     /// At most one region may write: a promoted database.
@@ -104,7 +107,7 @@ pub enum WriterMode {
     Multi,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RegionRole {
     /// Active when the service is adopted. Exactly one.
@@ -114,43 +117,67 @@ pub enum RegionRole {
 }
 
 /// The settings of one region as a failover target.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Standby {
-    /// The lowest is tried first. None: after those that have one.
+    /// The lowest is tried first; regions without a rank come last.
+    #[schemars(range(min = 1, max = 100))]
     pub rank: Option<u32>,
-    /// Regions that are likely to be lost together with this one. It holds in both directions.
+    /// Regions that are likely to be lost together with this one: the mesh does not choose it when one of them is lost.
+    #[serde(default)]
     pub shares_fate_with: BTreeSet<RegionId>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Objectives {
     /// Longest acceptable outage.
     pub rto: Duration,
-    /// Longest acceptable loss of accepted writes, as replication lag.
+    /// Longest acceptable loss of accepted writes, as replication lag. A plan shows an expected loss that is above it.
     pub rpo: Duration,
     /// Longest time without a standby that could take over; beyond it people are notified again.
     pub protected_again: Option<Duration>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Resource {
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
+    #[schemars(with = "Name")]
     pub name: String,
+    #[serde(flatten)]
     pub kind: ResourceKind,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub enum ResourceKind {
     /// A primary DB instance and its cross-region read replicas.
     Rds {
+        /// The instance in every region of the service.
         instances: BTreeMap<RegionId, RdsInstance>,
-        /// Automated backups of a promoted instance, in days (1 to 35). Failback needs them on.
+        /// Automated backups of a promoted instance. Failback needs them.
+        #[schemars(range(min = 1, max = 35), extend("default" = 7))]
         backup_retention_days: u32,
     },
-    /// A self-managed primary, and its streaming replicas.
-    Postgresql { instances: BTreeMap<RegionId, PostgresInstance> },
+    /// A PostgreSQL primary and its streaming replicas.
+    Postgresql {
+        /// The server in every region of the service.
+        instances: BTreeMap<RegionId, PostgresInstance>,
+    },
     /// A resource of a kind that has its own module.
+    #[serde(untagged)]
     Declared(Declared),
+}
+
+/// 1 to 100, written `80%`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(with = "String", extend("x-type" = "percent", "pattern" = "^(100|[1-9][0-9]?)%$"))]
+pub struct Percent(pub u32);
+
+impl Percent {
+    pub const fn all() -> Self {
+        Self(100)
+    }
 }
 
 /// One DNS name and what it answers while each region is active.
@@ -183,7 +210,7 @@ pub struct Variant {
 }
 
 /// What moves a name from one region to another.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Steer {
     /// Its record sets are changed. That needs the control plane of Route 53, which is in us-east-1.
@@ -215,7 +242,7 @@ impl RecordSet {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum RecordKind {
     #[serde(rename = "A")]
     A,
@@ -261,48 +288,68 @@ pub enum RecordData {
 }
 
 /// A question asked after traffic has moved. `{region}` in `url` and `body_contains` stands for the target region.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Verification {
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
+    #[schemars(with = "Name")]
     pub name: String,
+    /// URL to GET through the public name. {region} stands for the target region.
     pub url: String,
+    /// The status that passes.
+    #[schemars(range(min = 100, max = 599), extend("default" = 200))]
     pub expect_status: u16,
+    /// A text that the body must hold. {region} stands for the target region.
     pub body_contains: Option<String>,
-    /// Passes in a row that are wanted.
+    /// Passes in a row that are needed.
+    #[schemars(range(min = 1, max = 20), extend("default" = 3))]
     pub consecutive: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", default)]
 pub struct Policy {
+    /// What happens when the active region is down. off: people are notified. notify: they also read what would be
+    /// done. fence: do what can be undone, then ask one person, or two if more may be lost than objectives.rpo. full:
+    /// move the service. All but off need a critical check.
     pub automatic: AutomaticMode,
-    /// How long a quorum must have seen the active region fail before it counts as down.
+    /// For how long a quorum must have seen the active region fail before it counts as down, 1s to 1h.
     pub sustained: Duration,
-    /// At most one automatic move in this period, unless a person acknowledges the last one.
+    /// Time after an automatic failover in which no other one starts, 1m to 30d. `meshctl ack` ends it.
     pub cool_down: Duration,
-    /// When the mesh may act automatically. If empty, always.
+    /// When automatic failovers may start, in UTC: like mon-fri 08:00-18:00 or daily 22:00-02:00. Default: always.
     pub windows: Vec<Window>,
-    /// What to do if the expected loss exceeds the objective or was never measured.
+    /// block: an expected loss above objectives.rpo, or one that was never measured, blocks an automatic promotion.
     pub loss: LossPolicy,
-    /// Observers that must agree; absent: the majority of the fresh ones.
+    /// Number of observers in other regions that must agree. Default: the majority of those that reported recently.
+    #[schemars(range(min = 1, max = 100))]
     pub quorum: Option<u32>,
-    /// How long a fence may take before its run is held for consent.
+    /// A fence that takes longer holds the run until two people consent.
     pub fence_timeout: Duration,
-    /// How long the fenced primary's replica may take to catch up before the run is held for consent to the loss.
+    /// A replica that takes longer to catch up holds the run until two people accept the loss.
     pub catch_up_timeout: Duration,
+    /// Time limit for a promotion.
     pub promote_timeout: Duration,
-    /// How long nodes, pods and tasks may take to be ready.
+    /// Time limit for nodes, pods and tasks to become ready.
     pub scale_timeout: Duration,
-    /// How long replication may take to fall below the loss objective.
+    /// Time limit for the replication latency to fall below `objectives.rpo`.
     pub gate_timeout: Duration,
+    /// Time limit for a change of records.
     pub traffic_timeout: Duration,
+    /// Time limit for a verification.
     pub verify_timeout: Duration,
+    /// Time limit for a notice.
     pub notice_timeout: Duration,
+    /// Who makes the region that the service has left its standby again. manual: a person, with `meshctl protect`.
+    /// automatic: the mesh, once that region is back and closed.
     pub protect: ProtectPolicy,
-    /// The longest TTL of the service's names around a planned move.
+    /// Highest TTL of the service's names from a day before a scheduled switchover until an hour after it, 1s to 5m.
+    #[schemars(extend("x-type" = "seconds"))]
     pub ttl_before_move: Option<Duration>,
 }
 
 /// Who turns the region that the service has left into a standby again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProtectPolicy {
     /// A person, with `meshctl protect`.
@@ -322,14 +369,16 @@ impl ProtectPolicy {
 }
 
 /// Whether the mesh fails over automatically.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum AutomaticMode {
+    /// Only report the outage.
     Off,
     /// Report what would be done, and do nothing.
     Notify,
     /// Do what can be undone, then ask one person before the first step that cannot.
     Fence,
+    /// Move the service.
     Full,
 }
 
@@ -344,7 +393,7 @@ impl AutomaticMode {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LossPolicy {
     /// It blocks an automatic promotion.

@@ -51,6 +51,10 @@ impl Diagnostics {
         Self { file: file.to_owned(), found: Vec::new() }
     }
 
+    pub fn len(&self) -> usize {
+        self.found.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.found.is_empty()
     }

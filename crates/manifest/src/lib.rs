@@ -1,27 +1,28 @@
 //! Manifests: YAML in, [`mesh_core::manifest::Manifest`] out, or everything that is wrong with it, each with its place.
 //!
-//! One table ([`fields`]) lists the keys and their types. The reader and the JSON Schema both derive from it, so they
-//! cannot disagree. Rules about several keys are in [`mesh_core::planner::validation`]; this crate adds line and column to their
-//! problems.
+//! The types declare the keys, and `schemars` derives the [`schema`] from them. `serde` would stop at the first error, so the
+//! reader checks the YAML tree against the schema first. Rules about several keys are in
+//! [`mesh_core::planner::validation`]; this crate adds line and column to their problems.
 
-mod build;
 mod diagnostic;
-pub mod fields;
+mod document;
 mod node;
 mod place;
 mod read;
 pub mod reference;
 mod scalar;
-mod schema;
+pub mod schema;
 pub mod secrets;
 mod suggest;
 
+use mesh_core::diagnostics::profile::Profile;
 use mesh_core::manifest::Manifest;
 
 pub use diagnostic::Diagnostic;
 pub use schema::json_schema;
 
 use diagnostic::Diagnostics;
+use document::Document;
 
 /// The largest manifest that is read. It equals the coordinators' limit, so that they refuse nothing that is valid
 /// here.
@@ -34,18 +35,10 @@ pub const MANIFEST_BYTES_MAX: usize = mesh_core::planner::validation::SOURCE_BYT
 pub fn parse(yaml: &str, file_name: &str) -> Result<Manifest, Vec<Diagnostic>> {
     let mut found = Diagnostics::new(file_name);
     let manifest = read_all(yaml, &mut found);
-    match (manifest, found.is_empty()) {
-        (Some(manifest), true) => Ok(manifest),
-        (_, false) => Err(found.into_sorted()),
-        (None, true) => {
-            // The table accepted a value that the builder does not know. That is our bug; never return a partial
-            // manifest.
-            found.add(place::Place::START, "", "this manifest cannot be represented", "report this with the file");
-            Err(found.into_sorted())
-        }
-    }
+    manifest.filter(|_| found.is_empty()).ok_or_else(|| found.into_sorted())
 }
 
+/// After a diagnostic, the manifest is partial.
 fn read_all(yaml: &str, found: &mut Diagnostics) -> Option<Manifest> {
     if yaml.len() > MANIFEST_BYTES_MAX {
         let message = format!("the file has {} bytes, at most {MANIFEST_BYTES_MAX} are read", yaml.len());
@@ -53,13 +46,21 @@ fn read_all(yaml: &str, found: &mut Diagnostics) -> Option<Manifest> {
         return None;
     }
     let root = node::load(yaml, found)?;
-    let values = read::manifest(&root, found);
-    let built = build::manifest(&values)?;
-    found.add_problems(&built.manifest, |path| built.original_path(path), values.places());
-    if build::lacks_automatic(&values) {
-        let place = values.places().get("profile").copied().unwrap_or(place::Place::START);
+    let (value, positions) = read::manifest(&root, found)?;
+    // An error here is our bug: the schema accepted a value that its type does not.
+    let unmapped = |error| {
+        let message = format!("this manifest cannot be represented: {error}");
+        found.add(place::Place::START, "", message, "report this with the file");
+    };
+    let document: Document = serde_json::from_value(value).map_err(unmapped).ok()?;
+    let (profile, mut manifest) = (document.profile, Manifest::from(document));
+    profile.fill(&mut manifest, |path| positions.places.contains_key(&positions.original_path(path)));
+    found.add_problems(&manifest, |path| positions.original_path(path), &positions.places);
+    // The profile only affects automatic failovers, which are off by default.
+    if profile == Profile::Fastest && !positions.places.contains_key("policy.automatic") {
+        let place = positions.places.get("profile").copied().unwrap_or(place::Place::START);
         let hint = "add `automatic: full` to `policy`; `off`, if only people are to move the service for now";
         found.add(place, "profile", "`fastest` is for automatic failovers, and none is asked for", hint);
     }
-    built.complete.then_some(built.manifest)
+    Some(manifest)
 }

@@ -1,16 +1,16 @@
 //! The keys as people look them up: `meshctl explain`, and the tables of docs/manifest.md.
 
-use crate::fields::{Field, Kind, MANIFEST, Presence, Record};
 use crate::read::{described, example};
+use crate::schema::{Field, Kind, Schema};
 use crate::suggest::nearest;
 
 /// A key with its place. Lists, and maps by region or by name, add nothing to the path: `resources.rds.instances.instance`.
 #[derive(Clone, Debug)]
 pub struct Key {
     pub path: String,
-    pub field: &'static Field,
+    pub field: Field,
     /// Keys above it.
-    above: Vec<&'static Field>,
+    above: Vec<Field>,
 }
 
 /// What was found for a path or the end of one.
@@ -26,37 +26,23 @@ pub enum Found {
 /// Every key, each before those below it.
 pub fn keys() -> Vec<Key> {
     let mut all = Vec::new();
-    below(&MANIFEST, &[], &mut all);
+    below(Schema::manifest(), &[], &mut all);
     all
 }
 
-fn below(record: &'static Record, above: &[&'static Field], all: &mut Vec<Key>) {
-    for field in record.fields {
+fn below(record: Schema, above: &[Field], all: &mut Vec<Key>) {
+    for field in record.fields() {
         let path: Vec<&str> = above.iter().chain([&field]).map(|field| field.key).collect();
         all.push(Key { path: path.join("."), field, above: above.to_vec() });
-        if let Some(inner) = record_in(field.kind) {
+        if let Some(inner) = field.schema.record() {
             below(inner, &[above, &[field]].concat(), all);
         }
     }
 }
 
-/// The record that is the value of a key, or a member of that value.
-pub fn record_in(kind: Kind) -> Option<&'static Record> {
-    match kind {
-        Kind::Record(record) => Some(record),
-        Kind::List(of) | Kind::Regions(of) | Kind::Names(of) => record_in(*of),
-        Kind::Text
-        | Kind::Name
-        | Kind::Integer { .. }
-        | Kind::Boolean
-        | Kind::Percent
-        | Kind::Decimal
-        | Kind::Duration
-        | Kind::Seconds
-        | Kind::Window
-        | Kind::Rule
-        | Kind::Word(_) => None,
-    }
+/// The keys of one kind of resource.
+pub fn keys_of(kind: &str) -> Option<Schema> {
+    Some(Schema::manifest().field("resources")?.schema.record()?.field(kind)?.schema)
 }
 
 /// The key whose path is this one, or ends with it: `sustained` is `policy.sustained`.
@@ -87,12 +73,12 @@ fn near(wanted: &str, all: &[Key]) -> Vec<String> {
 impl Key {
     /// The type of its value, in words.
     pub fn kind(&self) -> String {
-        in_words(self.field.kind)
+        in_words(self.field.schema)
     }
 
     /// The keys below it, if it has any.
-    pub fn fields(&self) -> &'static [Field] {
-        record_in(self.field.kind).map_or(&[][..], |record| record.fields)
+    pub fn fields(&self) -> Vec<Field> {
+        self.field.schema.record().map(Schema::fields).unwrap_or_default()
     }
 
     /// An example of the key, as YAML.
@@ -101,12 +87,9 @@ impl Key {
         for field in &self.above {
             lines.add(&format!("{}:", field.key));
             lines.indent += 2;
-            lines.enter(field.kind, self.field.key);
+            lines.enter(field.schema, self.field.key);
         }
-        let value = match self.field.presence {
-            Presence::Default(text) if !text.is_empty() => text.to_owned(),
-            Presence::Default(_) | Presence::Optional | Presence::Required => value(self.field.kind),
-        };
+        let value = self.field.schema.default_text().unwrap_or_else(|| value(self.field.schema));
         lines.add(&format!("{}: {value}", self.field.key));
         lines.out
     }
@@ -129,90 +112,58 @@ impl Lines {
     }
 
     /// Writes the lines down to the map that holds a key. `key` is the key that the example shows.
-    fn enter(&mut self, kind: Kind, key: &str) {
-        match kind {
+    fn enter(&mut self, schema: Schema, key: &str) {
+        match schema.kind() {
             Kind::List(of) => {
                 self.begins = true;
-                let named = record_in(*of).and_then(|record| record.field("name"));
+                let named = of.record().and_then(|record| record.field("name"));
                 if named.is_some() && key != "name" {
                     self.add("name: my-name");
                 }
-                self.enter(*of, key);
+                self.enter(of, key);
             }
             Kind::Regions(of) => {
                 self.add("us-east-1:");
                 self.indent += 2;
-                self.enter(*of, key);
+                self.enter(of, key);
             }
             Kind::Names(of) => {
                 self.add("my-name:");
                 self.indent += 2;
-                self.enter(*of, key);
+                self.enter(of, key);
             }
-            Kind::Record(_)
-            | Kind::Text
-            | Kind::Name
-            | Kind::Integer { .. }
-            | Kind::Boolean
-            | Kind::Percent
-            | Kind::Decimal
-            | Kind::Duration
-            | Kind::Seconds
-            | Kind::Window
-            | Kind::Rule
-            | Kind::Word(_) => {}
+            Kind::Record | Kind::Scalar(_) => {}
         }
     }
 }
 
 /// A value of this kind. A map has the keys that it needs.
-fn value(kind: Kind) -> String {
-    match kind {
-        Kind::Record(record) => {
-            let chosen = record.one_of.first();
-            let is_needed = |field: &&Field| {
-                matches!(field.presence, Presence::Required) || chosen.is_some_and(|key| *key == field.key)
-            };
-            let mut shown: Vec<&Field> = record.fields.iter().filter(is_needed).collect();
+fn value(schema: Schema) -> String {
+    match schema.kind() {
+        Kind::Record => {
+            let chosen = schema.one_of().first().copied();
+            let mut shown = schema.fields();
+            shown.retain(|field| field.required || chosen == Some(field.key));
             if shown.is_empty() {
-                shown.extend(record.fields.first());
+                shown.extend(schema.fields().first());
             }
-            let keys: Vec<String> = shown.iter().map(|field| format!("{}: {}", field.key, value(field.kind))).collect();
+            let keys: Vec<String> =
+                shown.iter().map(|field| format!("{}: {}", field.key, value(field.schema))).collect();
             format!("{{ {} }}", keys.join(", "))
         }
-        Kind::List(of) => format!("[{}]", value(*of)),
-        Kind::Regions(of) => format!("{{ us-east-1: {} }}", value(*of)),
-        Kind::Names(of) => format!("{{ my-name: {} }}", value(*of)),
-        Kind::Text
-        | Kind::Name
-        | Kind::Integer { .. }
-        | Kind::Boolean
-        | Kind::Percent
-        | Kind::Decimal
-        | Kind::Duration
-        | Kind::Seconds
-        | Kind::Window
-        | Kind::Rule
-        | Kind::Word(_) => example(kind),
+        Kind::List(of) => format!("[{}]", value(of)),
+        Kind::Regions(of) => format!("{{ us-east-1: {} }}", value(of)),
+        Kind::Names(of) => format!("{{ my-name: {} }}", value(of)),
+        Kind::Scalar(_) => example(schema),
     }
 }
 
-fn in_words(kind: Kind) -> String {
-    match kind {
-        Kind::List(of) => format!("a list, each {}", in_words(*of)),
-        Kind::Regions(of) => format!("by region, each {}", in_words(*of)),
-        Kind::Names(of) => format!("by name, each {}", in_words(*of)),
-        Kind::Record(_) => "a map with the keys below".to_owned(),
-        Kind::Text
-        | Kind::Name
-        | Kind::Integer { .. }
-        | Kind::Boolean
-        | Kind::Percent
-        | Kind::Decimal
-        | Kind::Duration
-        | Kind::Seconds
-        | Kind::Window
-        | Kind::Rule
-        | Kind::Word(_) => described(kind),
+fn in_words(schema: Schema) -> String {
+    match schema.kind() {
+        Kind::List(of) => format!("a list, each {}", in_words(of)),
+        Kind::Regions(of) => format!("by region, each {}", in_words(of)),
+        Kind::Names(of) => format!("by name, each {}", in_words(of)),
+        Kind::Record => "a map with the keys below".to_owned(),
+        Kind::Scalar(_) => described(schema),
     }
 }

@@ -1,104 +1,156 @@
-//! The JSON Schema of a manifest, for editors. Made from the same table as the reader.
+//! The JSON Schema of a manifest, and typed access to it for the reader, `meshctl explain` and drafts.
+//!
+//! A key is a field of a type that derives `JsonSchema`, and the field's comment describes it. It is required unless it is
+//! an `Option` or has a default. The variants of a flattened enum are keys of which exactly one is needed.
+//!
+//! | in `#[schemars(…)]` | |
+//! |---|---|
+//! | `extend("default" = "10s")` | a default that the reader fills in; `#[serde(default)]` works, too |
+//! | `range(min = 1, max = 35)` | bounds of a number; without it, 0 to 100,000 |
+//! | `with = "Name"` | a `String` that follows the rules of a name |
+//! | `extend("x-type" = "seconds")` | another [`Scalar`] than that of the type |
+//! | `extend("x-refused" = {"word": "hint"})` | known words that are not supported |
+//! | `extend("dependentRequired" = {"a": ["b"]})` | on a struct: `a` needs `b` |
+//! | `extend("not" = {"required": ["a", "b"]})` | on a struct: at most one of these keys |
 
-use mesh_core::model::time::DURATION_PATTERN;
-use serde_json::{Map, Value, json};
+use std::sync::LazyLock;
 
-use crate::fields::{Field, Kind, MANIFEST, Presence, Record};
+use serde::Deserialize;
+use serde_json::Value;
 
-/// By the rules of [`mesh_core::model::ids`].
-const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
+mod generate;
 
-/// JSON Schema, draft 2020-12.
-pub fn json_schema() -> Value {
-    let mut schema = of_record(&MANIFEST);
-    if let Value::Object(root) = &mut schema {
-        root.insert("$schema".to_owned(), json!("https://json-schema.org/draft/2020-12/schema"));
-        root.insert("title".to_owned(), json!("Manifest of one service of the mesh"));
-    }
-    schema
+pub use generate::json_schema;
+
+static MANIFEST: LazyLock<Value> = LazyLock::new(json_schema);
+
+/// The schema of one value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Schema(&'static Value);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Scalar(Scalar),
+    List(Schema),
+    /// A map by name.
+    Names(Schema),
+    /// A map by region.
+    Regions(Schema),
+    /// A map with the keys of [`Schema::fields`].
+    Record,
 }
 
-fn of_record(record: &Record) -> Value {
-    let properties: Map<String, Value> =
-        record.fields.iter().map(|field| (field.key.to_owned(), of_field(field))).collect();
-    let required: Vec<&str> = record
-        .fields
-        .iter()
-        .filter(|field| matches!(field.presence, Presence::Required))
-        .map(|field| field.key)
-        .collect();
-    let mut schema = json!({ "type": "object", "additionalProperties": false, "properties": properties });
-    let Value::Object(entries) = &mut schema else { return schema };
-    if !required.is_empty() {
-        entries.insert("required".to_owned(), json!(required));
-    }
-    if !record.one_of.is_empty() {
-        let choices: Vec<Value> = record.one_of.iter().map(|key| json!({ "required": [key] })).collect();
-        entries.insert("oneOf".to_owned(), json!(choices));
-    }
-    if !record.at_most_one.is_empty() {
-        entries.insert("not".to_owned(), json!({ "required": record.at_most_one }));
-    }
-    if !record.needs.is_empty() {
-        let needs: Map<String, Value> =
-            record.needs.iter().map(|(key, needed)| ((*key).to_owned(), json!([needed]))).collect();
-        entries.insert("dependentRequired".to_owned(), json!(needs));
-    }
-    schema
+/// The `x-type` of a schema, or else its `type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Scalar {
+    String,
+    Name,
+    Integer,
+    Number,
+    Boolean,
+    Percent,
+    Duration,
+    /// A duration without a fraction of a second.
+    Seconds,
+    Window,
+    Rule,
+    /// One of [`Schema::words`].
+    Word,
 }
 
-fn of_field(field: &Field) -> Value {
-    let mut schema = of_kind(field.kind);
-    if let Value::Object(entries) = &mut schema {
-        entries.insert("description".to_owned(), json!(field.doc));
-        if let Presence::Default(text) = field.presence {
-            entries.insert("default".to_owned(), default_value(field.kind, text));
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Field {
+    pub key: &'static str,
+    pub schema: Schema,
+    pub required: bool,
+    pub doc: &'static str,
+}
+
+impl Schema {
+    pub fn manifest() -> Self {
+        Self(&MANIFEST)
+    }
+
+    pub fn kind(self) -> Kind {
+        let name = self.0.get("x-type").unwrap_or(self.get("type").0);
+        match name.as_str() {
+            Some("array") => Kind::List(self.get("items")),
+            Some("names") => Kind::Names(self.get("additionalProperties")),
+            Some("regions") => Kind::Regions(self.get("additionalProperties")),
+            Some("object") => Kind::Record,
+            Some(_) | None => Kind::Scalar(Scalar::deserialize(name).unwrap_or(Scalar::Word)),
         }
     }
-    schema
-}
 
-fn default_value(kind: Kind, text: &str) -> Value {
-    match kind {
-        Kind::Integer { .. } => text.parse::<u32>().map_or(Value::Null, |number| json!(number)),
-        Kind::Decimal => serde_json::from_str(text).unwrap_or(Value::Null),
-        Kind::Boolean => json!(text == "true"),
-        Kind::Text
-        | Kind::Name
-        | Kind::Percent
-        | Kind::Duration
-        | Kind::Seconds
-        | Kind::Window
-        | Kind::Rule
-        | Kind::Word(_) => json!(text),
-        Kind::List(_) | Kind::Regions(_) | Kind::Names(_) | Kind::Record(_) => Value::Null,
+    /// The record that is this value, or a member of it.
+    pub fn record(self) -> Option<Self> {
+        match self.kind() {
+            Kind::Record => Some(self),
+            Kind::List(of) | Kind::Regions(of) | Kind::Names(of) => of.record(),
+            Kind::Scalar(_) => None,
+        }
     }
-}
 
-fn of_kind(kind: Kind) -> Value {
-    match kind {
-        Kind::Text | Kind::Window | Kind::Rule => json!({ "type": "string" }),
-        Kind::Name => json!({ "type": "string", "pattern": NAME_PATTERN }),
-        Kind::Integer { min, max } => json!({ "type": "integer", "minimum": min, "maximum": max }),
-        Kind::Percent => json!({ "type": "string", "pattern": "^(100|[1-9][0-9]?)%$" }),
-        Kind::Decimal => json!({ "type": "number" }),
-        Kind::Boolean => json!({ "type": "boolean" }),
-        Kind::Duration => json!({ "type": "string", "pattern": DURATION_PATTERN }),
-        Kind::Seconds => json!({ "type": "string", "pattern": DURATION_PATTERN }),
-        Kind::Word(words) => {
-            let mut accepted: Vec<Value> = words.accepted.iter().map(|word| json!(word)).collect();
-            accepted.extend(words.when_false.map(|_| json!(false)));
-            json!({ "enum": accepted })
-        }
-        Kind::List(of @ (Kind::Text | Kind::Name)) => {
-            json!({ "type": "array", "items": of_kind(*of), "uniqueItems": true })
-        }
-        Kind::List(of) => json!({ "type": "array", "items": of_kind(*of) }),
-        Kind::Regions(of) | Kind::Names(of) => json!({
-            "type": "object",
-            "propertyNames": { "pattern": NAME_PATTERN },
-            "additionalProperties": of_kind(*of),
-        }),
-        Kind::Record(record) => of_record(record),
+    /// In the order of their declaration.
+    pub fn keys(self) -> Vec<&'static str> {
+        self.get("x-order").texts().collect()
+    }
+
+    pub fn fields(self) -> Vec<Field> {
+        self.keys().into_iter().filter_map(|key| self.field(key)).collect()
+    }
+
+    pub fn field(self, key: &str) -> Option<Field> {
+        let (key, schema) = self.0.get("properties")?.as_object()?.get_key_value(key)?;
+        let required = self.get("required").texts().any(|required| required == key);
+        let doc = schema.get("description").and_then(Value::as_str).unwrap_or_default();
+        Some(Field { key, schema: Self(schema), required, doc })
+    }
+
+    /// As a manifest would write it.
+    pub fn default_text(self) -> Option<String> {
+        self.0.get("default").map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    }
+
+    pub fn words(self) -> Vec<&'static str> {
+        self.get("enum").texts().collect()
+    }
+
+    /// Keys of which exactly one is needed.
+    pub fn one_of(self) -> Vec<&'static str> {
+        self.get("oneOf").items().flat_map(|choice| choice.get("required").texts()).collect()
+    }
+
+    pub(crate) fn at_most_one(self) -> Vec<&'static str> {
+        self.get("not").get("required").texts().collect()
+    }
+
+    pub(crate) fn needed_by(self, key: &str) -> Vec<Field> {
+        self.get("dependentRequired").get(key).texts().filter_map(|needed| self.field(needed)).collect()
+    }
+
+    pub(crate) fn why_refused(self, word: &str) -> Option<&'static str> {
+        self.get("x-refused").get(word).0.as_str()
+    }
+
+    pub(crate) fn range(self) -> (u64, u64) {
+        (self.get("minimum").0.as_u64().unwrap_or(0), self.get("maximum").0.as_u64().unwrap_or(u64::MAX))
+    }
+
+    pub(crate) fn has_unique_items(self) -> bool {
+        self.get("uniqueItems").0 == true
+    }
+
+    fn get(self, keyword: &str) -> Self {
+        Self(self.0.get(keyword).unwrap_or(&Value::Null))
+    }
+
+    fn items(self) -> impl Iterator<Item = Self> {
+        self.0.as_array().into_iter().flatten().map(Self)
+    }
+
+    fn texts(self) -> impl Iterator<Item = &'static str> {
+        self.items().filter_map(|item| item.0.as_str())
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::kinds::{Act, Declared};
-use mesh_core::manifest::keys::Written;
+use mesh_core::kinds::{Act, Declared, Keys};
 use mesh_core::model::time::duration_millis;
+use serde_json::Value as Json;
 
 use crate::DecodeError;
 use crate::bounds::LIST_LEN_MAX;
-use crate::fields::{Decoded, Fields, by_name, strings};
+use crate::fields::{Decoded, Fields};
 use crate::v1::{self, key_value::Value};
 
 by_value!(Act => v1::KindAct);
@@ -58,41 +58,39 @@ impl TryFrom<v1::KindAct> for Act {
     }
 }
 
-pub(super) fn encode_keys(keys: &BTreeMap<String, Written>) -> BTreeMap<String, v1::KeyValue> {
-    keys.iter().map(|(key, written)| (key.clone(), written.into())).collect()
+pub(super) fn encode_keys(keys: &Keys) -> BTreeMap<String, v1::KeyValue> {
+    keys.iter().filter_map(|(key, value)| Some((key.clone(), encode_value(value)?))).collect()
 }
 
-pub(super) fn decode_keys(of: Fields, keys: BTreeMap<String, v1::KeyValue>) -> Decoded<BTreeMap<String, Written>> {
+pub(super) fn decode_keys(of: Fields, keys: BTreeMap<String, v1::KeyValue>) -> Decoded<Keys> {
     of.len("keys", keys.len(), LIST_LEN_MAX)?;
     keys.into_iter().map(|(key, value)| Ok((of.text("keys", key)?, of.nested("keys", value)?))).collect()
 }
 
-impl From<&Written> for v1::KeyValue {
-    fn from(written: &Written) -> Self {
-        let value = match written {
-            Written::Text(text) => Value::Text(text.clone()),
-            Written::Number(number) => Value::Number(*number),
-            Written::Texts(texts) => Value::Texts(v1::KeyTexts { texts: strings(texts) }),
-            Written::ByRegion(regions) => Value::ByRegion(v1::KeyByRegion { regions: by_name(regions, Into::into) }),
-            Written::ByName(names) => Value::ByName(v1::KeyByName { names: encode_keys(names) }),
-        };
-        Self { value: Some(value) }
-    }
+/// A key without a value is left out. A resource is `Eq`, so all its numbers are whole.
+fn encode_value(value: &Json) -> Option<v1::KeyValue> {
+    let value = match value {
+        Json::Null => return None,
+        Json::Bool(flag) => Value::Flag(*flag),
+        Json::String(text) => Value::Text(text.clone()),
+        Json::Number(number) => Value::Number(number.as_i64()?),
+        Json::Array(items) => Value::List(v1::KeyList { items: items.iter().filter_map(encode_value).collect() }),
+        Json::Object(names) => Value::ByName(v1::KeyByName { names: encode_keys(names) }),
+    };
+    Some(v1::KeyValue { value: Some(value) })
 }
 
-impl TryFrom<v1::KeyValue> for Written {
+impl TryFrom<v1::KeyValue> for Json {
     type Error = DecodeError;
 
     fn try_from(wire: v1::KeyValue) -> Result<Self, DecodeError> {
         const F: Fields = Fields("KeyValue");
-        match F.required("value", wire.value)? {
-            Value::Text(text) => Ok(Self::Text(F.text("text", text)?)),
-            Value::Number(number) => Ok(Self::Number(number)),
-            Value::Texts(v1::KeyTexts { texts }) => Ok(Self::Texts(F.text_set("texts", texts)?)),
-            Value::ByName(v1::KeyByName { names }) => Ok(Self::ByName(decode_keys(F, names)?)),
-            Value::ByRegion(v1::KeyByRegion { regions }) => {
-                Ok(Self::ByRegion(F.map("by_region", regions, |path, value| F.nested(path, value))?))
-            }
-        }
+        Ok(match F.required("value", wire.value)? {
+            Value::Flag(flag) => flag.into(),
+            Value::Text(text) => F.text("text", text)?.into(),
+            Value::Number(number) => number.into(),
+            Value::List(v1::KeyList { items }) => Self::Array(F.list("list", items)?),
+            Value::ByName(v1::KeyByName { names }) => decode_keys(F, names)?.into(),
+        })
     }
 }

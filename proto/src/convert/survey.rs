@@ -6,7 +6,7 @@ use mesh_core::diagnostics::{
     FINDINGS_MAX, Finding, Inventory, Level, NAMES_MAX, NAMESPACES_MAX, NODE_GROUPS_MAX, NodeGroup, Question, SETS_MAX,
     Sight, TAGS_MAX, THINGS_MAX, TOPICS_MAX, Thing, ZONES_MAX, Zone, ZoneName,
 };
-use mesh_core::manifest::keys::Written;
+use mesh_core::kinds::Keys;
 
 use super::kinds::{decode_keys, encode_keys};
 use super::prelude::*;
@@ -16,7 +16,7 @@ use crate::fields::Fields;
 const FOUND: Limits = PLAIN.bytes(2048);
 const FINDING: Clipped = Clipped(FINDING_TEXT_MAX);
 
-const KEYS: Custom<BTreeMap<String, Written>, BTreeMap<String, v1::KeyValue>> = Custom {
+const KEYS: Custom<Keys, BTreeMap<String, v1::KeyValue>> = Custom {
     encode: encode_keys,
     decode: |wire, at| {
         decode_keys(Fields("FoundThing"), wire).map_err(|error| at.beside(&error.path).refuse(error.reason))

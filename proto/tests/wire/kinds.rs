@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::diagnostics::{Sight, Thing};
-use mesh_core::kinds::{Declared, FIELDS, keys_of};
-use mesh_core::manifest::keys::{Kind, Record, Written};
+use mesh_core::kinds::{Declared, KEYS, Keys};
 use mesh_core::manifest::{Resource, ResourceKind};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
+use mesh_manifest::reference::keys_of;
+use mesh_manifest::schema::{Kind, Scalar, Schema};
+use serde_json::{Value, json};
 
 use super::{findings, id};
 
@@ -16,38 +18,29 @@ fn regions() -> [RegionId; 2] {
     [id("us-east-1"), id("us-west-2")]
 }
 
-fn written(kind: &Kind, nth: u32) -> Written {
-    match kind {
-        Kind::Regions(inner) => Written::ByRegion(
-            regions().into_iter().zip(nth..).map(|(region, nth)| (region, written(inner, nth))).collect(),
-        ),
-        Kind::List(_) => Written::Texts([format!("one-{nth}"), format!("two-{nth}")].into()),
-        Kind::Integer { .. } | Kind::Percent => Written::Number(nth),
-        Kind::Names(inner) => Written::ByName([(format!("name.{nth}"), written(inner, nth))].into()),
-        Kind::Record(record) => Written::ByName(members(record, nth)),
+fn value(schema: Schema, nth: u32) -> Value {
+    match schema.kind() {
+        Kind::Regions(of) => regions().into_iter().zip(nth..).map(|(region, nth)| (region, value(of, nth))).collect(),
+        Kind::List(of) => json!([value(of, nth), value(of, nth + 1)]),
+        Kind::Names(of) => json!({ format!("name.{nth}"): value(of, nth) }),
+        Kind::Record => members(schema, nth).into(),
+        Kind::Scalar(Scalar::Integer | Scalar::Percent) => json!(nth),
+        Kind::Scalar(Scalar::Boolean) => json!(true),
         // A type that is written otherwise is refused below.
-        Kind::Text
-        | Kind::Name
-        | Kind::Boolean
-        | Kind::Decimal
-        | Kind::Duration
-        | Kind::Seconds
-        | Kind::Window
-        | Kind::Rule
-        | Kind::Word(_) => Written::Text(format!("text-{nth}")),
+        Kind::Scalar(_) => json!(format!("text-{nth}")),
     }
 }
 
-fn members(record: &Record, first: u32) -> BTreeMap<String, Written> {
-    record.fields.iter().zip(first..).map(|(field, nth)| (field.key.to_owned(), written(&field.kind, nth))).collect()
+fn members(record: Schema, first: u32) -> Keys {
+    record.fields().iter().zip(first..).map(|(field, nth)| (field.key.to_owned(), value(field.schema, nth))).collect()
 }
 
-fn keys(kind: &str) -> BTreeMap<String, Written> {
-    members(keys_of(kind).expect("a table of keys"), 7)
+fn keys(kind: &str) -> Keys {
+    members(keys_of(kind).expect("a schema"), 7)
 }
 
 fn declared() -> impl Iterator<Item = Declared> {
-    FIELDS.iter().map(|field| Declared::read(field.key, &keys(field.key)).expect("its keys fit it"))
+    KEYS.iter().map(|kind| Declared::read(kind, &keys(kind)).expect("its keys fit it"))
 }
 
 pub fn resources() -> Vec<Resource> {
@@ -64,7 +57,12 @@ pub fn actions() -> Vec<Action> {
 }
 
 pub fn things() -> BTreeMap<String, Sight<Vec<Thing>>> {
-    let thing = |kind: &str| Thing { name: format!("{kind}-7"), keys: keys(kind) };
+    let thing = |kind: &str| {
+        let mut keys = keys(kind);
+        // No kind has a boolean yet.
+        keys.insert("flag".to_owned(), json!(true));
+        Thing { name: format!("{kind}-7"), keys }
+    };
     let of = |kind: &str| (kind.to_owned(), Sight::partial(vec![thing(kind)], findings()[3].clone()));
-    FIELDS.iter().map(|field| of(field.key)).collect()
+    KEYS.iter().copied().map(of).collect()
 }

@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
+use serde::Deserialize;
+
 use crate::diagnostics::Finding;
 use crate::lease::stretched;
 use crate::manifest::{AutomaticMode, Check, Manifest, Probe, ResourceKind, WriterMode};
 
 /// A profile supplies the times that the manifest omits. Explicit values win, so a parsed manifest holds only times.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub enum Profile {
+    /// The defaults of the keys.
     #[default]
     Standard,
     /// The shortest times at which the noise of `mesh-sim noise --fastest` moves nothing.

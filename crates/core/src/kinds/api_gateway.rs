@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::writer::Draft;
 use super::{Arn, Change, Permissions};
-use crate::manifest::keys::{Kind, Record, Words, default, record, required};
 use crate::manifest::problems::{FENCE_NAME_MAX, Problems};
 use crate::manifest::{Manifest, WriterMode};
 use crate::model::ids::{RegionId, StepId};
@@ -20,51 +20,25 @@ use crate::plan::Action;
 const API_ID_MAX: usize = 64;
 const STAGE_NAME_MAX: usize = 128;
 
-/// The keys of `api-gateway-throttle` in a fence of the manifest.
-pub static KEYS: Record = record(&[
-    required("name", Kind::Name, "Its name: 1 to 40 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it."),
-    default("kind", Kind::Word(&API_KIND), "http", "http: an HTTP API. Others are closed by a hook."),
-    required("stages", Kind::Regions(&Kind::Record(&API_STAGE)), "The stage in each region."),
-]);
-
-static API_KIND: Words = Words {
-    accepted: &["http"],
-    when_false: None,
-    refused: &[
-        ("rest", "a REST API (apigateway, not apigatewayv2) is not throttled by the mesh: use a `hook` of your own"),
-        ("websocket", "the connections of a WebSocket API outlast a throttle: use a `hook` of your own"),
-    ],
-};
-
-/// API Gateway stores limits as 32-bit signed integers.
-const LIMIT: Kind = Kind::Integer { min: 1, max: 2_147_483_647 };
-
-static API_STAGE: Record = record(&[
-    required("api", Kind::Text, "API identifier, as `aws apigatewayv2 get-apis` shows it."),
-    required("stage", Kind::Text, "Name of the stage, like prod or $default."),
-    required(
-        "rate",
-        LIMIT,
-        "Requests per second while the region serves. Used if the fence found no limit to restore.",
-    ),
-    required("burst", LIMIT, "Burst limit, likewise."),
-]);
-
 /// One stage of an HTTP API.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApiStage {
+    /// API identifier, as `aws apigatewayv2 get-apis` shows it.
     pub api: String,
+    /// Name of the stage, like prod or $default.
     pub stage: String,
-    /// The limits to set on opening if no fence noted any, because the stage was closed from the start or had no
-    /// limits.
+    #[serde(flatten)]
     pub open: Throttle,
 }
 
 /// Request limits of a stage. If both are zero, no request passes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Throttle {
-    /// Requests a second.
+    /// Requests per second while the region serves. Used if the fence found no limit to restore.
+    #[schemars(range(min = 1, max = i32::MAX))]
     pub rate: u32,
+    /// Burst limit, likewise.
+    #[schemars(range(min = 1, max = i32::MAX))]
     pub burst: u32,
 }
 

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
@@ -20,12 +21,14 @@ use crate::manifest::{Manifest, WriterMode};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
-keys! {
-    /// The global cluster, and its DB cluster in each region of the service.
-    pub struct Aurora {
-        "global-cluster" => global_cluster: String, "Identifier of the global cluster.";
-        "clusters" => clusters: BTreeMap<RegionId, String>, "Identifier of the DB cluster in every region of the service.";
-    }
+/// The global cluster, and its DB cluster in each region of the service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Aurora {
+    /// Identifier of the global cluster.
+    pub global_cluster: String,
+    /// Identifier of the DB cluster in every region of the service.
+    pub clusters: BTreeMap<RegionId, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

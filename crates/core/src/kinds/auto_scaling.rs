@@ -5,24 +5,26 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::manifest::Manifest;
-use crate::manifest::keys::Percent;
+use crate::manifest::{Manifest, Percent};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
-keys! {
-    /// One group in each region.
-    pub struct AutoScaling {
-        "groups" => groups: BTreeMap<RegionId, String>, "Name of the Auto Scaling group, by region.";
-        "at-least" => at_least: u32,
-            "Smallest capacity of the active region. It is used alone if the old region does not answer.";
-        "percent" or "100%" => percent: Percent,
-            "Capacity of the target, as a share of the highest desired capacity in the old region within 24 hours.";
-    }
+/// One group in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct AutoScaling {
+    /// Name of the Auto Scaling group, by region.
+    pub groups: BTreeMap<RegionId, String>,
+    /// Smallest capacity of the active region. It is used alone if the old region does not answer.
+    pub at_least: u32,
+    /// Capacity of the target, as a share of the highest desired capacity in the old region within 24 hours.
+    #[serde(default = "Percent::all")]
+    pub percent: Percent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
@@ -13,12 +14,13 @@ use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
-keys! {
-    /// The table has the same name in all regions.
-    pub struct DynamodbGlobalTable {
-        "table" => table: String, "Table name.";
-        "regions" => regions: BTreeSet<RegionId>, "Regions with a replica.";
-    }
+/// The table has the same name in all regions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DynamodbGlobalTable {
+    /// Table name.
+    pub table: String,
+    /// Regions with a replica.
+    pub regions: BTreeSet<RegionId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
@@ -10,19 +11,21 @@ use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
-keys! {
-    /// One service in each region.
-    pub struct Ecs {
-        "services" => services: BTreeMap<RegionId, EcsService>, "The service in each region.";
-    }
+/// One service in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Ecs {
+    /// The service in each region.
+    pub services: BTreeMap<RegionId, EcsService>,
 }
 
-keys! {
-    pub struct EcsService {
-        "cluster" => cluster: String, "Cluster name.";
-        "service" => service: String, "Service name.";
-        "tasks" => tasks: u32, "Tasks that run at least while the region is active.";
-    }
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EcsService {
+    /// Cluster name.
+    pub cluster: String,
+    /// Service name.
+    pub service: String,
+    /// Tasks that run at least while the region is active.
+    pub tasks: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

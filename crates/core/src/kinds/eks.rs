@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
@@ -13,33 +14,40 @@ use crate::model::role::Role;
 
 const DEPLOYMENTS_MAX: usize = 64;
 
-keys! {
-    /// One cluster in each region.
-    pub struct Eks {
-        "clusters" => clusters: BTreeMap<RegionId, EksCluster>, "The cluster in each region.";
-    }
+/// One cluster in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Eks {
+    /// The cluster in each region.
+    pub clusters: BTreeMap<RegionId, EksCluster>,
 }
 
-keys! {
-    pub struct EksCluster {
-        "cluster" => cluster: String, "Cluster name.";
-        "node-group" => node_group: Option<String>,
-            "Managed node group that is scaled. Leave it out where something else adds nodes, as Karpenter does.";
-        "nodes" => nodes: Option<Nodes>, "Scaling of the node group while the region is active.";
-        "namespace" => namespace: String, "Namespace of the deployments.";
-        "replicas" => replicas: u32, "Replicas that each deployment has at least while the region is active.";
-        "deployments" => deployments: BTreeMap<String, u32>,
-            "Replicas by deployment name. Without it, every deployment of the namespace is scaled.";
-    }
-    where "node-group" needs "nodes", "nodes" needs "node-group"
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(extend("dependentRequired" = {"node-group": ["nodes"], "nodes": ["node-group"]}))]
+pub struct EksCluster {
+    /// Cluster name.
+    pub cluster: String,
+    /// Managed node group that is scaled. Leave it out where something else adds nodes, as Karpenter does.
+    pub node_group: Option<String>,
+    /// Scaling of the node group while the region is active.
+    pub nodes: Option<Nodes>,
+    /// Namespace of the deployments.
+    pub namespace: String,
+    /// Replicas that each deployment has at least while the region is active.
+    pub replicas: u32,
+    /// Replicas by deployment name. Without it, every deployment of the namespace is scaled.
+    #[serde(default)]
+    pub deployments: BTreeMap<String, u32>,
 }
 
-keys! {
-    pub struct Nodes {
-        "min" => min: u32, "Smallest size.";
-        "max" => max: u32, "Largest size.";
-        "desired" => desired: u32, "Desired size.";
-    }
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Nodes {
+    /// Smallest size.
+    pub min: u32,
+    /// Largest size.
+    pub max: u32,
+    /// Desired size.
+    pub desired: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
@@ -14,13 +15,14 @@ use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
-keys! {
-    /// The Global Datastore, and its replication group in each region.
-    pub struct Elasticache {
-        "global-datastore" => global_datastore: String,
-            "Identifier of the Global Datastore, with the prefix that AWS gave it: `ldgnf-shop`.";
-        "groups" => groups: BTreeMap<RegionId, String>, "Identifier of the replication group, by region.";
-    }
+/// The Global Datastore, and its replication group in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Elasticache {
+    /// Identifier of the Global Datastore, with the prefix that AWS gave it: `ldgnf-shop`.
+    pub global_datastore: String,
+    /// Identifier of the replication group, by region.
+    pub groups: BTreeMap<RegionId, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

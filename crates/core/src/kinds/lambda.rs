@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
@@ -17,13 +18,12 @@ use crate::model::role::Role;
 /// The most mappings in one region. One step changes all of them.
 const MAPPINGS_MAX: usize = 16;
 
-keys! {
-    /// The mappings of each region.
-    pub struct LambdaEventSource {
-        "mappings" => mappings: BTreeMap<RegionId, BTreeSet<String>>,
-            "UUIDs of the event source mappings, by region. They are enabled where the service is active, and disabled \
-             elsewhere.";
-    }
+/// The mappings of each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LambdaEventSource {
+    /// UUIDs of the event source mappings, by region. They are enabled where the service is active, and disabled
+    /// elsewhere.
+    pub mappings: BTreeMap<RegionId, BTreeSet<String>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Declares, Facts, PartOf, Permissions};
@@ -10,11 +11,11 @@ use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
-keys! {
-    /// One cluster in each region.
-    pub struct Msk {
-        "clusters" => clusters: BTreeMap<RegionId, String>, "Cluster name in each region.";
-    }
+/// One cluster in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Msk {
+    /// Cluster name in each region.
+    pub clusters: BTreeMap<RegionId, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::Manifest;
-use crate::manifest::keys::{Kind, Record, default, optional, record, required};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 
@@ -20,45 +20,45 @@ pub(crate) use writer::writers;
 const NAME_MAX: usize = 63;
 const PATH_MAX: usize = 255;
 
-/// The keys of `postgresql` in a resource of the manifest.
-pub static KEYS: Record = record(&[required(
-    "instances",
-    Kind::Regions(&Kind::Record(&INSTANCE)),
-    "The server in every region of the service.",
-)]);
-
-static INSTANCE: Record = record(&[
-    required("host", Kind::Text, "Host name or address that agents connect to."),
-    default("port", Kind::Integer { min: 1, max: 65_535 }, "5432", "Its port."),
-    default("database", Kind::Text, "postgres", "The database that the mesh connects to, and keeps its notes in."),
-    required("user", Kind::Text, "A superuser of the mesh's own. A fence ends no session of it."),
-    optional("password-file", Kind::Text, "File with its password, in the agents' `credentials_dir`."),
-    optional("tls", Kind::Record(&TLS), "Encrypt and verify. Required if a password is sent to another host."),
-    optional("data-directory", Kind::Text, "Its data directory on its host. Only needed for `meshctl rejoin`."),
-]);
-
-static TLS: Record = record(&[required(
-    "ca-file",
-    Kind::Text,
-    "CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`.",
-)]);
-
 /// How an agent of its region reaches the server of one region.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct PostgresInstance {
-    /// Host name or address.
+    /// Host name or address that agents connect to.
     pub host: String,
+    /// Its port.
+    #[schemars(range(min = 1, max = 65_535), extend("default" = 5432))]
     pub port: u16,
+    /// The database that the mesh connects to, and keeps its notes in.
+    #[schemars(extend("default" = "postgres"))]
     pub database: String,
-    /// A superuser of the mesh's own: no session of it is ended by a fence.
+    /// A superuser of the mesh's own. A fence ends no session of it.
     pub user: String,
-    /// Name of a file in the agent's directory of credentials; it holds the password alone. Without it none is sent.
+    /// File with its password, in the agents' `credentials_dir`.
     pub password_file: Option<String>,
-    /// Authorities that the server's certificate is verified with: a name in the same directory. Without it nothing is
-    /// encrypted.
+    /// Encrypt and verify. Required if a password is sent to another host.
+    #[serde(rename = "tls", default, serialize_with = "Tls::wrap", deserialize_with = "Tls::ca_file")]
+    #[schemars(with = "Option<Tls>")]
     pub ca_file: Option<String>,
-    /// Where the server's data lies on its host: what a rejoin rebuilds, if the agent's own configuration allows it.
+    /// Its data directory on its host. Only needed for `meshctl rejoin`.
     pub data_directory: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+struct Tls {
+    /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`.
+    ca_file: String,
+}
+
+impl Tls {
+    fn wrap<S: serde::Serializer>(ca_file: &Option<String>, to: S) -> Result<S::Ok, S::Error> {
+        ca_file.clone().map(|ca_file| Self { ca_file }).serialize(to)
+    }
+
+    fn ca_file<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+        Ok(Option::<Self>::deserialize(from)?.map(|tls| tls.ca_file))
+    }
 }
 
 impl PostgresInstance {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::Manifest;
-use crate::manifest::keys::{Kind, Record, default, optional, record, required};
 use crate::manifest::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
 use crate::model::ids::RegionId;
 
@@ -15,52 +15,29 @@ mod writer;
 pub use step::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 pub(crate) use writer::writers;
 
-/// The keys of `rds` in a resource of the manifest.
-pub static KEYS: Record = record(&[
-    required("instances", Kind::Regions(&Kind::Record(&INSTANCE)), "The instance in every region of the service."),
-    default(
-        "backup-retention-days",
-        Kind::Integer { min: 1, max: 35 },
-        "7",
-        "Automated backups of a promoted instance. Failback needs them.",
-    ),
-]);
-
-static INSTANCE: Record = record(&[
-    required("instance", Kind::Text, "DB instance identifier."),
-    required(
-        "security-groups",
-        Kind::List(&Kind::Text),
-        "The groups of an instance that may be written: what un-fence restores.",
-    ),
-    required("closed-security-group", Kind::Text, "A group without ingress rules: what a fence puts in their place."),
-    optional(
-        "subnet-group",
-        Kind::Text,
-        "With it `meshctl protect --in` can create the replica in a region that has no instance yet.",
-    ),
-    optional("kms-key", Kind::Text, "The key of such a new replica, if the database is encrypted: keys are regional."),
-    optional("parameter-group", Kind::Text, "The parameter group of such a new replica: groups are regional."),
-]);
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct RdsInstance {
     /// DB instance identifier.
     pub instance: String,
-    /// The security groups of a writable instance. Un-fence restores them.
+    /// The groups of an instance that may be written: what un-fence restores.
     pub security_groups: BTreeSet<String>,
-    /// A security group without ingress rules. A fence replaces the others with it.
+    /// A group without ingress rules: what a fence puts in their place.
     pub closed_security_group: String,
+    #[serde(flatten)]
     pub placement: Placement,
 }
 
 /// The settings of a new replica in its region, if there is no older instance to copy them from. They are not inherited
 /// from a source in another region.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Placement {
+    /// With it `meshctl protect --in` can create the replica in a region that has no instance yet.
     pub subnet_group: Option<String>,
-    /// ARN or id. An encrypted replica needs one.
+    /// The key of such a new replica, if the database is encrypted: keys are regional.
     pub kms_key: Option<String>,
+    /// The parameter group of such a new replica: groups are regional.
     pub parameter_group: Option<String>,
 }
 

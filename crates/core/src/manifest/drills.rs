@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::Window;
@@ -10,7 +11,7 @@ use crate::manifest::Window;
 pub const STAY_DEFAULT: Duration = Duration::from_secs(60);
 
 /// Ordered by how much they prove.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     /// Agents check whether each step of a failover could run. Nothing is changed.
@@ -21,16 +22,21 @@ pub enum Kind {
 }
 
 /// `drills` of a manifest.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct DrillPolicy {
-    /// People are notified when no drill has passed for longer.
+    /// People are notified when no drill has passed for longer, 1d to 366d.
     pub every: Duration,
-    /// When the mesh starts one. None: people start them.
+    /// When the mesh starts a drill that is due, in UTC: like sun 03:00-05:00. Without it, people start drills.
     pub window: Option<Window>,
+    /// rehearse: agents check whether each step of a failover could run, and nothing is changed. switchover: the
+    /// service moves to another region and back.
+    #[serde(default)]
     pub kind: Kind,
-    /// `automatic: full` asks a person before the promotion unless a drill has passed within this time.
+    /// With policy.automatic: full, a person approves the promotion unless a drill has passed within this time.
     pub required_within: Option<Duration>,
-    /// How long the checks must pass in the other region, in addition to the TTL. `None`: [`STAY_DEFAULT`].
+    /// How long a switchover drill stays in the other region with passing checks, in addition to the TTL of its names.
+    /// Default: 1m.
     pub stay: Option<Duration>,
 }
 

@@ -1,10 +1,11 @@
 //! Buckets and tables that a team's own tools deploy, in environments with accounts of their own: `meshctl check` compares them
 //! with AWS.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::steps::{Does, Procedure};
-use crate::model::ids::RegionId;
+use crate::model::ids::{Name, RegionId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Infrastructure {
@@ -13,30 +14,38 @@ pub struct Infrastructure {
     pub tables: Vec<Table>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(extend("dependentRequired" = {"mfa": ["role"], "approvals": ["procedure"]}))]
 pub struct Environment {
+    /// Its key in the manifest.
+    #[serde(default)]
+    #[schemars(skip)]
     pub name: String,
-    /// The number of its AWS account.
+    /// The number of its AWS account, in quotes.
     pub account: String,
-    /// The first one serves.
+    /// The active region, and the one to which it replicates, if any.
     pub regions: Vec<RegionId>,
-    /// The IAM role that a person assumes there. If `None`, they use their own identity.
+    /// IAM role for the check. Default: your own credentials.
     pub role: Option<String>,
-    /// Must they show a code of their MFA device for it?
+    /// The role requires a code of your MFA device.
+    #[serde(default)]
     pub mfa: bool,
     /// The procedure that deploys to this environment.
+    #[schemars(with = "Option<Name>")]
     pub procedure: Option<String>,
-    /// The number of people who must approve before the procedure's last command.
+    /// How many people must approve before the last command of this procedure.
+    #[schemars(range(min = 0, max = 5), extend("default" = 0))]
     pub approvals: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Bucket {
-    /// With `{environment}`, `{account}` and `{region}`, which is the region that serves.
+    /// Its name. {environment}, {account} and {region} (the active one) are replaced.
     pub name: String,
-    /// The bucket that S3 replicates it to, in the second region of environments that have one.
+    /// The bucket in the other region to which S3 replicates it, if the environment has one.
     pub replica: Option<String>,
-    /// May an object be written and deleted as a test?
+    /// Allows the check to write and delete a test object.
+    #[serde(default)]
     pub probe: bool,
 }
 

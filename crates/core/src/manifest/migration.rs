@@ -5,11 +5,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Manifest;
 use super::steps::ProcedureStep;
-use crate::model::ids::RegionId;
+use crate::model::ids::{Name, RegionId};
 
 /// Resolvers keep an answer for its old TTL. No runbook has a longer one than a day.
 pub const TTL_AHEAD_DEFAULT: Duration = Duration::from_secs(24 * 3600);
@@ -18,41 +19,60 @@ pub const WATCH_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 /// A whole week has every weekly job.
 pub const KEEP_OLD_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Migration {
-    /// The people who decide about the cutover and the end. If empty, anyone with an enrolled key.
+    /// People who may approve the cutover and, two of them together, the removal of the old region. Default: everybody
+    /// with an enrolled key.
+    #[serde(default)]
+    #[schemars(with = "BTreeSet<Name>")]
     pub decided_by: BTreeSet<String>,
-    /// Steps that run before anything is built, in any order and in parallel.
+    /// Checklist before anything is built, in any order.
+    #[serde(default)]
     pub prepare: Vec<ProcedureStep>,
-    /// Steps that build the new region, in sequence.
+    /// Steps that create the new region, one after the other.
+    #[serde(default)]
     pub build: Vec<ProcedureStep>,
-    /// Data that is not replicated and has to be copied.
+    /// Data that nothing else replicates. It is copied after `build`, and the last changes during the cutover.
+    #[serde(default)]
     pub data: Vec<Copied>,
-    /// Steps that show that the new region is ready, in sequence.
+    /// Steps that test the new region, one after the other.
+    #[serde(default)]
     pub test: Vec<ProcedureStep>,
-    /// How long the names have the TTLs of the manifest before the cutover.
+    /// How long before the cutover the names get the TTLs of this manifest: at least as long as their former TTL.
+    #[schemars(extend("default" = TTL_AHEAD_DEFAULT))]
     pub ttl_ahead: Duration,
-    /// How long the new region is watched after the cutover.
+    /// How long the `gates` must pass after the cutover.
+    #[schemars(extend("default" = WATCH_DEFAULT))]
     pub watch: Duration,
-    /// Checks that must pass all that time.
+    /// Checks that must pass during `watch`. If one fails, the migration is held.
+    #[serde(default)]
+    #[schemars(with = "Vec<Name>")]
     pub gates: Vec<String>,
-    /// How long the old region is kept after the cutover.
+    /// How long the old region is kept after the cutover, so that you can return.
+    #[schemars(extend("default" = KEEP_OLD_DEFAULT))]
     pub keep_old: Duration,
-    /// Steps that remove the old region, in sequence.
+    /// Steps that remove the old region, one after the other. Begin with backups.
+    #[serde(default)]
     pub clean_up: Vec<ProcedureStep>,
 }
 
 /// Data that is copied from the region that serves to the other one. Each command can be repeated.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Copied {
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
+    #[schemars(with = "Name")]
     pub name: String,
-    /// Ends when the target has everything that was written before it began.
+    /// A command that ends when {target} has everything that {source} had when it started. It runs in {target}, and
+    /// again every 6 hours until the cutover.
     pub copy: String,
-    /// Succeeds only if both sides are equal. It runs while nobody writes.
+    /// A command that fails unless both sides are equal. It runs during the cutover, while nobody writes.
     pub verify: Option<String>,
-    /// As `copy`, from the new region to the old one. It begins while both sides are equal. None: `copy` works in both directions.
+    /// As `copy`, but from the new region to the old one. It starts at the cutover and runs every 6 hours until the
+    /// migration ends. Without it, `copy` is used in both directions.
     pub back: Option<String>,
-    /// Bound on one `copy` while clients write.
+    /// Time limit for `copy`, 1s to 24h.
+    #[schemars(extend("default" = "24h"))]
     pub timeout: Duration,
 }
 

@@ -6,125 +6,181 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, ResourceKind};
-use crate::model::ids::RegionId;
+use crate::model::ids::{Name, RegionId};
 
 mod decimal;
 
 pub use decimal::{Decimal, DecimalError};
 
 /// A declared health check, run by agents.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Check {
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
+    #[schemars(with = "Name")]
     pub name: String,
+    #[serde(flatten)]
     pub probe: Probe,
+    /// Time between two probes of one agent, 500ms to 1h.
+    #[schemars(extend("default" = "10s"))]
     pub interval: Duration,
+    /// Time limit for one probe, not longer than the interval.
+    #[schemars(extend("default" = "1s"))]
     pub timeout: Duration,
     /// Failures in a row before the check counts as failing.
+    #[schemars(range(min = 1, max = 100), extend("default" = 3))]
     pub fail_after: u32,
     /// Passes in a row before it counts as passing again.
+    #[schemars(range(min = 1, max = 100), extend("default" = 2))]
     pub pass_after: u32,
+    /// Its failure alone makes the region unhealthy.
+    #[schemars(extend("default" = true))]
     pub critical: bool,
-    /// The check is run and shown, but does not count for a verdict.
+    /// The check is run and shown, but does not count.
+    #[serde(default)]
     pub observe_only: bool,
+    /// Which agents check a region: its own, those of other regions (others), or both.
+    #[serde(default)]
     pub from: Vantage,
 }
 
 /// Which agents check a region.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Vantage {
     /// Those in that region.
     Own,
     /// Those in all other regions.
     Others,
+    /// Those in every region.
     #[default]
     Both,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub enum Probe {
+    /// GET a URL of each region.
     Http {
-        /// The URL to ask about each region.
+        /// The URL for each region.
         urls: BTreeMap<RegionId, String>,
+        /// The status that passes.
+        #[schemars(range(min = 100, max = 599), extend("default" = 200))]
         expect_status: u16,
+        /// A text that the body must hold.
         body_contains: Option<String>,
-        /// An answer that takes longer fails, regardless of its content.
+        /// An answer that takes longer fails.
         latency_max: Option<Duration>,
-        /// PEM file of the authorities to trust, in the agent's directory of credentials; none: the system's.
+        /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`. Default: those
+        /// of the system.
         ca_file: Option<String>,
-        /// The `Host` header, where it is not the URL's host.
+        /// The Host header, if it differs from the URL's host. The certificate must then have this name, unless
+        /// `server-name` is set.
         host: Option<String>,
-        /// The name that the certificate has to hold, where it is neither `host` nor the URL's.
+        /// The name in the server's certificate, if it differs from the address, as with a load balancer.
         server_name: Option<String>,
     },
+    /// Open a connection to each region.
     Tcp {
-        /// `host:port` of each region.
+        /// host:port of each region.
         addresses: BTreeMap<RegionId, String>,
     },
-    /// `grpc.health.v1.Health/Check`.
+    /// Ask the gRPC health service of each region.
     Grpc {
-        /// `http://` or `https://host:port` of each region.
+        /// http:// or https://host:port of each region.
         targets: BTreeMap<RegionId, String>,
-        /// The service whose health is asked; empty: the server's as a whole.
+        /// The service whose health is checked. Default: the server as a whole.
+        #[serde(default)]
         service: String,
+        /// An answer that takes longer fails.
         latency_max: Option<Duration>,
+        /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`. Default: those
+        /// of the system.
         ca_file: Option<String>,
-        /// The name that the certificate has to hold, where it is not the target's.
+        /// The name in the server's certificate, if it differs from the address, as with a load balancer.
         server_name: Option<String>,
     },
+    /// Look up a name of each region.
     Dns {
-        /// The name to look up about each region.
+        /// The name to look up for each region.
         names: BTreeMap<RegionId, String>,
-        /// `host:port` of the name server to check. If absent, the agent's resolvers are used.
+        /// host:port of the name server to check in each region. Default: the agents' own resolvers.
+        #[serde(default)]
         servers: BTreeMap<RegionId, String>,
+        /// Record type.
+        #[schemars(extend("default" = "A"))]
         record: DnsRecord,
-        /// A value that has to be among those answered.
+        /// A value that must be among the answers.
         answer: Option<String>,
     },
-    /// Checks that a resource of kind `postgresql` answers, and in which role.
+    /// Ask the servers of a `postgresql` resource.
     Postgresql {
+        /// Name of the resource.
+        #[schemars(with = "Name")]
         resource: String,
+        /// any: it answers. active: it is the primary where the service is active, and in recovery everywhere else.
+        #[schemars(extend("default" = "any"))]
         role: PostgresqlRole,
-        /// On a replica: longest replay lag.
+        /// Longest replay lag of a replica.
         lag_max: Option<Duration>,
-        /// On a replica: most bytes of write-ahead log that are received and not replayed, or not received yet.
+        /// Most bytes that a replica has yet to replay.
+        #[schemars(range(min = 1, max = u32::MAX))]
         lag_bytes_max: Option<u64>,
     },
-    /// The status that AWS reports for a resource of kind `rds`, `eks`, `ecs` or `msk`.
+    /// Ask AWS for the status of a resource.
     AwsStatus {
+        /// Name of a resource of the kind rds, eks, ecs or msk.
+        #[schemars(with = "Name")]
         resource: String,
     },
+    /// Compare a CloudWatch metric with a threshold.
     Cloudwatch {
+        /// The metric for each region.
         metrics: BTreeMap<RegionId, Metric>,
-        /// `Average`, `Sum`, `Maximum`, `Minimum`, `SampleCount` or a percentile like `p99`.
+        /// Average, Sum, Maximum, Minimum, SampleCount, or a percentile like p99.
+        #[schemars(extend("default" = "Average"))]
         statistic: String,
+        /// Length of a data point: 1s, 5s, 10s, 20s, 30s, or whole minutes up to 1h.
+        #[schemars(extend("x-type" = "seconds", "default" = "1m"))]
         period: Duration,
-        /// This many of the newest data points must all be beyond the threshold.
+        /// How many of the newest data points must all be beyond the threshold.
+        #[schemars(range(min = 1, max = 10), extend("default" = 1))]
         datapoints: u32,
+        #[serde(flatten)]
         threshold: Threshold,
+        /// How a missing value counts.
+        #[schemars(extend("default" = "unknown"))]
         missing: Missing,
     },
+    /// Ask for the state of a CloudWatch alarm.
     Alarm {
+        /// The metric alarm or composite alarm for each region.
         alarms: BTreeMap<RegionId, Alarm>,
     },
+    /// Compare what a Prometheus query says with a threshold.
     Prometheus {
-        /// The server to query about each region.
+        /// The server for each region, without /api/v1/query.
         urls: BTreeMap<RegionId, String>,
-        /// `{region}` stands for the region that is asked about.
+        /// PromQL. {region} stands for the checked region.
         query: String,
+        #[serde(flatten)]
         threshold: Threshold,
+        /// How a missing value counts.
+        #[schemars(extend("default" = "unknown"))]
         missing: Missing,
+        /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`. Default: those
+        /// of the system.
         ca_file: Option<String>,
-        /// A file in the agent's directory of credentials that holds the bearer token to send.
+        /// File with a bearer token, in the agents' `credentials_dir`.
         token_file: Option<String>,
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DnsRecord {
     #[serde(rename = "A")]
     A,
@@ -148,7 +204,7 @@ impl DnsRecord {
 }
 
 /// The role that a PostgreSQL server must have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PostgresqlRole {
     /// Primary or replica: it answers.
@@ -158,28 +214,38 @@ pub enum PostgresqlRole {
 }
 
 /// A CloudWatch metric.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Metric {
+    /// Like AWS/ApplicationELB.
     pub namespace: String,
+    /// Like TargetResponseTime.
     pub metric: String,
+    /// Each as NAME=VALUE.
+    #[serde(default, with = "dimensions")]
+    #[schemars(with = "Vec<String>")]
     pub dimensions: BTreeMap<String, String>,
-    /// Name of a metric of the same namespace and dimensions: what counts is the quotient of the two, as errors by requests.
+    /// A metric of the same namespace and dimensions by which the value is divided: errors by requests.
     pub divided_by: Option<String>,
-    /// The region whose CloudWatch has it; none: the one that it is about.
+    /// Region whose CloudWatch is asked. Default: the checked region.
     pub published_in: Option<RegionId>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Alarm {
+    /// Its name.
     pub alarm: String,
-    /// The region whose CloudWatch has it; none: the one that it is about.
+    /// Region whose CloudWatch is asked. Default: the checked region.
     pub published_in: Option<RegionId>,
 }
 
 /// A value fails if it is greater than `above` or less than `below`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Threshold {
+    /// A greater value fails.
     pub above: Option<Decimal>,
+    /// A smaller value fails.
     pub below: Option<Decimal>,
 }
 
@@ -194,7 +260,7 @@ impl Threshold {
 }
 
 /// How a missing value is treated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Missing {
     /// Nothing is known.
@@ -283,5 +349,21 @@ impl ResourceKind {
             Self::Postgresql { instances } => instances.keys().collect(),
             Self::Declared(declared) => declared.names().into_keys().collect(),
         }
+    }
+}
+
+/// A map as a list of `NAME=VALUE`.
+mod dimensions {
+    use super::{BTreeMap, Deserialize};
+
+    pub fn serialize<S: serde::Serializer>(map: &BTreeMap<String, String>, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(map.iter().map(|(name, value)| format!("{name}={value}")))
+    }
+
+    /// A text without `=` has an empty value, which validation reports.
+    pub fn deserialize<'de, D: serde::Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+        let texts = Vec::<String>::deserialize(from)?;
+        let pairs = texts.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
+        Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 }

@@ -1,11 +1,12 @@
 //! Configurations with a known risk that the mesh cannot remove. Each is refused unless `accepted-risks` names it.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Manifest;
 use super::problems::Problems;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Risk {
     /// Route 53 answers the PRIMARY record set while no agent of the active standby region answers its health check.
@@ -18,9 +19,6 @@ pub enum Risk {
 
 impl Risk {
     pub const ALL: &[Self] = &[Self::Route53HealthFailOpen, Self::LateArcCall, Self::OtherDnsZone];
-    /// The names of [`Self::ALL`].
-    pub const NAMES: &[&str] =
-        &[Self::Route53HealthFailOpen.name(), Self::LateArcCall.name(), Self::OtherDnsZone.name()];
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -28,10 +26,6 @@ impl Risk {
             Self::LateArcCall => "late-arc-call",
             Self::OtherDnsZone => "other-dns-zone",
         }
-    }
-
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|risk| risk.name() == name)
     }
 
     /// The end of a message that refuses something because of this risk.
@@ -71,8 +65,9 @@ mod tests {
 
     #[test]
     fn every_risk_has_its_name_in_the_list_of_the_manifests_words() {
-        let named: Vec<Risk> = Risk::NAMES.iter().filter_map(|name| Risk::from_name(name)).collect();
-        assert_eq!(named, Risk::ALL);
+        for risk in Risk::ALL {
+            assert_eq!(serde_json::json!(risk), risk.name());
+        }
     }
 
     #[test]

@@ -5,16 +5,24 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+use crate::model::ids::Name;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SafetyRule {
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Two people can override it by this name.
+    #[schemars(with = "Name")]
     pub name: String,
-    pub scope: RuleScope,
+    /// regions-on >= N, KIND after KIND (traffic after promotion), lag(RESOURCE) < 5s, or items-equal(RESOURCE).
     pub rule: Predicate,
+    /// service: binds runs of this service. mesh: binds runs of every service of the mesh.
+    #[serde(default)]
+    pub scope: RuleScope,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuleScope {
     /// Applies to runs of the service whose manifest declares it.
@@ -24,8 +32,9 @@ pub enum RuleScope {
     Mesh,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
+#[schemars(extend("x-type" = "rule"))]
 pub enum Predicate {
     /// `regions-on >= 1`: at least this number of regions are healthy, not counting the one that is being left.
     RegionsOn { at_least: u32 },

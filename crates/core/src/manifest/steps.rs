@@ -3,28 +3,40 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::ids::RegionId;
+use crate::model::ids::{Name, RegionId};
 
 /// How long a command may take if its step does not say.
 pub const STEP_TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
 
 /// A command at one point of every failover plan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(transform = without_save, extend("dependentRequired" = {"expect": ["check"], "undo": ["run"]}))]
 pub struct CustomStep {
-    /// Its id in the plan.
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
+    #[schemars(with = "Name")]
     pub name: String,
+    #[serde(flatten)]
     pub place: Place,
+    #[serde(flatten)]
     pub task: Task,
 }
 
+/// Only the steps of a procedure can save their output.
+fn without_save(schema: &mut schemars::Schema) {
+    schema.get_mut("properties").and_then(|keys| keys.as_object_mut()?.remove("save"));
+}
+
 /// The steps that it runs before or after: a kind of [`KINDS`](crate::plan::KINDS), or the id of a step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Place {
-    Before(String),
-    After(String),
+    /// Run it before these steps: look, fence, capacity, data, promotion, traffic, verify, notice, or the id of a step.
+    Before(#[schemars(with = "Name")] String),
+    /// Run it right after these steps. switchover: only after a planned move, to drain the old region.
+    After(#[schemars(with = "Name")] String),
 }
 
 impl CustomStep {
@@ -43,20 +55,32 @@ impl Place {
 }
 
 /// A command, the check that shows its completion, and its undo. The command lines are stored as written.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
 pub struct Task {
+    /// Whose agents run it: source (the region that serves), target, or a region by name.
+    #[schemars(with = "Name", extend("default" = "source"))]
     pub region: Side,
-    /// None: the step only waits until its check passes.
+    /// The command. It runs without a shell, and the agents' `[programs]` must allow it. {region}, {source} and {target}
+    /// are replaced.
     pub run: Option<String>,
+    /// A command that changes nothing and shows whether the step is done. It runs first, and again if the result of
+    /// `run` is unknown. Its output is kept in the mesh.
     pub check: Option<String>,
-    /// What the check prints, trimmed. None: exit code 0 means done.
+    /// What the check prints when the step is done. Without it, exit code 0 counts.
     pub expect: Option<String>,
+    /// The command that undoes the step when the run is aborted.
     pub undo: Option<String>,
-    /// It may be run again without a check.
+    /// Running the command twice does no harm, so it needs no check.
+    #[serde(default)]
     pub repeatable: bool,
-    /// Its output is `$NAME` in later steps.
+    /// Later steps can use the output as $NAME, up to 1024 bytes. It is kept in the mesh: never save a secret.
     pub save: Option<String>,
+    /// Time limit for the step with all its attempts, 1s to 24h.
+    #[schemars(extend("default" = STEP_TIMEOUT_DEFAULT))]
     pub timeout: Duration,
+    /// hold: a person decides. continue: the run goes on without it.
+    #[serde(default)]
     pub on_failure: OnFailure,
 }
 
@@ -68,10 +92,11 @@ pub enum Side {
     Source,
     /// The region that is moved to; in a procedure the other one of two.
     Target,
+    #[serde(untagged)]
     Region(RegionId),
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnFailure {
     /// The run is held until a person decides.
@@ -82,43 +107,67 @@ pub enum OnFailure {
 }
 
 /// A runbook other than a failover: `meshctl run SERVICE PROCEDURE`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Procedure {
+    /// Its key in the manifest.
+    #[serde(default)]
+    #[schemars(skip)]
     pub name: String,
+    /// For people.
+    #[serde(default)]
     pub description: String,
-    /// The steps run in sequence.
+    /// The steps, in this order.
     pub steps: Vec<ProcedureStep>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(extend("not" = {"required": ["run", "wait", "approve"]}))]
+#[schemars(extend("dependentRequired" = {
+    "expect": ["check"], "undo": ["run"], "save": ["run"], "gates": ["wait"], "by": ["approve"], "people": ["approve"]
+}))]
 pub struct ProcedureStep {
+    /// Its name: 1 to 32 of a-z, 0-9, '-', '.', '_'. Steps of a plan are named after it.
+    #[schemars(with = "Name")]
     pub name: String,
+    #[serde(flatten)]
     pub does: Does,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
 pub enum Does {
-    Task(Task),
     Wait(Soak),
     Approve(Question),
+    // Last, because a task has no required key: every step can be read as one.
+    Task(Task),
 }
 
 /// A wait during which these checks must pass. A failing check holds the run.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Soak {
+    /// Wait for this time after the previous step, like 24h. Restarts do not matter.
+    #[serde(alias = "wait")]
+    #[schemars(rename = "wait")]
     pub lasting: Duration,
-    /// Names of checks, asked about the region of the step.
+    /// Checks that must pass during the wait. If one fails, the run is held.
+    #[serde(default)]
+    #[schemars(with = "Vec<Name>")]
     pub gates: Vec<String>,
 }
 
 /// The question that people answer before a run continues.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Question {
+    /// Wait until a person with an enrolled key approves this text.
+    #[serde(alias = "approve")]
+    #[schemars(rename = "approve")]
     pub text: String,
-    /// Owners of enrolled keys who may answer. If empty, any owner may.
+    /// People who may approve, by the owner of their key. Default: everybody with an enrolled key.
+    #[serde(default)]
+    #[schemars(with = "BTreeSet<Name>")]
     pub by: BTreeSet<String>,
-    /// The number of different people who must approve.
+    /// How many different people must approve.
+    #[schemars(range(min = 1, max = 5), extend("default" = 1))]
     pub people: u32,
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::model::time::Timestamp;
@@ -15,8 +16,9 @@ const FIRST_DAY: u64 = 3;
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 /// `mon-fri 08:00-18:00`, `sat,sun 22:00-02:00`, `daily 00:00-24:00`. One that ends before it begins ends on the next day.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
+#[schemars(extend("x-type" = "window"))]
 pub struct Window {
     /// Days on which it opens, from Monday.
     days: [bool; 7],

@@ -5,10 +5,16 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Longest name accepted for anything the operator names: it fits a DNS label and a file name.
 pub const NAME_LEN_MAX: usize = 63;
+/// The rules of a name, as a pattern of JSON Schema.
+pub const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
+
+/// The schema of a `String` that follows the rules of a name.
+pub type Name = StepId;
 
 /// A name was refused. The text says which rule it broke.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,8 +48,9 @@ macro_rules! name {
         $(#[$doc])*
         ///
         /// Copies share the text: each round of a leader names ten thousand agents.
-        #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
         #[serde(try_from = "String", into = "String")]
+        #[schemars(extend("x-type" = "name", "pattern" = NAME_PATTERN))]
         pub struct $type(Arc<str>);
 
         impl $type {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mesh_manifest::fields::{Field, Kind, MANIFEST, Presence, Record};
-use mesh_manifest::reference::{Found, find, keys, record_in};
+use mesh_manifest::reference::{Found, find, keys};
+use mesh_manifest::schema::{Field, Schema};
 
 use crate::support::root;
 
@@ -46,13 +46,13 @@ struct Tables<'a> {
 }
 
 /// Each record with the path of the first key that has it.
-type Shown = Vec<(&'static Record, String)>;
+type Shown = Vec<(Schema, String)>;
 
 impl Tables<'_> {
     fn table(&self, path: &str, shown: &mut Shown) -> String {
         let (record, path) = match find(path) {
-            _ if path == TOP => (&MANIFEST, ""),
-            Found::One(key) => (record_in(key.field.kind).expect("it has keys"), path),
+            _ if path == TOP => (Schema::manifest(), ""),
+            Found::One(key) => (key.field.schema.record().expect("it has keys"), path),
             other => panic!("no key {path}: {other:?}"),
         };
         let mut out = String::from("\n| key | | |\n|---|---|---|\n");
@@ -62,11 +62,11 @@ impl Tables<'_> {
     }
 
     /// `above`: of the key in its table. A record that several keys have is shown below the first of them.
-    fn rows(&self, record: &'static Record, path: &str, above: &str, shown: &mut Shown, out: &mut String) {
-        for field in record.fields {
+    fn rows(&self, record: Schema, path: &str, above: &str, shown: &mut Shown, out: &mut String) {
+        for field in &record.fields() {
             let (path, name) = (joined(path, field.key), joined(above, field.key));
-            let inner = record_in(field.kind).filter(|_| !self.marked.contains(path.as_str()));
-            let before = inner.and_then(|inner| shown.iter().find(|(one, _)| std::ptr::eq(*one, inner)));
+            let inner = field.schema.record().filter(|_| !self.marked.contains(path.as_str()));
+            let before = inner.and_then(|inner| shown.iter().find(|(one, _)| one.fields() == inner.fields()));
             let mut text = text(field, &path);
             if let Some((_, first)) = before {
                 let table = path.strip_suffix(name.as_str()).unwrap_or_default();
@@ -87,22 +87,21 @@ fn joined(above: &str, key: &str) -> String {
     if above.is_empty() { key.to_owned() } else { format!("{above}.{key}") }
 }
 
-fn given(record: &Record, field: &Field) -> String {
-    match field.presence {
-        Presence::Required => " required".to_owned(),
-        Presence::Default(text) if !text.is_empty() => format!(" `{text}`"),
-        Presence::Default(_) | Presence::Optional if record.one_of.contains(&field.key) => " one of these".to_owned(),
-        Presence::Default(_) | Presence::Optional => String::new(),
+fn given(record: Schema, field: &Field) -> String {
+    match field.schema.default_text() {
+        Some(text) => format!(" `{text}`"),
+        None if field.required => " required".to_owned(),
+        None if record.one_of().contains(&field.key) => " one of these".to_owned(),
+        None => String::new(),
     }
 }
 
 fn text(field: &Field, path: &str) -> String {
     let mut text = linked(&field.doc.replace('|', "\\|"));
-    if let Kind::Word(words) = field.kind
-        && !words.accepted.iter().all(|word| field.doc.contains(word))
-    {
-        let choice = if words.accepted.len() > 1 { "One of " } else { "" };
-        text.push_str(&format!(" {choice}`{}`.", words.accepted.join("`, `")));
+    let words = field.schema.words();
+    if !words.iter().all(|word| field.doc.contains(word)) {
+        let choice = if words.len() > 1 { "One of " } else { "" };
+        text.push_str(&format!(" {choice}`{}`.", words.join("`, `")));
     }
     if let Some((_, place)) = MORE.iter().find(|(key, _)| *key == path) {
         text.push_str(&format!(" [More]({place})."));

@@ -1,60 +1,35 @@
-//! The schema and the reader come from one table; these tests hold them to it.
+//! The reader follows the schema, and the schema follows the types.
 
 use mesh_core::manifest::Vantage;
-use mesh_manifest::fields::{Kind, MANIFEST, Presence, Record};
+use mesh_core::manifest::steps::Does;
+use mesh_manifest::reference::keys;
+use mesh_manifest::schema::{Kind, Scalar};
 use mesh_manifest::{json_schema, parse};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::{example, examples, schema_problems, yaml_to_json};
 
 #[test]
-fn every_key_of_the_table_is_in_the_schema_and_no_other() {
-    let mut keys = 0;
-    compare(&MANIFEST, &json_schema(), "", &mut keys);
-    assert!(keys > 60, "the walk reached {keys} keys");
-}
-
-fn compare(record: &Record, schema: &Value, path: &str, keys: &mut usize) {
-    let properties = schema["properties"].as_object().unwrap_or_else(|| panic!("{path} has properties"));
-    assert_eq!(properties.len(), record.fields.len(), "{path}");
-    assert_eq!(schema["additionalProperties"], json!(false), "{path} refuses unknown keys");
-    for field in record.fields {
-        *keys += 1;
-        let path = format!("{path}.{}", field.key);
-        let property = properties.get(field.key).unwrap_or_else(|| panic!("{path} is in the schema"));
-        assert_eq!(property["description"], json!(field.doc), "{path}");
-        let needed = schema["required"].as_array().is_some_and(|keys| keys.contains(&json!(field.key)));
-        assert_eq!(needed, matches!(field.presence, Presence::Required), "{path}");
-        compare_kind(field.kind, property, &path, keys);
+fn every_key_has_a_description_and_a_type_that_the_reader_knows() {
+    assert!(keys().len() > 300);
+    for key in keys() {
+        let schema = key.field.schema;
+        assert!(key.field.doc.ends_with('.') && !key.field.key.contains('_'), "{}", key.path);
+        assert_eq!(schema.kind() == Kind::Scalar(Scalar::Word), !schema.words().is_empty(), "{}", key.path);
     }
 }
 
-fn compare_kind(kind: Kind, schema: &Value, path: &str, keys: &mut usize) {
-    match kind {
-        Kind::Record(record) => compare(record, schema, path, keys),
-        Kind::List(of) => compare_kind(*of, &schema["items"], path, keys),
-        Kind::Regions(of) | Kind::Names(of) => compare_kind(*of, &schema["additionalProperties"], path, keys),
-        Kind::Word(words) => {
-            let accepted = schema["enum"].as_array().expect("an enum");
-            assert!(words.accepted.iter().all(|word| accepted.contains(&json!(word))), "{path}");
-        }
-        Kind::Text
-        | Kind::Name
-        | Kind::Integer { .. }
-        | Kind::Percent
-        | Kind::Decimal
-        | Kind::Boolean
-        | Kind::Duration
-        | Kind::Seconds
-        | Kind::Window
-        | Kind::Rule => {
-            assert!(schema["type"].is_string(), "{path}");
-        }
+/// Recordings hold manifests as JSON.
+#[test]
+fn every_example_is_read_back_from_its_json() {
+    for (name, text) in examples() {
+        let manifest = parse(&text, &name).expect("an example");
+        let read = serde_json::from_str(&serde_json::to_string(&manifest).expect("JSON"));
+        assert_eq!(read.map_err(|error| error.to_string()), Ok(manifest), "{name}");
     }
 }
 
-/// The reader's side of the same table: without a required key, and with an unknown one, it refuses what the schema
-/// refuses.
+/// Without a required key, and with an unknown one, the reader refuses what the schema refuses.
 #[test]
 fn reader_and_schema_agree_on_missing_and_unknown_keys() {
     let schema = json_schema();
@@ -77,7 +52,7 @@ fn reader_and_schema_agree_on_missing_and_unknown_keys() {
 }
 
 #[test]
-fn every_default_of_the_table_is_what_the_reader_fills_in() {
+fn every_default_of_the_schema_is_what_the_reader_fills_in() {
     let text = example("minimal.yaml")
         + r#"
 checks: [{name: c, tcp: {addresses: {eu-west-1: "a:1", eu-central-1: "b:1"}}}, {name: h, http: {urls: {eu-west-1: "http://a"}}}]
@@ -99,4 +74,13 @@ fn the_schema_says_what_it_is() {
         schema["properties"]["policy"]["properties"]["automatic"]["enum"],
         json!(["off", "notify", "fence", "full", false])
     );
+}
+
+#[test]
+fn the_keys_of_a_procedures_step_decide_what_it_does() {
+    let steps = "[{name: a, check: aws s3 ls}, {name: b, wait: 1h}, {name: c, approve: Go on}]";
+    let text = example("minimal.yaml") + &format!("\nprocedures: {{p: {{steps: {steps}}}}}\n");
+    let manifest = parse(&text, "").expect("it is accepted");
+    let does: Vec<&Does> = manifest.procedures[0].steps.iter().map(|step| &step.does).collect();
+    assert!(matches!(does[..], [Does::Task(_), Does::Wait(_), Does::Approve(_)]), "{does:?}");
 }

@@ -7,7 +7,7 @@ use aws_sdk_autoscaling::{Client, types};
 use mesh_core::diagnostics::{THINGS_MAX, Thing};
 use mesh_core::kinds::Deed;
 use mesh_core::kinds::auto_scaling::{AutoScaling, Does};
-use mesh_core::manifest::keys::Percent;
+use mesh_core::manifest::Percent;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 const DIGITS: usize = 6;
@@ -10,8 +11,9 @@ const WHOLE_MAX: i64 = 1_000_000_000;
 
 /// A number with at most six decimal places, between minus and plus a thousand million: exact, so that two
 /// manifests are the same when they read the same.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(extend("type" = "number"))]
 pub struct Decimal(i64);
 
 impl Decimal {
