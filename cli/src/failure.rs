@@ -82,8 +82,8 @@ pub fn exit_of(code: Code) -> Exit {
     }
 }
 
-impl From<mesh_view::deed::NotNow> for Failure {
-    fn from(refusal: mesh_view::deed::NotNow) -> Self {
+impl From<mesh_view::action::NotNow> for Failure {
+    fn from(refusal: mesh_view::action::NotNow) -> Self {
         Self { exit: Exit::Refused, message: refusal.message, details: refusal.details, hint: refusal.hint }
     }
 }

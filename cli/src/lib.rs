@@ -20,7 +20,6 @@ pub mod prompt;
 pub mod recording;
 pub mod render;
 pub mod replay;
-pub mod report;
 pub mod signing;
 pub mod terraform;
 mod varint;

@@ -21,4 +21,4 @@ pub mod top;
 pub mod why;
 
 /// Shared with the coordinators' web page.
-pub use mesh_view::{json, protection, text};
+pub use mesh_view::{json, text};

@@ -136,7 +136,7 @@ async fn of_mesh(
     }
     for service in chosen {
         let mut findings = services::stored(service);
-        findings.extend(services::standby(service, view.looked.get(&service.manifest.service), view.now));
+        findings.extend(services::standby(service, view.readiness_checks.get(&service.manifest.service), view.now));
         findings.extend(services::advice(&service.manifest));
         findings.extend(services::drill(service, view.now));
         findings.extend(examine(mesh, service).await);

@@ -9,7 +9,7 @@ use mesh_core::plan::{Action, Direction, DnsStep, Step};
 use mesh_core::policy::progress::stalled;
 use mesh_core::state::run::{Approval, Need, Run, RunState};
 use mesh_runtime::clock::unix_now;
-use mesh_view::deed::{Offer, closes_old_region_now, valid_for};
+use mesh_view::action::{Offer, closes_old_region_now, valid_for};
 use serde_json::json;
 
 use super::Context;

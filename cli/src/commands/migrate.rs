@@ -7,7 +7,7 @@ use mesh_core::plan::{MIGRATION, PlanKind};
 use mesh_core::policy::migration::{self, CUTOVER, FINISH, MOVE};
 use mesh_core::state::Service;
 use mesh_core::state::run::{Run, RunState};
-use mesh_view::deed::Offer;
+use mesh_view::action::Offer;
 use serde_json::json;
 
 use super::Context;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mesh_core::alerts::Kind;
 use mesh_core::model::ids::ServiceId;
-use mesh_view::notices::{self, Line, State};
+use mesh_view::notifications::{self, Line, State};
 use tokio::time::{Instant, sleep};
 
 use super::Context;
@@ -26,10 +26,10 @@ pub async fn list(context: &Context, service: Option<&ServiceId>) -> Outcome {
         return Err(Failure::new(Exit::Refused, format!("no service {missing}")).hint("`meshctl status` lists them"));
     }
     let wanted = |id: &ServiceId| service.is_none_or(|wanted| wanted == id);
-    let lines = notices::all(&view, &wanted);
-    context.output.either(&notices::json(&lines), || match lines.is_empty() {
+    let lines = notifications::all(&view, &wanted);
+    context.output.either(&notifications::json(&lines), || match lines.is_empty() {
         true => "No notifications yet. `meshctl notices test SERVICE` sends a test through each channel.".to_owned(),
-        false => shown(&lines, notices::unknown(&lines), context.output.paint.width),
+        false => shown(&lines, notifications::unknown(&lines), context.output.paint.width),
     })?;
     Ok(Exit::Ok)
 }
@@ -41,7 +41,7 @@ pub async fn test(context: &Context, service: &ServiceId) -> Outcome {
     let (began, mut refused_since) = (Instant::now(), None);
     let lines = loop {
         let found = mesh.find_service(service).await?;
-        let lines = found.map(|service| notices::lines(&service, |kind| kind == Kind::Test)).unwrap_or_default();
+        let lines = found.map(|service| notifications::lines(&service, |kind| kind == Kind::Test)).unwrap_or_default();
         let waits = lines.iter().any(|line| line.state == State::Waiting);
         let refused = lines.iter().any(|line| line.state == State::NotSent);
         if waits || !refused {
@@ -92,7 +92,7 @@ fn shown(lines: &[Line], unknown: usize, width: usize) -> String {
             "\n\nUNKNOWN: {unknown} may not have arrived. They are not sent again, since they could then arrive twice."
         ));
     }
-    let marked = notices::marked(lines);
+    let marked = notifications::marked(lines);
     if marked > 0 {
         out.push_str(&format!("\n\nMarked: {marked} may have arrived twice, and said so."));
     }

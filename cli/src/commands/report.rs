@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome};
 use crate::mesh::Mesh;
 use crate::render::report as render;
 use crate::render::status::View;
-use crate::report::{AuditHead, Report, standby};
+use mesh_view::report::{AuditHead, Report, standby};
 
 /// The number of log entries searched for the newest audit record. Some entries, such as a new leader's first, have no
 /// record, but only a few in a row.

@@ -3,7 +3,7 @@
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_runtime::clock::unix_now;
-use mesh_view::judgement;
+use mesh_view::evaluation;
 
 use super::Context;
 use crate::exit::Exit;
@@ -15,9 +15,9 @@ use crate::render::{attention as needs, report, text, why as render};
 pub async fn why(context: &Context, run: &RunId) -> Outcome {
     let mesh = context.mesh()?;
     let (run, left_out, attention) = mesh.why(run).await?;
-    let aws = aws_says(&mesh, &run.plan.service, Some(run.started_at)).await;
+    let aws = aws_health(&mesh, &run.plan.service, Some(run.started_at)).await;
     let now = unix_now();
-    let value = judgement::why(&run, left_out, &attention, &aws);
+    let value = evaluation::why(&run, left_out, &attention, &aws);
     context.output.either(&value, || {
         let paint = context.output.paint;
         let cause = match render::cause(&run) {
@@ -30,9 +30,9 @@ pub async fn why(context: &Context, run: &RunId) -> Outcome {
 }
 
 /// The AWS Health events at `then`, or now. They are only information for people, so a failure to read them is ignored.
-async fn aws_says(mesh: &Mesh, service: &ServiceId, then: Option<Timestamp>) -> Vec<String> {
+async fn aws_health(mesh: &Mesh, service: &ServiceId, then: Option<Timestamp>) -> Vec<String> {
     let Some(view) = mesh.status(false).await.ok().and_then(|status| View::of(status).ok()) else { return Vec::new() };
-    view.services.get(service).map(|found| view.aws_says(found, then.unwrap_or(view.now))).unwrap_or_default()
+    view.services.get(service).map(|found| view.aws_health(found, then.unwrap_or(view.now))).unwrap_or_default()
 }
 
 fn lines(aws: &[String]) -> String {
@@ -44,9 +44,9 @@ pub async fn why_not(context: &Context, service: &ServiceId, to: Option<&RegionI
     let WhyNot { judged, passed_on, attention } = mesh.why_not_in_full(service, to).await?;
     // The notices only supplement the judgement, so a failure to read them is ignored.
     let episodes = mesh.find_service(service).await.ok().flatten().map(|service| service.episodes).unwrap_or_default();
-    let aws = aws_says(&mesh, service, None).await;
-    let beside = judgement::Beside { attention, episodes, aws_health: aws, passed_on };
-    let value = judgement::why_not(&judged, &beside);
+    let aws = aws_health(&mesh, service, None).await;
+    let beside = evaluation::WhyNotContext { attention, episodes, aws_health: aws, passed_on };
+    let value = evaluation::why_not(&judged, &beside);
     context.output.either(&value, || {
         let judgement = render::judgement(&judged, context.output.paint) + &render::passed_on(&beside.passed_on);
         let notified: Vec<String> = text::episodes(&beside.episodes).iter().map(|line| format!("\n{line}\n")).collect();

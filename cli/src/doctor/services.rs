@@ -7,7 +7,7 @@ use mesh_core::manifest::{AutomaticMode, Manifest};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::clients::{Forecast, forecast, stay_connected};
 use mesh_core::state::Service;
-use mesh_view::protection::{self, Known, Looked};
+use mesh_view::readiness::{self, Readiness, ReadinessCheck};
 use mesh_view::text;
 
 pub fn none() -> Finding {
@@ -102,13 +102,13 @@ pub fn drill(service: &Service, now: Timestamp) -> Option<Finding> {
 
 /// The result of the leader's last check of whether a standby could take over. A negative result is omitted, because it
 /// is already listed among the items that need a person.
-pub fn standby(service: &Service, looked: Option<&Looked>, now: Timestamp) -> Option<Finding> {
+pub fn standby(service: &Service, looked: Option<&ReadinessCheck>, now: Timestamp) -> Option<Finding> {
     looked?;
-    let known = protection::known(service, looked)?;
+    let known = readiness::of(service, looked)?;
     match &known {
-        Known::Protected { .. } => Some(Finding::ok("standby", known.line(now))),
-        Known::Unprotected { .. } => None,
-        Known::Unknown { .. } => {
+        Readiness::Protected { .. } => Some(Finding::ok("standby", known.line(now))),
+        Readiness::Unprotected { .. } => None,
+        Readiness::Unknown { .. } => {
             Some(Finding::warning("standby", known.line(now), "fix what could not be checked below"))
         }
     }

@@ -10,7 +10,7 @@ use crate::output::Paint;
 use crate::render::progress::need_text;
 use crate::render::table::Table;
 use crate::render::{attention, plan, text};
-use crate::report::{self, Against, AuditHead, Report};
+use mesh_view::report::{self, AuditHead, Compliance, Report};
 
 pub mod html;
 pub mod json;
@@ -48,7 +48,7 @@ fn verify(head: &AuditHead) -> String {
     format!("meshctl audit verify --head {}", head.hash)
 }
 
-fn against(name: &str, limit: Duration, against: Against) -> String {
+fn against(name: &str, limit: Duration, against: Compliance) -> String {
     format!("{name} {}: {}", text::duration(limit), against.name())
 }
 
@@ -57,7 +57,7 @@ fn standby(report: &Report) -> Option<(String, String)> {
     let standby = report.standby.as_ref()?;
     let limit = report.objectives.as_ref().and_then(|it| it.protected_again);
     let objective = limit.map(|limit| against("protected-again", limit, standby.against(limit, report.at)));
-    Some((standby.in_words(report.at), objective.unwrap_or_default()))
+    Some((standby.describe(report.at), objective.unwrap_or_default()))
 }
 
 /// Name, value, and the objective with whether it was met.
@@ -69,7 +69,7 @@ fn figures(report: &Report) -> Vec<(&'static str, String, String)> {
         let rto = objectives.map(|it| against("RTO", it.rto, outage.against(it.rto, report.until())));
         let unseen = if outage.seen { "" } else { ", counted from the start of the run" };
         let unshown = if outage.shown { "" } else { "; a step that would have shown its end was left out" };
-        rows.push(("Outage", outage.in_words(report.until()) + unseen + unshown, rto.unwrap_or_default()));
+        rows.push(("Outage", outage.describe(report.until()) + unseen + unshown, rto.unwrap_or_default()));
     }
     if run.plan.kind.moves() {
         let rpo = objectives.map(|it| against("RPO", it.rpo, report::loss_against(run, it.rpo)));

@@ -15,9 +15,9 @@ use mesh_view::status::cool_down_until;
 pub use mesh_view::status::{View, members_json};
 
 use crate::output::Paint;
-use crate::render::protection;
 use crate::render::table::Table;
 use crate::render::{attention, home, rollout, text, why};
+use mesh_view::readiness;
 
 /// Renders the status as text.
 pub trait Shown {
@@ -74,7 +74,7 @@ impl Shown for View {
             );
         }
         for (id, service) in &self.services {
-            if let Some(judged) = self.judgements.get(id) {
+            if let Some(judged) = self.evaluations.get(id) {
                 lines.insert(format!("{id} verdict"), why::headline(judged));
             }
             let run = service.current_run.as_ref().map_or_else(
@@ -128,14 +128,14 @@ fn automatic_failover(view: &View, paint: Paint) -> String {
     for (id, service) in &view.services {
         let mode = service.manifest.policy.automatic.name();
         out.push_str(&format!("  {}  automatic: {mode}\n", paint.bold(id.as_str())));
-        match view.judgements.get(id) {
+        match view.evaluations.get(id) {
             Some(judged) => {
                 out.push_str(&verdicts(judged, paint));
                 out.push_str(&way_out(service, judged));
             }
             None => out.push_str("    not judged yet: this coordinator is not the leader, or has just become it\n"),
         }
-        if let Some(known) = protection::known(service, view.looked.get(id)) {
+        if let Some(known) = readiness::of(service, view.readiness_checks.get(id)) {
             out.push_str(&format!("    {}\n", known.line(view.now)));
         }
         if let (Some(run), Some((_, waits))) = (&service.current_run, view.runs.get(id)) {
@@ -144,7 +144,7 @@ fn automatic_failover(view: &View, paint: Paint) -> String {
             }
         }
         let notes = restraints(view, service).into_iter().chain(astray(service, &view.signals_of(id)));
-        for note in notes.chain(view.aws_says(service, view.now)) {
+        for note in notes.chain(view.aws_health(service, view.now)) {
             out.push_str(&format!("    {note}\n"));
         }
     }
@@ -211,7 +211,7 @@ fn restraints(view: &View, service: &Service) -> Vec<String> {
         notes.push(format!("rollout {}: {line}{paused} (meshctl rollout status {id})", rollout.name));
     } else if !service.shares.is_empty() {
         // The command sends every client to the active region, and is refused during a run.
-        let health = view.judgements.get(id).and_then(|judged| judged.regions.get(&service.active));
+        let health = view.evaluations.get(id).and_then(|judged| judged.regions.get(&service.active));
         let fails = health.is_some_and(|health| matches!(health.verdict, Verdict::Down | Verdict::Suspect));
         let advice = match fails || service.current_run.is_some() {
             true => String::new(),
@@ -393,7 +393,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
     }
     out.push_str(&format!("\nRegions\n{}", regions(service, paint)));
     let notes = restraints(view, service).into_iter().chain(astray(service, &view.signals_of(id)));
-    for note in notes.chain(view.aws_says(service, now)) {
+    for note in notes.chain(view.aws_health(service, now)) {
         out.push_str(&format!("\n{} {note}\n", paint.yellow("note:")));
     }
     for episode in text::episodes(&service.episodes) {

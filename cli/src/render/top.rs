@@ -6,10 +6,10 @@ use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 use mesh_core::state::run::Run;
-use mesh_view::notices;
-use mesh_view::page::mark::{self, Mark};
+use mesh_view::mark::{self, Mark};
+use mesh_view::notifications;
 use mesh_view::page::overview::{Headline, Marks, marks};
-use mesh_view::protection::{self, Known};
+use mesh_view::readiness::{self, Readiness};
 use mesh_view::status::View;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -190,7 +190,7 @@ fn services(view: &View, marks: &Marks<'_>, place: Place, width: usize) -> Vec<R
 
 /// The active region first, each with its verdict; then what could take over.
 fn where_it_is(view: &View, id: &ServiceId, service: &Service) -> Vec<String> {
-    let judged = view.judgements.get(id);
+    let judged = view.evaluations.get(id);
     let verdict = |region| match judged.and_then(|judged| judged.regions.get(region)) {
         Some(seen) => mark::of_verdict(seen.verdict).1,
         None => "not observed",
@@ -198,11 +198,11 @@ fn where_it_is(view: &View, id: &ServiceId, service: &Service) -> Vec<String> {
     let others = service.manifest.regions.keys().filter(|region| **region != service.active);
     let regions = std::iter::once(&service.active).chain(others);
     let mut said: Vec<String> = regions.map(|region| format!("{region} {}", verdict(region))).collect();
-    let protected = match protection::known(service, view.looked.get(id)) {
+    let protected = match readiness::of(service, view.readiness_checks.get(id)) {
         None => "only observed",
-        Some(Known::Protected { .. }) => "protected",
-        Some(Known::Unprotected { .. }) => "NOT PROTECTED",
-        Some(Known::Unknown { .. }) => "not known whether protected",
+        Some(Readiness::Protected { .. }) => "protected",
+        Some(Readiness::Unprotected { .. }) => "NOT PROTECTED",
+        Some(Readiness::Unknown { .. }) => "not known whether protected",
     };
     let frozen = service.freeze.iter().chain(&view.freeze).any(|freeze| freeze.until > view.now);
     said.push(format!("{protected}{}", if frozen { ", frozen" } else { "" }));
@@ -210,13 +210,15 @@ fn where_it_is(view: &View, id: &ServiceId, service: &Service) -> Vec<String> {
 }
 
 fn notification_rows(view: &View, width: usize) -> Vec<Row> {
-    let lines = notices::all(view, &|_| true);
-    let row = |line: &notices::Line| {
+    let lines = notifications::all(view, &|_| true);
+    let row = |line: &notifications::Line| {
         let at = clock(line.at);
         let said = [at.as_str(), line.state.shown(), line.service.as_str(), line.kind.name(), &line.channel].join("  ");
         let tone = match line.state {
-            notices::State::Sent | notices::State::Waiting => Tone::Faint,
-            notices::State::Partly | notices::State::NotSent | notices::State::Unknown => Tone::Of(Mark::Bad),
+            notifications::State::Sent | notifications::State::Waiting => Tone::Faint,
+            notifications::State::Partly | notifications::State::NotSent | notifications::State::Unknown => {
+                Tone::Of(Mark::Bad)
+            }
         };
         Row::new(text::clip(&format!("  {said}"), width), tone)
     };

@@ -7,7 +7,7 @@ use mesh_core::health::{RegionVerdict, Sees, Verdict, View};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::{Cause, Run};
-pub use mesh_view::judgement::{cause, json};
+pub use mesh_view::evaluation::{cause, json};
 
 use crate::output::Paint;
 use crate::render::table::Table;

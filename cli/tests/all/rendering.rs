@@ -23,17 +23,17 @@ use mesh_core::state::run::{
 };
 use mesh_core::state::{Command, Fleet, Freeze, Service};
 use mesh_proto::v1::CheckVerdict;
+use mesh_view::readiness::ReadinessCheck;
+use mesh_view::report::{AuditHead, Compliance, Report, loss_against, lost, outage, standby, summary};
 use meshctl::commands::follow::may_change_target;
 use meshctl::expected::{Expected, expected};
 use meshctl::fold::fold;
 use meshctl::mesh::{RunLine, StepCheck};
 use meshctl::output::Paint;
 use meshctl::pace::Pace;
-use meshctl::render::protection::Looked;
 use meshctl::render::rehearsal::Forecast;
 use meshctl::render::status::Shown;
 use meshctl::render::{diff, drill, json, plan, progress, rehearsal, report, rollout, status, top, why};
-use meshctl::report::{Against, AuditHead, Report, loss_against, lost, outage, standby, summary};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
@@ -428,10 +428,10 @@ fn an_objective_counts_as_met_only_if_the_whole_outage_was_seen() {
     let mut run = sample_run();
     let minute = Duration::from_secs(60);
     let known = |run: &Run| outage(run).expect("a failover").against(minute, at(20_000));
-    assert_eq!(known(&run), Against::Unknown, "a person began it, and nobody knows when the region failed");
+    assert_eq!(known(&run), Compliance::Unknown, "a person began it, and nobody knows when the region failed");
     run.cause = sample_report().run.cause;
-    assert_eq!(known(&run), Against::Met);
-    assert_eq!(outage(&run).expect("a failover").against(minute / 6, at(20_000)), Against::Missed);
+    assert_eq!(known(&run), Compliance::Met);
+    assert_eq!(outage(&run).expect("a failover").against(minute / 6, at(20_000)), Compliance::Missed);
     let mut report = sample_report();
     report.run = waiting(run);
     assert_eq!(outage(&report.run).expect("a failover").ended, None);
@@ -455,10 +455,10 @@ fn a_report_compares_the_time_without_a_standby_with_its_objective() {
         waits: None,
     };
     let known = |runs: &[RunLine]| standby(&run, &service, runs).expect("a database has moved");
-    assert_eq!(known(&[]).against(hour, at(60_000)), Against::Unknown, "it is not over");
-    assert_eq!(known(&[]).against(hour, at(4_000_000)), Against::Missed);
+    assert_eq!(known(&[]).against(hour, at(60_000)), Compliance::Unknown, "it is not over");
+    assert_eq!(known(&[]).against(hour, at(4_000_000)), Compliance::Missed);
     let protected = known(&[later(PlanKind::Protect, 100_000)]);
-    assert_eq!((protected.again, protected.against(hour, at(9_000_000))), (Some(at(160_000)), Against::Met));
+    assert_eq!((protected.again, protected.against(hour, at(9_000_000))), (Some(at(160_000)), Compliance::Met));
     let too_late = known(&[later(PlanKind::Switchover, 50_000), later(PlanKind::Protect, 200_000)]);
     assert_eq!((too_late.again, too_late.moved), (None, Some(at(50_000))), "that was for the next move");
 }
@@ -483,9 +483,9 @@ fn nobody_measures_what_a_lost_region_had_not_replicated_of_a_global_table() {
     let mut run = sample_run();
     (run.plan.loss, run.measured) = (PredictedLoss::Nothing, None);
     let known = |run: &Run| (lost(run), loss_against(run, Duration::from_secs(30)));
-    assert_eq!(known(&run), (None, Against::Unknown));
+    assert_eq!(known(&run), (None, Compliance::Unknown));
     run.plan.steps.retain(|step| !step.id.as_str().starts_with("dynamodb-"));
-    assert_eq!(known(&run), (Some("lost no accepted write".to_owned()), Against::Met), "it stores nothing");
+    assert_eq!(known(&run), (Some("lost no accepted write".to_owned()), Compliance::Met), "it stores nothing");
 }
 
 /// Two people may leave it out hours later, as where only the agents do not reach the public name.
@@ -499,7 +499,7 @@ fn an_outage_does_not_last_until_people_leave_out_the_look_at_its_end() {
     run.ended_at = look.forward.ended_at;
     let outage = outage(&run).expect("a failover");
     assert_eq!((outage.ended, outage.shown), (moved, false));
-    assert_eq!(outage.against(Duration::from_secs(900), at(9_000_000)), Against::Unknown);
+    assert_eq!(outage.against(Duration::from_secs(900), at(9_000_000)), Compliance::Unknown);
 }
 
 #[test]
@@ -515,8 +515,8 @@ fn an_rpo_is_missed_only_if_writes_are_known_to_be_missing() {
         });
         loss_against(&run, Duration::from_secs(30))
     };
-    assert_eq!(known(None), Against::Unknown, "CloudWatch has one value a minute, and the replica went on after it");
-    assert_eq!(known(Some(4_096)), Against::Missed);
+    assert_eq!(known(None), Compliance::Unknown, "CloudWatch has one value a minute, and the replica went on after it");
+    assert_eq!(known(Some(4_096)), Compliance::Missed);
 }
 
 #[test]
@@ -762,8 +762,8 @@ fn a_headline_changes_only_when_something_else_is_made_of_the_service() {
     assert_eq!(why::headline(&region_lost()), "maip: us-east-1 down (outage); moves to us-west-2");
 }
 
-fn protected() -> Looked {
-    Looked { protection: Protection::Protected { by: "us-west-2".parse().expect("a region") }, at: at(5_000) }
+fn protected() -> ReadinessCheck {
+    ReadinessCheck { protection: Protection::Protected { by: "us-west-2".parse().expect("a region") }, at: at(5_000) }
 }
 
 fn sample_status() -> status::View {
@@ -789,8 +789,8 @@ fn sample_status() -> status::View {
         membership: Default::default(),
         signals: Vec::new(),
         signals_left_out: 0,
-        judgements: BTreeMap::from([("maip".parse().expect("a service"), local_only())]),
-        looked: BTreeMap::from([("maip".parse().expect("a service"), protected())]),
+        evaluations: BTreeMap::from([("maip".parse().expect("a service"), local_only())]),
+        readiness_checks: BTreeMap::from([("maip".parse().expect("a service"), protected())]),
         attention: Vec::new(),
         aws_events: Vec::new(),
         runs: BTreeMap::new(),
@@ -818,7 +818,7 @@ fn unprotected(cause: readiness::Cause) -> status::View {
     view.now = at(3_900_000);
     view.attention = alerts::items(&fleet, view.now);
     view.services = fleet.services;
-    view.looked.clear();
+    view.readiness_checks.clear();
     view
 }
 
@@ -846,8 +846,10 @@ fn what_is_not_known_is_never_shown_as_protected() {
     for (protection, because) in
         [(None, "has not checked yet"), (Some(unknown), "no agent of us-west-2"), (Some(once), "the next one decides")]
     {
-        view.looked =
-            protection.map(|protection| (id.clone(), Looked { protection, at: at(5_000) })).into_iter().collect();
+        view.readiness_checks = protection
+            .map(|protection| (id.clone(), ReadinessCheck { protection, at: at(5_000) }))
+            .into_iter()
+            .collect();
         let shown = view.render(Paint::PLAIN);
         assert!(shown.contains("not known whether protected: ") && shown.contains(because), "{shown}");
         assert_eq!(view.json()["services"][0]["protection"]["state"], "unknown");

@@ -15,7 +15,7 @@ use mesh_core::model::ids::{RunId, ServiceId, StepId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::Run;
 use mesh_proto::v1;
-use mesh_view::deed::{self, Deed, NotNow, Offer};
+use mesh_view::action::{self, NotNow, Offer, OperatorAction};
 use mesh_view::page::act::{self, Confirmation, Rights, Signer};
 use mesh_view::present;
 use mesh_view::status::View;
@@ -90,13 +90,14 @@ pub async fn ask(
 ) -> Response {
     let node = reader.node();
     let page = async {
-        let deed = allowed(&person, &verb, target, browser_keys)?;
-        let (offer, at) = offer(node, &person, &deed).await?;
+        let action = allowed(&person, &verb, target, browser_keys)?;
+        let (offer, at) = offer(node, &person, &action).await?;
         let signer = signer(node, &person).await?;
         let session = sign_in::cookies(&headers, node.id);
-        let shown = Shown { person: &person, session: &session, path: &act::path(&deed), subject: &offer.subject, at };
+        let shown =
+            Shown { person: &person, session: &session, path: &act::path(&action), subject: &offer.subject, at };
         let (mesh, token) = (&node.mesh, &forms.token(shown));
-        Ok(act::confirm(&Confirmation { mesh, deed: &deed, offer: &offer, signer: &signer, shown_at: at, token }))
+        Ok(act::confirm(&Confirmation { mesh, action: &action, offer: &offer, signer: &signer, shown_at: at, token }))
     };
     answer(node, page.await)
 }
@@ -114,15 +115,16 @@ pub async fn confirm(
 ) -> Response {
     let node = reader.node();
     let page = async {
-        let deed = allowed(&person, &verb, target, browser_keys)?;
+        let action = allowed(&person, &verb, target, browser_keys)?;
         let (session, at) = (sign_in::cookies(&headers, node.id), Timestamp::from_millis(filled.shown_at));
-        let shown = Shown { person: &person, session: &session, path: &act::path(&deed), subject: &filled.subject, at };
+        let shown =
+            Shown { person: &person, session: &session, path: &act::path(&action), subject: &filled.subject, at };
         if !forms.is_own_origin(&headers) || !forms.is_genuine(shown, &filled.token) {
             return Err(Status::permission_denied(
                 "Nothing was changed: this coordinator did not make this form for your session. Open the action again.",
             ));
         }
-        let (offer, now) = offer(node, &person, &deed).await?;
+        let (offer, now) = offer(node, &person, &action).await?;
         if !forms::is_fresh(at, now) {
             return Err(Status::aborted(
                 "Nothing was changed: the form is older than 5 minutes. Open the action again.",
@@ -133,9 +135,9 @@ pub async fn confirm(
                 "Nothing was changed: the state is no longer the one that you were shown. Open the action again.",
             ));
         }
-        let said = carry_out(node, &person, &deed, filled).await.map_err(outcome_unknown)?;
-        tracing::info!(%person, action = act::path(&deed), "a person has acted on the web page");
-        Ok(act::done(&node.mesh, &deed, &said))
+        let said = carry_out(node, &person, &action, filled).await.map_err(outcome_unknown)?;
+        tracing::info!(%person, action = act::path(&action), "a person has acted on the web page");
+        Ok(act::done(&node.mesh, &action, &said))
     };
     answer(node, page.await)
 }
@@ -161,23 +163,28 @@ fn answer(node: &Node, page: Result<String, Status>) -> Response {
 }
 
 /// The action that the address names, if the person's role allows it.
-fn allowed(person: &Identity, verb: &str, target: Target, BrowserKeys(signs): BrowserKeys) -> Result<Deed, Status> {
-    let deed = match (verb, target.run, target.step, target.service) {
-        ("approve", Some(run), step, None) => Deed::Approve(run, step),
-        ("pause", Some(run), None, None) => Deed::Pause(run),
-        ("resume", Some(run), None, None) => Deed::Resume(run),
-        ("freeze", None, None, service) => Deed::Freeze(service),
-        ("unfreeze", None, None, service) => Deed::Unfreeze(service),
+fn allowed(
+    person: &Identity,
+    verb: &str,
+    target: Target,
+    BrowserKeys(signs): BrowserKeys,
+) -> Result<OperatorAction, Status> {
+    let action = match (verb, target.run, target.step, target.service) {
+        ("approve", Some(run), step, None) => OperatorAction::Approve(run, step),
+        ("pause", Some(run), None, None) => OperatorAction::Pause(run),
+        ("resume", Some(run), None, None) => OperatorAction::Resume(run),
+        ("freeze", None, None, service) => OperatorAction::Freeze(service),
+        ("unfreeze", None, None, service) => OperatorAction::Unfreeze(service),
         _ => return Err(Status::not_found("There is no such action.")),
     };
-    if !deed.is_allowed(person.role) {
+    if !action.is_allowed(person.role) {
         return Err(not_allowed(person, verb));
     }
-    if let (Deed::Approve(run, step), false) = (&deed, signs) {
+    if let (OperatorAction::Approve(run, step), false) = (&action, signs) {
         let step = step.as_ref().map(|step| format!(" --step {step}")).unwrap_or_default();
         return Err(no_browser_keys(&format!("meshctl approve {run}{step}")));
     }
-    Ok(deed)
+    Ok(action)
 }
 
 fn no_browser_keys(instead: &str) -> Status {
@@ -196,16 +203,20 @@ fn not_allowed(person: &Identity, verb: &str) -> Status {
 }
 
 /// What the action would do in the leader's current state, and the mesh's time.
-async fn offer(node: &Node, person: &Identity, deed: &Deed) -> Result<(Offer, Timestamp), Status> {
-    let (offer, now) = match deed {
-        Deed::Approve(id, step) => {
+async fn offer(node: &Node, person: &Identity, action: &OperatorAction) -> Result<(Offer, Timestamp), Status> {
+    let (offer, now) = match action {
+        OperatorAction::Approve(id, step) => {
             let (run, now) = run(node, person, id).await?;
             (Offer::approve(&run, step.as_ref(), &person.name), now)
         }
-        Deed::Pause(id) => run(node, person, id).await.map(|(run, now)| (Offer::pause(&run), now))?,
-        Deed::Resume(id) => run(node, person, id).await.map(|(run, now)| (Offer::resume(&run), now))?,
-        Deed::Freeze(id) => status(node, person).await.map(|view| (Offer::freeze(&view, id.as_ref()), view.now))?,
-        Deed::Unfreeze(id) => status(node, person).await.map(|view| (Offer::unfreeze(&view, id.as_ref()), view.now))?,
+        OperatorAction::Pause(id) => run(node, person, id).await.map(|(run, now)| (Offer::pause(&run), now))?,
+        OperatorAction::Resume(id) => run(node, person, id).await.map(|(run, now)| (Offer::resume(&run), now))?,
+        OperatorAction::Freeze(id) => {
+            status(node, person).await.map(|view| (Offer::freeze(&view, id.as_ref()), view.now))?
+        }
+        OperatorAction::Unfreeze(id) => {
+            status(node, person).await.map(|view| (Offer::unfreeze(&view, id.as_ref()), view.now))?
+        }
     };
     let refused = |NotNow { message, details, hint }| {
         let reasons: Vec<String> = std::iter::once(message).chain(details).chain(hint).collect();
@@ -235,35 +246,35 @@ async fn signer(node: &Node, person: &Identity) -> Result<Signer, Status> {
 }
 
 /// Returns the result in words.
-async fn carry_out(node: &Node, person: &Identity, deed: &Deed, filled: Filled) -> Result<String, Status> {
+async fn carry_out(node: &Node, person: &Identity, action: &OperatorAction, filled: Filled) -> Result<String, Status> {
     let name = |service: &Option<ServiceId>| service.as_ref().map(ToString::to_string).unwrap_or_default();
     let order = |run: &RunId, order| v1::ControlRunRequest { run: run.to_string(), order: Some(order) };
-    match deed {
-        Deed::Approve(run, _) => {
+    match action {
+        OperatorAction::Approve(run, _) => {
             let request = v1::ApproveRequest { run: run.to_string(), approval: Some(approval(filled)?) };
             let answer = at_leader!(node, person, approve, approvals::approve, request)?;
-            Ok(deed::approved(run, answer.missing))
+            Ok(action::approved(run, answer.missing))
         }
-        Deed::Pause(run) => {
+        OperatorAction::Pause(run) => {
             let request = order(run, Order::Pause(v1::Nothing {}));
             let answer = at_leader!(node, person, control_run, control::control_run, request)?;
-            Ok(deed::paused(run, &answer.unacknowledged, Duration::from_millis(answer.silent_after_ms)))
+            Ok(action::paused(run, &answer.unacknowledged, Duration::from_millis(answer.silent_after_ms)))
         }
-        Deed::Resume(run) => {
+        OperatorAction::Resume(run) => {
             at_leader!(node, person, control_run, control::control_run, order(run, Order::Resume(v1::Nothing {})))?;
-            Ok(deed::resumed(run))
+            Ok(action::resumed(run))
         }
-        Deed::Freeze(service) => {
+        OperatorAction::Freeze(service) => {
             let lasting_ms = u64::from(filled.minutes) * 60_000;
             let request = v1::FreezeRequest { service: name(service), lasting_ms, reason: filled.reason };
             let answer = at_leader!(node, person, freeze, freeze::freeze, request)?;
             let (until, silent_after) =
                 (Timestamp::from_millis(answer.until), Duration::from_millis(answer.silent_after_ms));
-            Ok(deed::frozen(service.as_ref(), until, &answer.unacknowledged, silent_after))
+            Ok(action::frozen(service.as_ref(), until, &answer.unacknowledged, silent_after))
         }
-        Deed::Unfreeze(service) => {
+        OperatorAction::Unfreeze(service) => {
             at_leader!(node, person, unfreeze, freeze::unfreeze, v1::UnfreezeRequest { service: name(service) })?;
-            Ok(deed::unfrozen(service.as_ref()))
+            Ok(action::unfrozen(service.as_ref()))
         }
     }
 }

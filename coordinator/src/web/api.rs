@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use mesh_core::controller::evaluation::JudgementRecord;
 use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_view::history::RunLine;
-use mesh_view::{all, audit as records, judgement, notices as telling, present};
+use mesh_view::{all, audit as records, evaluation, notifications, present};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
@@ -94,13 +94,13 @@ pub async fn why_not(State(reader): State<Arc<Reader>>, Path(service): Path<Stri
     let unreadable = |error: mesh_view::Unreadable| Status::internal(error.to_string());
     let record: JudgementRecord = present(judged.judgement, "judgement").map_err(unreadable)?;
     let service = seen.view.services.get(&id);
-    let beside = judgement::Beside {
+    let beside = evaluation::WhyNotContext {
         attention: all(judged.attention).map_err(unreadable)?,
         episodes: service.map(|service| service.episodes.clone()).unwrap_or_default(),
-        aws_health: service.map(|service| seen.view.aws_says(service, seen.view.now)).unwrap_or_default(),
+        aws_health: service.map(|service| seen.view.aws_health(service, seen.view.now)).unwrap_or_default(),
         passed_on: judged.passed_on,
     };
-    Ok(answer(&seen, &judgement::why_not(&record, &beside)))
+    Ok(answer(&seen, &evaluation::why_not(&record, &beside)))
 }
 
 #[derive(Deserialize)]
@@ -122,8 +122,8 @@ pub async fn run(State(reader): State<Arc<Reader>>, Path(run): Path<String>) -> 
     let (going, left_out) = reader.run(&seen, &id).await?;
     let run = &going.run;
     let service = seen.view.services.get(&run.plan.service);
-    let aws = service.map(|service| seen.view.aws_says(service, run.started_at)).unwrap_or_default();
-    Ok(answer(&seen, &judgement::why(run, left_out, &going.attention, &aws)))
+    let aws = service.map(|service| seen.view.aws_health(service, run.started_at)).unwrap_or_default();
+    Ok(answer(&seen, &evaluation::why(run, left_out, &going.attention, &aws)))
 }
 
 #[derive(Deserialize)]
@@ -137,8 +137,8 @@ pub async fn notices(State(reader): State<Arc<Reader>>, Query(asked): Query<Noti
     if let Some(missing) = asked.service.as_ref().filter(|id| !seen.view.services.contains_key(*id)) {
         return Err(no_service(missing).into());
     }
-    let lines = telling::all(&seen.view, &|id| asked.service.as_ref().is_none_or(|wanted| wanted == id));
-    Ok(answer(&seen, &telling::json(&lines)))
+    let lines = notifications::all(&seen.view, &|id| asked.service.as_ref().is_none_or(|wanted| wanted == id));
+    Ok(answer(&seen, &notifications::json(&lines)))
 }
 
 #[derive(Deserialize)]

@@ -11,8 +11,8 @@ use mesh_core::controller::evaluation::JudgementRecord;
 use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::state::Service;
 use mesh_view::page::act::Rights;
-use mesh_view::page::{self, Around, Markup, Tab};
-use mesh_view::{notices as telling, present, text};
+use mesh_view::page::{self, Frame, Markup, Tab};
+use mesh_view::{notifications, present, text};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tonic::Status;
@@ -80,7 +80,7 @@ impl Asked {
     /// Returns the whole page. The script gets only `<main>`, or no content if its copy is current.
     fn answer(&self, seen: &Seen, title: &str, tab: Tab, body: &Markup) -> Response {
         let (node, now) = (self.reader.node(), seen.view.now);
-        let around = Around {
+        let around = Frame {
             mesh: node.mesh.clone(),
             viewer: text::person(&self.viewer.0.to_string()),
             answered_by: format!("coordinator {} in {}", node.id, node.region),
@@ -102,7 +102,7 @@ impl Asked {
         }
     }
 
-    async fn going(&self, seen: &Seen, services: &[&Service]) -> Result<Vec<page::run::Going>, Status> {
+    async fn going(&self, seen: &Seen, services: &[&Service]) -> Result<Vec<page::run::RunView>, Status> {
         let runs = services.iter().flat_map(|service| service.current_run.iter().chain(&service.procedure));
         let runs: Vec<&RunId> = runs.take(GOING_MAX).collect();
         let mut going = Vec::new();
@@ -122,7 +122,7 @@ pub async fn overview(asked: Asked) -> Page {
     let refused = asked.refused();
     let seen = asked.reader.status().await.map_err(&refused)?;
     let services: Vec<&Service> = seen.view.services.values().collect();
-    let beside = page::overview::Beside {
+    let beside = page::overview::Activity {
         going: asked.going(&seen, &services).await.map_err(&refused)?,
         runs: asked.reader.runs(&seen, None, RUNS_SHORT).await.map_err(&refused)?,
         rights: asked.rights(&seen),
@@ -162,7 +162,7 @@ pub async fn run(asked: Asked, Path(run): Path<String>) -> Page {
 pub async fn notices(asked: Asked) -> Page {
     let refused = asked.refused();
     let seen = asked.reader.status().await.map_err(&refused)?;
-    let lines = telling::all(&seen.view, &|_| true);
+    let lines = notifications::all(&seen.view, &|_| true);
     Ok(asked.answer(&seen, "Notices", Tab::Notices, &page::lists::notices(&lines, seen.view.now)))
 }
 

@@ -16,8 +16,8 @@ use mesh_proto::v1;
 use mesh_runtime::client::may_try_another;
 use mesh_view::history::RunLine;
 use mesh_view::pace::{Pace, drilled_as};
-use mesh_view::page::Known;
-use mesh_view::page::run::Going;
+use mesh_view::page::Freshness;
+use mesh_view::page::run::RunView;
 use mesh_view::status::View;
 use mesh_view::{Unreadable, all, present};
 use tokio::sync::Mutex;
@@ -46,7 +46,7 @@ const PACES_MAX: usize = 32;
 /// The status as it was read last.
 pub struct Seen {
     pub view: View,
-    pub known: Known,
+    pub known: Freshness,
     /// When a majority last confirmed what the agents see.
     pub confirmed_at: Option<Timestamp>,
     read: Instant,
@@ -55,13 +55,13 @@ pub struct Seen {
 }
 
 impl Seen {
-    fn new(view: View, known: Known, confirmed_at: Option<Timestamp>) -> Self {
+    fn new(view: View, known: Freshness, confirmed_at: Option<Timestamp>) -> Self {
         Self { view, known, confirmed_at, read: Instant::now(), is_lost: AtomicBool::new(false) }
     }
 
     /// Is everything that was read with it from the leader?
     pub fn is_confirmed(&self) -> bool {
-        self.known == Known::Confirmed && !self.is_lost.load(Ordering::Relaxed)
+        self.known == Freshness::Confirmed && !self.is_lost.load(Ordering::Relaxed)
     }
 
     /// Records that this node's own state replaces an answer of the leader.
@@ -154,7 +154,7 @@ impl Reader {
             Ok(status) => {
                 let view = View::of(status).map_err(unreadable)?;
                 let now = view.now;
-                Seen::new(view, Known::Confirmed, Some(now))
+                Seen::new(view, Freshness::Confirmed, Some(now))
             }
             Err(status) if is_lost(&status) => self.alone(last.as_deref(), status.message())?,
             Err(status) => return Err(status),
@@ -180,12 +180,12 @@ impl Reader {
         let confirmed = last.filter(|last| last.confirmed_at.is_some());
         if let Some(Seen { view: before, .. }) = confirmed {
             view.signals.clone_from(&before.signals);
-            view.judgements.clone_from(&before.judgements);
-            view.looked.clone_from(&before.looked);
+            view.evaluations.clone_from(&before.evaluations);
+            view.readiness_checks.clone_from(&before.readiness_checks);
             view.agents.clone_from(&before.agents);
         }
         let confirmed_at = confirmed.and_then(|last| last.confirmed_at);
-        let known = Known::Alone { confirmed_at, because: because.to_owned() };
+        let known = Freshness::NoQuorum { confirmed_at, because: because.to_owned() };
         Ok(Seen::new(view, known, confirmed_at))
     }
 
@@ -197,13 +197,13 @@ impl Reader {
     }
 
     /// The run, and how many of its lines were left out.
-    pub async fn run(&self, seen: &Seen, id: &RunId) -> Result<(Going, u32), Status> {
+    pub async fn run(&self, seen: &Seen, id: &RunId) -> Result<(RunView, u32), Status> {
         let request = v1::GetRunRequest { run: id.to_string() };
         let answer = ask!(self, seen, get_run, reads::get_run, request)?;
         let run: Run = present(answer.run, "run").map_err(unreadable)?;
         let is_running = run.state == RunState::Running;
         let left = if is_running { self.pace(&run).await.forecast(&run, seen.view.now) } else { None };
-        let going = Going {
+        let going = RunView {
             run,
             waits: all(answer.waits).map_err(unreadable)?,
             attention: all(answer.attention).map_err(unreadable)?,
@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn an_answer_that_the_leader_did_not_give_is_not_called_confirmed() {
         let view = View::of(v1::GetStatusResponse::default()).expect("an empty status");
-        let seen = Seen::new(view, Known::Confirmed, Some(Timestamp::default()));
+        let seen = Seen::new(view, Freshness::Confirmed, Some(Timestamp::default()));
         assert!(seen.own::<()>(Err(Status::not_found("no run"))).is_err() && seen.is_confirmed());
         assert!(seen.own(Ok(())).is_ok() && !seen.is_confirmed());
     }

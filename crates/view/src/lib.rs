@@ -1,16 +1,18 @@
 //! What the mesh shows to programs and in a browser: the JSON of `meshctl --json` and of the coordinators' web API, and the
 //! pages of that web API. Pure functions of what the coordinators answer.
 
+pub mod action;
 pub mod audit;
-pub mod deed;
+pub mod evaluation;
 pub mod expected;
 pub mod history;
 pub mod json;
-pub mod judgement;
-pub mod notices;
+pub mod mark;
+pub mod notifications;
 pub mod pace;
 pub mod page;
-pub mod protection;
+pub mod readiness;
+pub mod report;
 pub mod status;
 pub mod text;
 

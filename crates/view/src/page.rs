@@ -15,13 +15,12 @@ pub mod act;
 mod flow;
 pub mod lists;
 mod map;
-pub mod mark;
 pub mod overview;
 pub mod run;
 pub mod service;
 pub mod sign_in;
 
-use crate::text;
+use crate::{mark, text};
 
 const STYLE: &str = include_str!("page/style.css");
 const SCRIPT: &str = include_str!("page/script.js");
@@ -29,24 +28,24 @@ const SIGN: &str = include_str!("page/sign.js");
 
 /// The data for the frame around every page.
 #[derive(Clone, Debug)]
-pub struct Around {
+pub struct Frame {
     pub mesh: String,
     /// `ann (viewer)`.
     pub viewer: String,
     /// `coordinator 1 in us-east-1`.
     pub answered_by: String,
     pub now: Timestamp,
-    pub known: Known,
+    pub known: Freshness,
     pub rights: act::Rights,
 }
 
 /// How reliable the data shown is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum Freshness {
     /// A majority of the coordinators has confirmed it just now.
     Confirmed,
     /// No majority answers: the state of this coordinator alone.
-    Alone {
+    NoQuorum {
         /// When a majority last confirmed what the agents see. None: not since this coordinator started.
         confirmed_at: Option<Timestamp>,
         because: String,
@@ -87,10 +86,10 @@ pub fn policy() -> String {
 }
 
 /// A page for somebody who is signed in. `main` comes from [`content`].
-pub fn whole(around: &Around, title: &str, tab: Tab, main: &str) -> String {
+pub fn whole(frame: &Frame, title: &str, tab: Tab, main: &str) -> String {
     let body = html! {
         header {
-            a.mesh href="/" { "mesh " b { (around.mesh) } }
+            a.mesh href="/" { "mesh " b { (frame.mesh) } }
             nav {
                 @for (one, (link, name)) in Tab::ALL.map(|one| (one, one.link())) {
                     a href=(link) aria-current=[(one == tab).then_some("page")] { (name) }
@@ -100,12 +99,12 @@ pub fn whole(around: &Around, title: &str, tab: Tab, main: &str) -> String {
         p #lost hidden {}
         main { (PreEscaped(main)) }
         footer {
-            p { "As of " span #now { (clock(around.now, around.now)) } " from " (around.answered_by) "." }
-            @if around.rights.may_approve() { a href="/key" { "This browser's approval key" } }
-            form method="post" action="/leave" { "Signed in as " (around.viewer) ". " button { "Sign out" } }
+            p { "As of " span #now { (clock(frame.now, frame.now)) } " from " (frame.answered_by) "." }
+            @if frame.rights.may_approve() { a href="/key" { "This browser's approval key" } }
+            form method="post" action="/leave" { "Signed in as " (frame.viewer) ". " button { "Sign out" } }
         }
     };
-    document(&format!("{title} · mesh {}", around.mesh), true, &body)
+    document(&format!("{title} · mesh {}", frame.mesh), true, &body)
 }
 
 fn document(title: &str, is_live: bool, body: &Markup) -> String {
@@ -130,20 +129,20 @@ fn document(title: &str, is_live: bool, body: &Markup) -> String {
 }
 
 /// The part of the page that the script replaces on each refresh.
-pub fn content(around: &Around, body: &Markup) -> String {
-    html! { (doubt(around)) (body) }.into_string()
+pub fn content(frame: &Frame, body: &Markup) -> String {
+    html! { (quorum_warning(frame)) (body) }.into_string()
 }
 
-fn doubt(around: &Around) -> Markup {
-    let Known::Alone { confirmed_at, because } = &around.known else { return html! {} };
+fn quorum_warning(frame: &Frame) -> Markup {
+    let Freshness::NoQuorum { confirmed_at, because } = &frame.known else { return html! {} };
     html! {
         section.alone {
             h2 { (mark::Mark::Unknown.sign()) "No quorum: this is the last known state" }
             p {
                 @match confirmed_at {
                     Some(at) => {
-                        "What the agents see is from " b { (clock(*at, around.now)) } ", "
-                        (age(*at, around.now)) " ago. "
+                        "What the agents see is from " b { (clock(*at, frame.now)) } ", "
+                        (age(*at, frame.now)) " ago. "
                     },
                     None => { "What the agents see is not known: no majority has answered since this coordinator started. " },
                 }

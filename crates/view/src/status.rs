@@ -16,8 +16,8 @@ use mesh_core::state::{Freeze, Service};
 use mesh_proto::v1;
 use serde_json::{Value, json};
 
-use crate::protection::{self, Looked};
-use crate::{Unreadable, all, judgement, text};
+use crate::readiness::{self, ReadinessCheck};
+use crate::{Unreadable, all, evaluation, text};
 
 /// A status answer, checked.
 pub struct View {
@@ -33,10 +33,10 @@ pub struct View {
     pub signals: Vec<Signal>,
     /// The number of signals that were left out of the answer.
     pub signals_left_out: u32,
-    /// The leader's judgement of each service, shortened.
-    pub judgements: BTreeMap<ServiceId, JudgementRecord>,
+    /// The leader's evaluation of each service, shortened.
+    pub evaluations: BTreeMap<ServiceId, JudgementRecord>,
     /// Whether a standby of each service could take over, by the leader's last check.
-    pub looked: BTreeMap<ServiceId, Looked>,
+    pub readiness_checks: BTreeMap<ServiceId, ReadinessCheck>,
     /// The freeze of the whole mesh; it may have expired.
     pub freeze: Option<Freeze>,
     /// The items that need a person, most urgent first.
@@ -58,7 +58,7 @@ impl View {
     }
 
     /// The AWS Health events in the service's regions that may explain what was observed at `then`.
-    pub fn aws_says(&self, service: &Service, then: Timestamp) -> Vec<String> {
+    pub fn aws_health(&self, service: &Service, then: Timestamp) -> Vec<String> {
         let events: Vec<&AwsEvent> = self.aws_events.iter().map(|(_, event)| event).collect();
         let line = |event: &AwsEvent| {
             format!("{}, heard {}: {}", event.facts.subject(), text::time(event.at), event.facts.code)
@@ -67,17 +67,20 @@ impl View {
     }
 
     pub fn of(status: v1::GetStatusResponse) -> Result<Self, Unreadable> {
-        let (mut judgements, mut runs, mut looked) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut evaluations, mut runs, mut readiness_checks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let service = |named: v1::ServiceStatus| {
             let entity = named.entity.ok_or_else(|| Unreadable::new("a service is missing"))?;
             let name = ServiceId::new(named.service).map_err(Unreadable::new)?;
             if let Some(judgement) = named.judgement {
                 let judgement = JudgementRecord::try_from(judgement).map_err(Unreadable::new)?;
-                judgements.insert(name.clone(), judgement);
+                evaluations.insert(name.clone(), judgement);
             }
             if let Some(protection) = named.protection {
                 let protection = Protection::try_from(protection).map_err(Unreadable::new)?;
-                looked.insert(name.clone(), Looked { protection, at: Timestamp::from_millis(named.protection_at) });
+                readiness_checks.insert(
+                    name.clone(),
+                    ReadinessCheck { protection, at: Timestamp::from_millis(named.protection_at) },
+                );
             }
             if let Some(state) = named.run_state {
                 let state = RunState::try_from(state).map_err(Unreadable::new)?;
@@ -100,8 +103,8 @@ impl View {
             membership: status.membership.unwrap_or_default(),
             signals: signals.collect::<Result<_, _>>()?,
             signals_left_out: status.signals_left_out,
-            judgements,
-            looked,
+            evaluations,
+            readiness_checks,
             freeze,
             attention: all(status.attention)?,
             runs,
@@ -128,9 +131,9 @@ impl View {
             let mut value = service_json(service, &self.signals_of(id));
             if let Value::Object(members) = &mut value {
                 members
-                    .insert("judgement".to_owned(), self.judgements.get(id).map(judgement::json).unwrap_or_default());
-                members.insert("aws_health".to_owned(), json!(self.aws_says(service, self.now)));
-                let known = protection::known(service, self.looked.get(id));
+                    .insert("judgement".to_owned(), self.evaluations.get(id).map(evaluation::json).unwrap_or_default());
+                members.insert("aws_health".to_owned(), json!(self.aws_health(service, self.now)));
+                let known = readiness::of(service, self.readiness_checks.get(id));
                 members.insert("protection".to_owned(), known.map(|known| known.json()).unwrap_or_default());
                 if let Some((state, waits)) = self.runs.get(id) {
                     members.insert("run_state".to_owned(), json!(state));
@@ -161,13 +164,13 @@ impl View {
 }
 
 /// The commands that move a service which is down where it is active and which nothing moves automatically.
-pub fn way_out(service: &Service, judged: &JudgementRecord) -> Option<Vec<Remedy>> {
-    let is_down = judged.regions.get(&service.active).is_some_and(|seen| seen.verdict == Verdict::Down);
+pub fn way_out(service: &Service, evaluation: &JudgementRecord) -> Option<Vec<Remedy>> {
+    let is_down = evaluation.regions.get(&service.active).is_some_and(|seen| seen.verdict == Verdict::Down);
     let is_automatic = service.armed && service.manifest.policy.automatic != AutomaticMode::Off;
     if !is_down || is_automatic || service.current_run.is_some() {
         return None;
     }
-    let (id, to) = (&service.manifest.service, left_standing(service, &judged.regions)?);
+    let (id, to) = (&service.manifest.service, left_standing(service, &evaluation.regions)?);
     // A failover of a service that is only observed is refused.
     let arm = Remedy::new("The mesh only observes it. Let the mesh move it", format!("meshctl arm {id}"));
     let go = Remedy::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));

@@ -17,11 +17,11 @@ use mesh_core::planner::{Evidence, plan_failover};
 use mesh_core::state::run::{Cause, Need, Run, RunState, TimelineEntry, WorkState};
 use mesh_core::state::{Command, Fleet, Freeze};
 use mesh_proto::v1;
-use mesh_view::deed::{Deed, Offer};
+use mesh_view::action::{Offer, OperatorAction};
 use mesh_view::pace::{Left, Pace};
 use mesh_view::page::act::{self, Rights};
-use mesh_view::page::run::Going;
-use mesh_view::page::{self, Around, Known, Tab, overview, service};
+use mesh_view::page::run::RunView;
+use mesh_view::page::{self, Frame, Freshness, Tab, overview, service};
 use mesh_view::status::View;
 
 const STARTED: u64 = 1_700_000_000_000;
@@ -104,13 +104,13 @@ fn view(fleet: Fleet) -> View {
         answered_by: 1,
         applied_index: 7,
         state_hash: String::new(),
-        judgements: fleet.services.keys().map(|id| (id.clone(), judged(id, Verdict::Healthy))).collect(),
+        evaluations: fleet.services.keys().map(|id| (id.clone(), judged(id, Verdict::Healthy))).collect(),
         services: fleet.services,
         agents: places.map(agent).to_vec(),
         membership: v1::Membership { leader: 3, term: 2, members: (1..).zip(places).map(member).collect() },
         signals: Vec::new(),
         signals_left_out: 0,
-        looked: BTreeMap::new(),
+        readiness_checks: BTreeMap::new(),
         freeze: None,
         attention: Vec::new(),
         runs: BTreeMap::new(),
@@ -119,7 +119,7 @@ fn view(fleet: Fleet) -> View {
 }
 
 /// us-east-1 is down, and the failover of `maip` is half done.
-fn trouble() -> (View, Going) {
+fn trouble() -> (View, RunView) {
     let mut fleet = fleet(["maip", "orders", "search"].map(str::to_owned).into_iter());
     let service = fleet.services.get(&id("maip")).expect("applied");
     let plan = Box::new(plan_failover(service, &region("us-west-2"), &Evidence::default()).expect("a plan"));
@@ -139,7 +139,7 @@ fn trouble() -> (View, Going) {
     half_done(&mut run);
     let mut view = view(fleet);
     let east = |name: &str| (id(name), judged(&id(name), Verdict::Down));
-    view.judgements.extend([east("maip"), east("orders")]);
+    view.evaluations.extend([east("maip"), east("orders")]);
     let remedy = Remedy::new("Accept it: two people have to sign", format!("meshctl approve {}", run.id));
     let item = Item {
         kind: Kind::Consent,
@@ -156,7 +156,7 @@ fn trouble() -> (View, Going) {
         .to_vec();
     view.signals.push(seen("use1-a", Reading::Passing { latency: Duration::from_millis(3) }));
     let left = Pace::default().forecast(&run, view.now);
-    (view, Going { run, waits: Vec::new(), attention: vec![item], left })
+    (view, RunView { run, waits: Vec::new(), attention: vec![item], left })
 }
 
 /// The failover of `maip`, when it needs two people.
@@ -166,9 +166,9 @@ fn held() -> Run {
     run
 }
 
-fn confirmation(deed: &Deed, offer: &Offer) -> String {
+fn confirmation(action: &OperatorAction, offer: &Offer) -> String {
     let signer = &act::Signer { owner: "ann".to_owned(), keys: Vec::new() };
-    act::confirm(&act::Confirmation { mesh: "demo", deed, offer, signer, shown_at: at(0), token: "00" })
+    act::confirm(&act::Confirmation { mesh: "demo", action, offer, signer, shown_at: at(0), token: "00" })
 }
 
 fn seen(observer: &str, reading: Reading) -> Signal {
@@ -203,8 +203,8 @@ fn half_done(run: &mut Run) {
     }
 }
 
-fn around(known: Known) -> Around {
-    Around {
+fn around(known: Freshness) -> Frame {
+    Frame {
         mesh: "demo".to_owned(),
         viewer: "ann (viewer)".to_owned(),
         answered_by: "coordinator 1 in us-east-1".to_owned(),
@@ -214,7 +214,7 @@ fn around(known: Known) -> Around {
     }
 }
 
-fn kept(name: &str, known: Known, body: &page::Markup) -> String {
+fn kept(name: &str, known: Freshness, body: &page::Markup) -> String {
     let around = around(known);
     let text = page::whole(&around, "Now", Tab::Now, &page::content(&around, body));
     if let Some(dir) = std::env::var_os("MESH_PAGES") {
@@ -227,8 +227,8 @@ fn kept(name: &str, known: Known, body: &page::Markup) -> String {
 #[test]
 fn the_first_page_begins_with_what_is_wrong_and_what_helps() {
     let (view, going) = trouble();
-    let beside = overview::Beside { going: vec![going], ..Default::default() };
-    let text = kept("trouble", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    let beside = overview::Activity { going: vec![going], ..Default::default() };
+    let text = kept("trouble", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
     let place = |what: &str| text.find(what).unwrap_or_else(|| panic!("{what} is missing:\n{text}"));
     let order = [
         "2 services need you",
@@ -247,7 +247,7 @@ fn the_first_page_begins_with_what_is_wrong_and_what_helps() {
 fn a_service_that_is_down_comes_before_a_drill_and_is_armed_before_it_is_moved() {
     let mut view = view(fleet(["maip", "orders"].map(str::to_owned).into_iter()));
     view.services.get_mut(&id("orders")).expect("applied").armed = false;
-    view.judgements.insert(id("orders"), judged(&id("orders"), Verdict::Down));
+    view.evaluations.insert(id("orders"), judged(&id("orders"), Verdict::Down));
     view.attention.push(Item {
         kind: Kind::Drill,
         service: id("maip"),
@@ -257,8 +257,8 @@ fn a_service_that_is_down_comes_before_a_drill_and_is_armed_before_it_is_moved()
         text: "no drill has passed in time".to_owned(),
         remedies: vec![Remedy::new("Rehearse it", "meshctl drill maip")],
     });
-    let body = overview::overview(&view, &Known::Confirmed, &overview::Beside::default());
-    let text = kept("observed", Known::Confirmed, &body);
+    let body = overview::overview(&view, &Freshness::Confirmed, &overview::Activity::default());
+    let text = kept("observed", Freshness::Confirmed, &body);
     let order = ["meshctl arm orders", "meshctl failover orders --to us-west-2", "meshctl drill maip"];
     let order = order.map(|command| text.find(command).unwrap_or_else(|| panic!("{command} is missing:\n{text}")));
     assert!(order.is_sorted(), "{order:?}:\n{text}");
@@ -269,7 +269,7 @@ fn a_freeze_is_shown_with_the_command_that_ends_it() {
     let mut view = view(fleet(["maip".to_owned()].into_iter()));
     let freeze = Freeze { until: at(3_600_000), by: "ann".to_owned(), reason: "a release".to_owned(), at: at(0) };
     view.freeze = Some(freeze.clone());
-    let text = overview::overview(&view, &Known::Confirmed, &overview::Beside::default()).into_string();
+    let text = overview::overview(&view, &Freshness::Confirmed, &overview::Activity::default()).into_string();
     assert!(text.contains("a release") && text.contains("<code>meshctl unfreeze</code>"), "{text}");
     view.services.get_mut(&id("maip")).expect("applied").freeze = Some(freeze);
     let maip = id("maip");
@@ -279,7 +279,7 @@ fn a_freeze_is_shown_with_the_command_that_ends_it() {
 
 #[test]
 fn one_slow_run_does_not_change_what_is_expected_of_the_next() {
-    let (view, Going { mut run, .. }) = trouble();
+    let (view, RunView { mut run, .. }) = trouble();
     let took = |seconds: u64| {
         let mut former = run.clone();
         for step in former.steps.values_mut() {
@@ -307,15 +307,15 @@ fn each_line_of_a_timeline_names_its_step() {
         step: Some(step.clone()),
         text: "done by usw2-a".to_owned(),
     });
-    let text = kept("timeline", Known::Confirmed, &page::run::page(&going, view.now, Rights::default()));
+    let text = kept("timeline", Freshness::Confirmed, &page::run::page(&going, view.now, Rights::default()));
     assert!(text.contains(&format!("<code>{step}</code>: done by usw2-a")), "{text}");
 }
 
 #[test]
 fn a_service_that_is_being_moved_is_not_said_to_be_left_alone() {
     let (view, going) = trouble();
-    let beside = overview::Beside { going: vec![going], ..Default::default() };
-    let text = kept("moving", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    let beside = overview::Activity { going: vec![going], ..Default::default() };
+    let text = kept("moving", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
     assert_eq!(text.matches("The mesh does not act").count(), 1, "for orders, not for maip:\n{text}");
 }
 
@@ -328,12 +328,15 @@ fn whatever_comes_from_outside_is_text() {
     let pages = [
         kept(
             "service",
-            Known::Confirmed,
-            &service::service(&view, &maip, service, view.judgements.get(&maip), &goings, &[], Rights::default()),
+            Freshness::Confirmed,
+            &service::service(&view, &maip, service, view.evaluations.get(&maip), &goings, &[], Rights::default()),
         ),
-        kept("run", Known::Confirmed, &page::run::page(&going, view.now, Rights::default())),
+        kept("run", Freshness::Confirmed, &page::run::page(&going, view.now, Rights::default())),
         page::sign_in::enter(HOSTILE, HOSTILE, Role::Admin, HOSTILE),
-        confirmation(&Deed::Approve(going.run.id.clone(), None), &Offer::approve(&held(), None, "ann").expect("held")),
+        confirmation(
+            &OperatorAction::Approve(going.run.id.clone(), None),
+            &Offer::approve(&held(), None, "ann").expect("held"),
+        ),
         page::sign_in::signed_out(HOSTILE, HOSTILE),
         page::sign_in::failed(HOSTILE, HOSTILE),
     ];
@@ -346,12 +349,12 @@ fn whatever_comes_from_outside_is_text() {
 #[test]
 fn a_quiet_mesh_says_so_and_without_a_quorum_nobody_does() {
     let quiet = || view(fleet(["maip", "orders", "search"].map(str::to_owned).into_iter()));
-    let page = |name, known: Known| {
-        let body = overview::overview(&quiet(), &known, &overview::Beside::default());
+    let page = |name, known: Freshness| {
+        let body = overview::overview(&quiet(), &known, &overview::Activity::default());
         kept(name, known, &body)
     };
-    assert!(page("quiet", Known::Confirmed).contains("Everything is all right"));
-    let alone = Known::Alone { confirmed_at: Some(at(0)), because: "no leader is known".to_owned() };
+    assert!(page("quiet", Freshness::Confirmed).contains("Everything is all right"));
+    let alone = Freshness::NoQuorum { confirmed_at: Some(at(0)), because: "no leader is known".to_owned() };
     let text = page("alone", alone);
     assert!(!text.contains("Everything is all right"), "{text}");
     for said in ["No quorum", "22:13:20 UTC", "1 min ago", "meshctl doctor"] {
@@ -363,7 +366,7 @@ fn a_quiet_mesh_says_so_and_without_a_quorum_nobody_does() {
 fn a_coordinator_that_holds_another_state_is_not_all_right() {
     let mut view = view(fleet(["maip".to_owned()].into_iter()));
     view.membership.members.iter_mut().take(1).for_each(|member| member.state_differs = true);
-    let text = overview::overview(&view, &Known::Confirmed, &overview::Beside::default()).into_string();
+    let text = overview::overview(&view, &Freshness::Confirmed, &overview::Activity::default()).into_string();
     assert!(!text.contains("Everything is all right"), "{text}");
     assert!(text.contains("1 coordinator holds a different state") && text.contains("meshctl doctor"), "{text}");
 }
@@ -372,10 +375,10 @@ fn a_coordinator_that_holds_another_state_is_not_all_right() {
 fn without_a_quorum_the_mesh_is_not_said_to_be_at_work() {
     let (mut view, _) = trouble();
     view.attention.clear();
-    view.judgements.insert(id("orders"), judged(&id("orders"), Verdict::Healthy));
-    let headline = |known: Known| overview::overview(&view, &known, &overview::Beside::default()).into_string();
-    assert!(headline(Known::Confirmed).contains("The mesh is working on maip"));
-    let alone = headline(Known::Alone { confirmed_at: Some(at(0)), because: "no leader is known".to_owned() });
+    view.evaluations.insert(id("orders"), judged(&id("orders"), Verdict::Healthy));
+    let headline = |known: Freshness| overview::overview(&view, &known, &overview::Activity::default()).into_string();
+    assert!(headline(Freshness::Confirmed).contains("The mesh is working on maip"));
+    let alone = headline(Freshness::NoQuorum { confirmed_at: Some(at(0)), because: "no leader is known".to_owned() });
     assert!(alone.contains("Not known whether all is well") && !alone.contains("is working on"), "{alone}");
 }
 
@@ -383,15 +386,16 @@ fn without_a_quorum_the_mesh_is_not_said_to_be_at_work() {
 fn a_thousand_services_are_shown_in_less_than_150_kb() {
     let mut view = view(fleet((0..1000).map(|nth| format!("service-{nth:04}"))));
     for name in ["service-0007", "service-0400"] {
-        view.judgements.insert(id(name), judged(&id(name), Verdict::Down));
+        view.evaluations.insert(id(name), judged(&id(name), Verdict::Down));
     }
-    let beside = overview::Beside { going: vec![trouble().1], rights: Rights(Some(Role::Admin)), ..Default::default() };
-    let text = kept("large", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    let beside =
+        overview::Activity { going: vec![trouble().1], rights: Rights(Some(Role::Admin)), ..Default::default() };
+    let text = kept("large", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
     assert!(text.len() < 150_000, "{} bytes", text.len());
     assert!(text.contains("2 services need you") && text.contains("service-0999"));
     // The name of a service that is not judged has a sign, too.
-    view.judgements.clear();
-    let text = kept("unjudged", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    view.evaluations.clear();
+    let text = kept("unjudged", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
     assert!(text.len() < 150_000, "{} bytes", text.len());
 }
 
@@ -399,8 +403,8 @@ fn a_thousand_services_are_shown_in_less_than_150_kb() {
 fn each_role_gets_the_buttons_of_the_calls_that_it_may_make() {
     let buttons = |role: Option<Role>| {
         let (view, going) = trouble();
-        let beside = overview::Beside { going: vec![going], rights: Rights(role), ..Default::default() };
-        let text = kept("buttons", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+        let beside = overview::Activity { going: vec![going], rights: Rights(role), ..Default::default() };
+        let text = kept("buttons", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
         ["approve", "pause", "freeze"].map(|verb| text.contains(&format!("href=\"/act/{verb}")))
     };
     assert_eq!(buttons(None), [false; 3], "without a quorum");
@@ -427,8 +431,8 @@ fn a_form_for_one_decision_does_not_confirm_another() {
 fn the_map_has_regions_in_their_places_and_lists_those_without_one() {
     let (mut view, going) = trouble();
     view.agents.push(v1::AgentStatus { region: "basement".to_owned(), ..Default::default() });
-    let beside = overview::Beside { going: vec![going], ..Default::default() };
-    let text = kept("map", Known::Confirmed, &overview::overview(&view, &Known::Confirmed, &beside));
+    let beside = overview::Activity { going: vec![going], ..Default::default() };
+    let text = kept("map", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
     let (_, map) = text.split_once("<section class=\"map\">").expect("a map");
     let (map, _) = map.split_once("</section>").expect("its end");
     let x = |name: &str| -> u32 {

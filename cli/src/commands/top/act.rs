@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mesh_core::model::ids::RunId;
 use mesh_runtime::clock::unix_now;
-use mesh_view::deed::{self, Deed, Offer};
+use mesh_view::action::{self, Offer, OperatorAction};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use crate::args::lasting;
@@ -21,7 +21,7 @@ const TYPED_MAX: usize = 1000;
 
 /// An action that waits for the person's answer. It does not change while the screen is refreshed.
 pub struct Question {
-    deed: Deed,
+    action: OperatorAction,
     offer: Offer,
     typed: String,
 }
@@ -39,10 +39,13 @@ impl Question {
     }
 
     fn prompt(&self) -> String {
-        let asked = match self.deed {
-            Deed::Freeze(_) => "Type how long and why, as in `2h database upgrade`".to_owned(),
-            Deed::Approve(..) | Deed::Pause(_) | Deed::Resume(_) | Deed::Unfreeze(_) => {
-                format!("Type yes to {}", self.deed.verb())
+        let asked = match self.action {
+            OperatorAction::Freeze(_) => "Type how long and why, as in `2h database upgrade`".to_owned(),
+            OperatorAction::Approve(..)
+            | OperatorAction::Pause(_)
+            | OperatorAction::Resume(_)
+            | OperatorAction::Unfreeze(_) => {
+                format!("Type yes to {}", self.action.verb())
             }
         };
         format!("{asked}: {}_", self.typed)
@@ -63,7 +66,7 @@ impl Question {
     }
 
     fn is_complete(&self) -> bool {
-        if matches!(self.deed, Deed::Freeze(_)) { self.freeze().is_some() } else { self.typed == "yes" }
+        if matches!(self.action, OperatorAction::Freeze(_)) { self.freeze().is_some() } else { self.typed == "yes" }
     }
 
     fn freeze(&self) -> Option<(Duration, &str)> {
@@ -74,17 +77,17 @@ impl Question {
 
 /// Reads the current state, and words the question.
 pub async fn ask(context: &Context, mesh: &Mesh, wish: Wish) -> Result<Question, Failure> {
-    let deed = match wish {
-        Wish::Deed(deed) => deed,
-        Wish::PauseOrResume(id) => Deed::pause_or_resume(&mesh.run(&id).await?),
+    let action = match wish {
+        Wish::Action(action) => action,
+        Wish::PauseOrResume(id) => OperatorAction::pause_or_resume(&mesh.run(&id).await?),
     };
-    Ok(Question { offer: offer(context, mesh, &deed).await?, deed, typed: String::new() })
+    Ok(Question { offer: offer(context, mesh, &action).await?, action, typed: String::new() })
 }
 
 /// What a key asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Wish {
-    Deed(Deed),
+    Action(OperatorAction),
     PauseOrResume(RunId),
 }
 
@@ -97,10 +100,10 @@ pub fn wish(key: KeyEvent, view: &View, place: Place) -> Option<Result<Wish, Fai
         run.cloned().ok_or_else(|| Failure::refused(format!("{id} has no run in progress")))
     };
     match key.code.as_char().filter(|_| !key.modifiers.contains(KeyModifiers::CONTROL))? {
-        'a' => Some(run().map(|run| Wish::Deed(Deed::Approve(run, None)))),
+        'a' => Some(run().map(|run| Wish::Action(OperatorAction::Approve(run, None)))),
         'p' => Some(run().map(Wish::PauseOrResume)),
-        'f' => Some(service().map(|(id, _)| Wish::Deed(Deed::freeze_or_unfreeze(view, Some(id))))),
-        'F' => Some(Ok(Wish::Deed(Deed::freeze_or_unfreeze(view, None)))),
+        'f' => Some(service().map(|(id, _)| Wish::Action(OperatorAction::freeze_or_unfreeze(view, Some(id))))),
+        'F' => Some(Ok(Wish::Action(OperatorAction::freeze_or_unfreeze(view, None)))),
         _ => None,
     }
 }
@@ -108,36 +111,40 @@ pub fn wish(key: KeyEvent, view: &View, place: Place) -> Option<Result<Wish, Fai
 /// Carries out a confirmed action, unless the state has changed since the question. Returns the result in words.
 pub async fn carry_out(context: &Context, mesh: &Mesh, question: Question) -> Result<String, Failure> {
     let subject = &question.offer.subject;
-    if !offer(context, mesh, &question.deed).await?.is_still(subject) {
+    if !offer(context, mesh, &question.action).await?.is_still(subject) {
         return Err(Failure::refused("nothing was changed: the state is no longer the one that you were shown"));
     }
-    match &question.deed {
-        Deed::Approve(run, _) => {
-            let approval = signer(context)?.sign(mesh.name(), subject, unix_now(), deed::valid_for(subject))?;
-            Ok(deed::approved(run, mesh.approve(run, &approval).await?.1))
+    match &question.action {
+        OperatorAction::Approve(run, _) => {
+            let approval = signer(context)?.sign(mesh.name(), subject, unix_now(), action::valid_for(subject))?;
+            Ok(action::approved(run, mesh.approve(run, &approval).await?.1))
         }
-        Deed::Pause(run) => {
+        OperatorAction::Pause(run) => {
             let answer = mesh.control(run, Order::Pause).await?;
-            Ok(deed::paused(run, &answer.unacknowledged, Duration::from_millis(answer.silent_after_ms)))
+            Ok(action::paused(run, &answer.unacknowledged, Duration::from_millis(answer.silent_after_ms)))
         }
-        Deed::Resume(run) => mesh.control(run, Order::Resume).await.map(|_| deed::resumed(run)),
-        Deed::Freeze(service) => {
+        OperatorAction::Resume(run) => mesh.control(run, Order::Resume).await.map(|_| action::resumed(run)),
+        OperatorAction::Freeze(service) => {
             let (lasting, reason) =
                 question.freeze().ok_or_else(|| Failure::usage("a freeze needs a time and a reason"))?;
             let frozen = mesh.freeze(service.as_ref(), lasting, reason).await?;
-            Ok(deed::frozen(service.as_ref(), frozen.until, &frozen.unacknowledged, frozen.silent_after))
+            Ok(action::frozen(service.as_ref(), frozen.until, &frozen.unacknowledged, frozen.silent_after))
         }
-        Deed::Unfreeze(service) => mesh.unfreeze(service.as_ref()).await.map(|()| deed::unfrozen(service.as_ref())),
+        OperatorAction::Unfreeze(service) => {
+            mesh.unfreeze(service.as_ref()).await.map(|()| action::unfrozen(service.as_ref()))
+        }
     }
 }
 
-async fn offer(context: &Context, mesh: &Mesh, deed: &Deed) -> Result<Offer, Failure> {
-    let offer = match deed {
-        Deed::Approve(run, step) => Offer::approve(&mesh.run(run).await?, step.as_ref(), &signer(context)?.owner),
-        Deed::Pause(run) => Offer::pause(&mesh.run(run).await?),
-        Deed::Resume(run) => Offer::resume(&mesh.run(run).await?),
-        Deed::Freeze(service) => Offer::freeze(&View::of(mesh.status(false).await?)?, service.as_ref()),
-        Deed::Unfreeze(service) => Offer::unfreeze(&View::of(mesh.status(false).await?)?, service.as_ref()),
+async fn offer(context: &Context, mesh: &Mesh, action: &OperatorAction) -> Result<Offer, Failure> {
+    let offer = match action {
+        OperatorAction::Approve(run, step) => {
+            Offer::approve(&mesh.run(run).await?, step.as_ref(), &signer(context)?.owner)
+        }
+        OperatorAction::Pause(run) => Offer::pause(&mesh.run(run).await?),
+        OperatorAction::Resume(run) => Offer::resume(&mesh.run(run).await?),
+        OperatorAction::Freeze(service) => Offer::freeze(&View::of(mesh.status(false).await?)?, service.as_ref()),
+        OperatorAction::Unfreeze(service) => Offer::unfreeze(&View::of(mesh.status(false).await?)?, service.as_ref()),
     };
     Ok(offer?)
 }
@@ -153,9 +160,9 @@ mod tests {
     use super::*;
 
     /// The question after these keys, and the answer to Enter.
-    fn answered(deed: Deed, typed: &str) -> (Question, Answer) {
+    fn answered(action: OperatorAction, typed: &str) -> (Question, Answer) {
         let offer = Offer { headline: String::new(), facts: Vec::new(), notes: Vec::new(), subject: String::new() };
-        let mut question = Question { deed, offer, typed: String::new() };
+        let mut question = Question { action, offer, typed: String::new() };
         for letter in typed.chars() {
             assert_eq!(question.press(KeyCode::Char(letter).into()), Answer::Typing, "no single key confirms");
         }
@@ -165,22 +172,22 @@ mod tests {
 
     #[test]
     fn only_yes_and_enter_confirm_an_action() {
-        assert_eq!(answered(Deed::Unfreeze(None), "yes").1, Answer::Confirmed);
+        assert_eq!(answered(OperatorAction::Unfreeze(None), "yes").1, Answer::Confirmed);
         for typed in ["", "y", "F", "no", "yes!"] {
-            let (mut question, answer) = answered(Deed::Unfreeze(None), typed);
+            let (mut question, answer) = answered(OperatorAction::Unfreeze(None), typed);
             assert_eq!((answer, question.press(KeyCode::Esc.into())), (Answer::Typing, Answer::Cancelled), "{typed}");
         }
     }
 
     #[test]
     fn a_freeze_needs_a_time_and_a_reason() {
-        let (question, answer) = answered(Deed::Freeze(None), "2h quarterly release");
+        let (question, answer) = answered(OperatorAction::Freeze(None), "2h quarterly release");
         assert_eq!(
             (question.freeze(), answer),
             (Some((Duration::from_secs(7200), "quarterly release")), Answer::Confirmed)
         );
         for typed in ["yes", "2h", "2h  ", "soon a release"] {
-            assert_eq!(answered(Deed::Freeze(None), typed).1, Answer::Typing, "{typed}");
+            assert_eq!(answered(OperatorAction::Freeze(None), typed).1, Answer::Typing, "{typed}");
         }
     }
 }

@@ -5,7 +5,7 @@ use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::{Work, WorkState};
 
 use crate::render::text;
-use crate::report::{self, Bar, Report};
+use mesh_view::report::{self, Bar, Report};
 
 /// Pixels of one bar with the line of text above it.
 const ROW_HEIGHT: usize = 30;

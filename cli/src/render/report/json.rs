@@ -4,7 +4,7 @@ use mesh_core::model::time::duration_millis;
 use serde_json::{Value, json};
 
 use crate::render::json as shapes;
-use crate::report::{self, Report};
+use mesh_view::report::{self, Report};
 
 pub fn render(report: &Report) -> Value {
     let objectives = report.objectives.as_ref();

@@ -5,7 +5,7 @@
 use mesh_core::alerts::Remedy;
 
 use crate::render::text;
-use crate::report::{self, Bar, Report};
+use mesh_view::report::{self, Bar, Report};
 
 /// Columns of the longest possible bar.
 const BAR_WIDTH: u128 = 40;

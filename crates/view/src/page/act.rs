@@ -8,7 +8,7 @@ use mesh_core::policy::progress::questions;
 use mesh_core::state::run::Run;
 
 use super::{SIGN, clock, command, document, words};
-use crate::deed::{Deed, Offer, valid_for, wants_approval};
+use crate::action::{Offer, OperatorAction, valid_for, wants_approval};
 use crate::text;
 
 /// The lengths of a freeze, in minutes. `meshctl freeze` takes any.
@@ -25,11 +25,11 @@ impl Rights {
     }
 
     /// A button for each action that the role allows.
-    pub(super) fn buttons(self, deeds: impl IntoIterator<Item = Deed>) -> Markup {
-        let deeds: Vec<Deed> =
-            deeds.into_iter().filter(|deed| self.0.is_some_and(|role| deed.is_allowed(role))).collect();
+    pub(super) fn buttons(self, actions: impl IntoIterator<Item = OperatorAction>) -> Markup {
+        let actions: Vec<OperatorAction> =
+            actions.into_iter().filter(|action| self.0.is_some_and(|role| action.is_allowed(role))).collect();
         html! {
-            @if !deeds.is_empty() { p.buttons { @for deed in &deeds { a.button href=(path(deed)) { (label(deed)) " …" } } } }
+            @if !actions.is_empty() { p.buttons { @for action in &actions { a.button href=(path(action)) { (label(action)) " …" } } } }
         }
     }
 
@@ -37,13 +37,13 @@ impl Rights {
         if run.state.is_terminal() {
             return html! {};
         }
-        let mut deeds: Vec<Deed> =
-            questions(run).map(|(step, _)| Deed::Approve(run.id.clone(), Some(step.clone()))).collect();
-        if deeds.is_empty() && wants_approval(run) {
-            deeds.push(Deed::Approve(run.id.clone(), None));
+        let mut actions: Vec<OperatorAction> =
+            questions(run).map(|(step, _)| OperatorAction::Approve(run.id.clone(), Some(step.clone()))).collect();
+        if actions.is_empty() && wants_approval(run) {
+            actions.push(OperatorAction::Approve(run.id.clone(), None));
         }
-        deeds.push(Deed::pause_or_resume(run));
-        self.buttons(deeds)
+        actions.push(OperatorAction::pause_or_resume(run));
+        self.buttons(actions)
     }
 }
 
@@ -59,7 +59,7 @@ pub struct Signer {
 #[derive(Clone, Debug)]
 pub struct Confirmation<'a> {
     pub mesh: &'a str,
-    pub deed: &'a Deed,
+    pub action: &'a OperatorAction,
     pub offer: &'a Offer,
     pub signer: &'a Signer,
     /// The mesh's time.
@@ -69,13 +69,17 @@ pub struct Confirmation<'a> {
 }
 
 /// Where the action is confirmed and carried out. Names need no escaping in a URL.
-pub fn path(deed: &Deed) -> String {
-    let verb = deed.verb();
-    match deed {
-        Deed::Approve(run, Some(step)) => format!("/act/{verb}?run={run}&step={step}"),
-        Deed::Approve(run, None) | Deed::Pause(run) | Deed::Resume(run) => format!("/act/{verb}?run={run}"),
-        Deed::Freeze(Some(service)) | Deed::Unfreeze(Some(service)) => format!("/act/{verb}?service={service}"),
-        Deed::Freeze(None) | Deed::Unfreeze(None) => format!("/act/{verb}"),
+pub fn path(action: &OperatorAction) -> String {
+    let verb = action.verb();
+    match action {
+        OperatorAction::Approve(run, Some(step)) => format!("/act/{verb}?run={run}&step={step}"),
+        OperatorAction::Approve(run, None) | OperatorAction::Pause(run) | OperatorAction::Resume(run) => {
+            format!("/act/{verb}?run={run}")
+        }
+        OperatorAction::Freeze(Some(service)) | OperatorAction::Unfreeze(Some(service)) => {
+            format!("/act/{verb}?service={service}")
+        }
+        OperatorAction::Freeze(None) | OperatorAction::Unfreeze(None) => format!("/act/{verb}"),
     }
 }
 
@@ -85,45 +89,45 @@ pub fn expiry(subject: &str, shown_at: Timestamp) -> Timestamp {
 }
 
 pub fn confirm(form: &Confirmation<'_>) -> String {
-    let (deed, offer) = (form.deed, form.offer);
-    let is_signed = matches!(deed, Deed::Approve(..));
+    let (action, offer) = (form.action, form.offer);
+    let is_signed = matches!(action, OperatorAction::Approve(..));
     let body = html! {
         main.act {
             p.quiet { "mesh " b { (form.mesh) } ", as " b { (form.signer.owner) } }
             h1 { (offer.headline) }
             @if !offer.facts.is_empty() { dl { @for (name, value) in &offer.facts { dt { (name) } dd { (words(value)) } } } }
             @for note in &offer.notes { p { (note) } }
-            form #confirm method="post" action=(path(deed)) {
+            form #confirm method="post" action=(path(action)) {
                 input type="hidden" name="subject" value=(offer.subject);
                 input type="hidden" name="shown_at" value=(form.shown_at.as_millis());
                 input type="hidden" name="token" value=(form.token);
-                @match deed {
-                    Deed::Approve(..) => { (statement(form)) (second_step()) },
-                    Deed::Pause(_) | Deed::Resume(_) | Deed::Unfreeze(_) => (second_step()),
-                    Deed::Freeze(_) => (freeze_fields()),
+                @match action {
+                    OperatorAction::Approve(..) => { (statement(form)) (second_step()) },
+                    OperatorAction::Pause(_) | OperatorAction::Resume(_) | OperatorAction::Unfreeze(_) => (second_step()),
+                    OperatorAction::Freeze(_) => (freeze_fields()),
                 }
                 p.buttons {
-                    button.large disabled[is_signed] { (label(deed)) }
-                    a.button href=(back(deed)) { "Cancel" }
+                    button.large disabled[is_signed] { (label(action)) }
+                    a.button href=(back(action)) { "Cancel" }
                 }
             }
         }
         @if is_signed { script { (PreEscaped(SIGN)) } }
     };
-    document(&format!("{} · mesh {}", label(deed), form.mesh), false, &body)
+    document(&format!("{} · mesh {}", label(action), form.mesh), false, &body)
 }
 
 /// The result of an action.
-pub fn done(mesh: &str, deed: &Deed, said: &str) -> String {
+pub fn done(mesh: &str, action: &OperatorAction, said: &str) -> String {
     let body = html! {
         main.act {
             p.quiet { "mesh " b { (mesh) } }
-            h1 { (label(deed)) }
+            h1 { (label(action)) }
             p role="status" { (said) }
-            p.buttons { a.button href=(back(deed)) { "See the current state" } }
+            p.buttons { a.button href=(back(action)) { "See the current state" } }
         }
     };
-    document(&format!("{} · mesh {mesh}", label(deed)), false, &body)
+    document(&format!("{} · mesh {mesh}", label(action)), false, &body)
 }
 
 /// `/key`: makes this browser's key, and shows how to enroll it. The script fills in the commands.
@@ -186,23 +190,27 @@ fn freeze_fields() -> Markup {
     }
 }
 
-fn label(deed: &Deed) -> String {
-    match deed {
-        Deed::Approve(_, Some(step)) => format!("Approve {step}"),
-        Deed::Approve(run, None) => format!("Approve {run}"),
-        Deed::Pause(run) => format!("Pause {run}"),
-        Deed::Resume(run) => format!("Resume {run}"),
-        Deed::Freeze(Some(service)) => format!("Freeze {service}"),
-        Deed::Freeze(None) => "Freeze the mesh".to_owned(),
-        Deed::Unfreeze(Some(service)) => format!("Unfreeze {service}"),
-        Deed::Unfreeze(None) => "Unfreeze the mesh".to_owned(),
+fn label(action: &OperatorAction) -> String {
+    match action {
+        OperatorAction::Approve(_, Some(step)) => format!("Approve {step}"),
+        OperatorAction::Approve(run, None) => format!("Approve {run}"),
+        OperatorAction::Pause(run) => format!("Pause {run}"),
+        OperatorAction::Resume(run) => format!("Resume {run}"),
+        OperatorAction::Freeze(Some(service)) => format!("Freeze {service}"),
+        OperatorAction::Freeze(None) => "Freeze the mesh".to_owned(),
+        OperatorAction::Unfreeze(Some(service)) => format!("Unfreeze {service}"),
+        OperatorAction::Unfreeze(None) => "Unfreeze the mesh".to_owned(),
     }
 }
 
-fn back(deed: &Deed) -> String {
-    match deed {
-        Deed::Approve(run, _) | Deed::Pause(run) | Deed::Resume(run) => format!("/runs/{run}"),
-        Deed::Freeze(Some(service)) | Deed::Unfreeze(Some(service)) => format!("/services/{service}"),
-        Deed::Freeze(None) | Deed::Unfreeze(None) => "/".to_owned(),
+fn back(action: &OperatorAction) -> String {
+    match action {
+        OperatorAction::Approve(run, _) | OperatorAction::Pause(run) | OperatorAction::Resume(run) => {
+            format!("/runs/{run}")
+        }
+        OperatorAction::Freeze(Some(service)) | OperatorAction::Unfreeze(Some(service)) => {
+            format!("/services/{service}")
+        }
+        OperatorAction::Freeze(None) | OperatorAction::Unfreeze(None) => "/".to_owned(),
     }
 }

@@ -7,7 +7,7 @@ use mesh_core::model::ids::StepId;
 use mesh_core::plan::{Direction, Step};
 use mesh_core::state::run::Run;
 
-use super::mark::{self, Mark};
+use crate::mark::{self, Mark};
 
 /// A larger plan is only listed: its dots could not be read on a phone.
 const STEPS_MAX: usize = 48;

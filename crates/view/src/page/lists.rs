@@ -4,10 +4,10 @@ use maud::{Markup, html};
 use mesh_core::model::time::Timestamp;
 use mesh_proto::v1::AuditRecord;
 
-use super::mark::Mark;
 use super::{clock, command, person, run_link, service_link};
 use crate::history::RunLine;
-use crate::notices::{Line, State};
+use crate::mark::Mark;
+use crate::notifications::{Line, State};
 use crate::text;
 
 /// The newest notices; `meshctl notices` lists all.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use mesh_core::health::Verdict;
 
-use super::mark::Mark;
-use super::run::Going;
+use super::run::RunView;
+use crate::mark::Mark;
 use crate::status::View;
 use crate::text;
 
@@ -159,7 +159,7 @@ impl Window {
     }
 }
 
-pub(super) fn map(view: &View, going: &[Going]) -> Markup {
+pub(super) fn map(view: &View, going: &[RunView]) -> Markup {
     let regions = regions(view);
     if regions.is_empty() {
         return html! {};
@@ -195,7 +195,7 @@ pub(super) fn map(view: &View, going: &[Going]) -> Markup {
 fn regions(view: &View) -> BTreeMap<&str, Region<'_>> {
     let mut regions: BTreeMap<&str, Region<'_>> = BTreeMap::new();
     for (id, service) in &view.services {
-        let judged = view.judgements.get(id);
+        let evaluation = view.evaluations.get(id);
         for name in service.manifest.regions.keys() {
             let region = regions.entry(name.as_str()).or_default();
             if *name == service.active {
@@ -203,7 +203,7 @@ fn regions(view: &View) -> BTreeMap<&str, Region<'_>> {
             } else {
                 region.standing_by += 1;
             }
-            match judged.and_then(|judged| judged.regions.get(name)).map(|seen| seen.verdict) {
+            match evaluation.and_then(|evaluation| evaluation.regions.get(name)).map(|seen| seen.verdict) {
                 Some(Verdict::Down) => region.down.push(id.as_str()),
                 Some(Verdict::Suspect) => region.suspect.push(id.as_str()),
                 Some(Verdict::Unknown) | None => region.is_unknown = true,

@@ -14,10 +14,10 @@ use mesh_core::state::Service;
 use mesh_proto::v1;
 
 use super::act::Rights;
-use super::mark::{self, Mark};
-use super::{Known, age, clock, command, left_out, lists, map, person, run, service_link, words};
-use crate::deed::Deed;
+use super::{Freshness, age, clock, command, left_out, lists, map, person, run, service_link, words};
+use crate::action::OperatorAction;
 use crate::history::RunLine;
+use crate::mark::{self, Mark};
 use crate::status::{self, View};
 use crate::text;
 
@@ -36,9 +36,9 @@ const REASON_MAX: usize = 160;
 
 /// The data that the page shows besides the status.
 #[derive(Debug, Default)]
-pub struct Beside {
+pub struct Activity {
     /// The runs in progress.
-    pub going: Vec<run::Going>,
+    pub going: Vec<run::RunView>,
     /// The newest runs.
     pub runs: Vec<RunLine>,
     pub rights: Rights,
@@ -57,22 +57,22 @@ pub struct Headline {
     pub said: String,
     pub notes: Vec<String>,
     /// Agents and coordinators that are not as they should be.
-    amiss: usize,
+    unhealthy: usize,
 }
 
-pub fn overview(view: &View, known: &Known, beside: &Beside) -> Markup {
+pub fn overview(view: &View, known: &Freshness, activity: &Activity) -> Markup {
     let marks = marks(view);
     html! {
-        (headline(view, *known == Known::Confirmed, &marks, beside.rights))
+        (headline(view, *known == Freshness::Confirmed, &marks, activity.rights))
         // A wall screen shows the parts of the board side by side.
         div.board {
-            (needs(view, beside.rights))
-            @if !beside.going.is_empty() { div { @for going in &beside.going { (run::going(going, view.now, beside.rights)) } } }
-            div { (map::map(view, &beside.going)) (detailed(view, &marks)) }
+            (needs(view, activity.rights))
+            @if !activity.going.is_empty() { div { @for going in &activity.going { (run::going(going, view.now, activity.rights)) } } }
+            div { (map::map(view, &activity.going)) (detailed(view, &marks)) }
         }
         (regions(view, &marks))
-        @if !beside.runs.is_empty() {
-            section { h2 { "Latest runs" } (lists::runs_table(&beside.runs, view.now)) }
+        @if !activity.runs.is_empty() {
+            section { h2 { "Latest runs" } (lists::runs_table(&activity.runs, view.now)) }
         }
     }
 }
@@ -85,7 +85,7 @@ impl Headline {
         let gone = view.agents.iter().filter(|agent| !agent.connected).count();
         let silent = view.membership.members.iter().filter(|member| is_silent(member)).count();
         let differing = view.membership.members.iter().filter(|member| member.state_differs).count();
-        let amiss = gone + silent + differing;
+        let unhealthy = gone + silent + differing;
         let (mark, said) = match (bad.as_slice(), busy.as_slice()) {
             ([one], _) => (Mark::Bad, format!("{one} needs you")),
             ([_, _, ..], _) => (Mark::Bad, format!("{} services need you", bad.len())),
@@ -95,7 +95,7 @@ impl Headline {
             ([], [one]) => (Mark::Busy, format!("The mesh is working on {one}")),
             ([], [_, _, ..]) => (Mark::Busy, format!("The mesh is working on {} services", busy.len())),
             ([], []) if !unknown.is_empty() => (Mark::Unknown, "Not known whether all is well".to_owned()),
-            ([], []) if watched.is_empty() && amiss == 0 => (Mark::Good, "Everything is all right".to_owned()),
+            ([], []) if watched.is_empty() && unhealthy == 0 => (Mark::Good, "Everything is all right".to_owned()),
             ([], []) => (Mark::Watch, "No service needs you".to_owned()),
         };
         let count = |count: usize, one: &str, many: &str| match count {
@@ -111,12 +111,12 @@ impl Headline {
             count(silent, "coordinator does not answer", "coordinators do not answer"),
             count(differing, "coordinator holds a different state", "coordinators hold a different state"),
         ];
-        Self { mark, said, notes: notes.into_iter().flatten().collect(), amiss }
+        Self { mark, said, notes: notes.into_iter().flatten().collect(), unhealthy }
     }
 }
 
 fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>, rights: Rights) -> Markup {
-    let Headline { mark, said, notes, amiss } = Headline::new(view, is_confirmed, marks);
+    let Headline { mark, said, notes, unhealthy } = Headline::new(view, is_confirmed, marks);
     let is_quiet = !marks.values().any(|mark| *mark == Mark::Bad);
     html! {
         section class={ "headline " (mark.class()) } {
@@ -124,7 +124,7 @@ fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>, rights: Rights) 
             p { (notes.join(". ")) "." }
             @if view.services.is_empty() { (command("Add one", "meshctl apply -f SERVICE.yaml")) }
             // Below, the services that need somebody have their own commands.
-            @if amiss > 0 && is_confirmed && is_quiet {
+            @if unhealthy > 0 && is_confirmed && is_quiet {
                 (command("See what is wrong with agents and coordinators", "meshctl doctor"))
             }
             @if let Some(freeze) = view.freeze.as_ref().filter(|freeze| freeze.until > view.now) {
@@ -134,7 +134,7 @@ fn headline(view: &View, is_confirmed: bool, marks: &Marks<'_>, rights: Rights) 
                 }
                 (command("End the freeze", "meshctl unfreeze"))
             }
-            (rights.buttons([Deed::freeze_or_unfreeze(view, None)]))
+            (rights.buttons([OperatorAction::freeze_or_unfreeze(view, None)]))
         }
     }
 }
@@ -163,9 +163,9 @@ pub(super) fn move_it(view: &View, id: &ServiceId, service: &Service) -> Option<
     if view.attention.iter().any(is_said) {
         return None;
     }
-    let judged = view.judgements.get(id)?;
-    let (remedies, now) = (status::way_out(service, judged)?, view.now);
-    let since = judged.regions.get(&service.active).and_then(|seen| seen.since);
+    let evaluation = view.evaluations.get(id)?;
+    let (remedies, now) = (status::way_out(service, evaluation)?, view.now);
+    let since = evaluation.regions.get(&service.active).and_then(|seen| seen.since);
     Some(html! {
         article.need {
             h3 {
@@ -194,10 +194,12 @@ pub(super) fn need(item: &Item, now: Timestamp, rights: Rights) -> Markup {
 }
 
 /// The approval that a remedy asks for. Skipping a step is left to `meshctl`.
-fn approval(remedy: &Remedy) -> Option<Deed> {
+fn approval(remedy: &Remedy) -> Option<OperatorAction> {
     match remedy.command.split(' ').collect::<Vec<_>>().as_slice() {
-        ["meshctl", "approve", run] => Some(Deed::Approve(run.parse().ok()?, None)),
-        ["meshctl", "approve", run, "--step", step] => Some(Deed::Approve(run.parse().ok()?, Some(step.parse().ok()?))),
+        ["meshctl", "approve", run] => Some(OperatorAction::Approve(run.parse().ok()?, None)),
+        ["meshctl", "approve", run, "--step", step] => {
+            Some(OperatorAction::Approve(run.parse().ok()?, Some(step.parse().ok()?)))
+        }
         _ => None,
     }
 }
@@ -226,24 +228,24 @@ fn detailed(view: &View, marks: &BTreeMap<&ServiceId, Mark>) -> Markup {
 }
 
 fn card(view: &View, id: &ServiceId, service: &Service, mark: Mark) -> Markup {
-    let judged = view.judgements.get(id);
+    let evaluation = view.evaluations.get(id);
     html! {
         article class=[(mark < Mark::Unknown).then_some("wide")] {
             h3 { (mark.sign()) (service_link(id.as_str())) @if !service.armed { small { " only observed" } } }
-            (region_rows(service, judged, view.now))
+            (region_rows(service, evaluation, view.now))
             // While a run moves the service, nobody asks why no other one starts.
-            @if let Some(judged) = judged.filter(|_| service.current_run.is_none()) { (concluded(judged)) }
+            @if let Some(evaluation) = evaluation.filter(|_| service.current_run.is_none()) { (concluded(evaluation)) }
             (failing(&view.signals_of(id), view.now))
         }
     }
 }
 
 /// A line for each region: its verdict, and how many see it.
-pub(super) fn region_rows(service: &Service, judged: Option<&JudgementRecord>, now: Timestamp) -> Markup {
+pub(super) fn region_rows(service: &Service, evaluation: Option<&JudgementRecord>, now: Timestamp) -> Markup {
     html! {
         table.regions {
             @for region in service.manifest.regions.keys() {
-                @let seen = judged.and_then(|judged| judged.regions.get(region));
+                @let seen = evaluation.and_then(|evaluation| evaluation.regions.get(region));
                 tr {
                     th scope="row" { (region) }
                     td { @if *region == service.active { b { "active" } } @else { "standby" } }
@@ -274,8 +276,8 @@ fn verdict(seen: &RegionVerdict, now: Timestamp) -> Markup {
     }
 }
 
-fn concluded(judged: &JudgementRecord) -> Markup {
-    match &judged.conclusion {
+fn concluded(evaluation: &JudgementRecord) -> Markup {
+    match &evaluation.conclusion {
         Conclusion::Nothing { .. } => html! {},
         Conclusion::Blocked { text } => html! { p { b { "The mesh does not act: " } (words(text)) } },
         Conclusion::Notify { to, text } => html! { p { b { "A person should move it to " (to) ": " } (words(text)) } },
@@ -323,7 +325,7 @@ fn is_silent(member: &v1::Member) -> bool {
 }
 
 #[derive(Default)]
-struct Place<'a> {
+struct RegionSummary<'a> {
     services: Vec<(&'a ServiceId, Mark)>,
     standing_by: usize,
     agents: usize,
@@ -333,7 +335,7 @@ struct Place<'a> {
 
 /// Every region with its agents, its coordinators, and the services that are active there.
 fn regions(view: &View, marks: &BTreeMap<&ServiceId, Mark>) -> Markup {
-    let mut places: BTreeMap<&str, Place<'_>> = BTreeMap::new();
+    let mut places: BTreeMap<&str, RegionSummary<'_>> = BTreeMap::new();
     for (id, service) in &view.services {
         let mark = marks.get(id).copied().unwrap_or(Mark::Unknown);
         places.entry(service.active.as_str()).or_default().services.push((id, mark));
@@ -362,7 +364,7 @@ fn regions(view: &View, marks: &BTreeMap<&ServiceId, Mark>) -> Markup {
     }
 }
 
-fn place_card(region: &str, place: &mut Place<'_>) -> Markup {
+fn place_card(region: &str, place: &mut RegionSummary<'_>) -> Markup {
     place.services.sort_by_key(|(id, mark)| (*mark, *id));
     let agents = if place.connected == place.agents { Mark::Good } else { Mark::Watch };
     html! {

@@ -8,9 +8,9 @@ use mesh_core::state::run::{Run, Work, WorkState};
 
 use super::act::Rights;
 use super::flow::flow;
-use super::mark::{self, Mark};
 use super::{clock, command, overview, person, run_link, service_link, words};
 use crate::json::reason;
+use crate::mark::{self, Mark};
 use crate::pace::Left;
 use crate::text;
 
@@ -25,7 +25,7 @@ const TIMELINE_MAX: usize = 300;
 
 /// A run as it stands now.
 #[derive(Clone, Debug)]
-pub struct Going {
+pub struct RunView {
     pub run: Run,
     pub waits: Vec<Wait>,
     /// The items of this run that need a person.
@@ -35,7 +35,7 @@ pub struct Going {
 }
 
 /// On the first page and on that of its service: what the run does now.
-pub fn going(going: &Going, now: Timestamp, rights: Rights) -> Markup {
+pub fn going(going: &RunView, now: Timestamp, rights: Rights) -> Markup {
     html! {
         section.going {
             h2 { (mark::of_run(&going.run.state).sign()) (what(&going.run)) small { " " (run_link(going.run.id.as_str())) } }
@@ -48,7 +48,7 @@ pub fn going(going: &Going, now: Timestamp, rights: Rights) -> Markup {
 }
 
 /// `/runs/RUN`.
-pub fn page(seen: &Going, now: Timestamp, rights: Rights) -> Markup {
+pub fn page(seen: &RunView, now: Timestamp, rights: Rights) -> Markup {
     let run = &seen.run;
     let mark = mark::of_run(&run.state);
     html! {
@@ -106,7 +106,7 @@ const fn direction(run: &Run) -> Direction {
     if run.unwind.is_some() { Direction::Undo } else { Direction::Forward }
 }
 
-fn progress(seen: &Going, now: Timestamp) -> Markup {
+fn progress(seen: &RunView, now: Timestamp) -> Markup {
     let run = &seen.run;
     let works: Vec<&Work> = run.plan.steps.iter().filter_map(|step| run.work(&step.id, direction(run))).collect();
     let settled = works.iter().filter(|work| work.state.is_settled()).count();
@@ -134,7 +134,7 @@ fn progress(seen: &Going, now: Timestamp) -> Markup {
 }
 
 /// The reasons for waiting, without repeats: several steps may wait for the same thing.
-fn sentences(seen: &Going, now: Timestamp) -> Vec<String> {
+fn sentences(seen: &RunView, now: Timestamp) -> Vec<String> {
     let mut sentences: Vec<String> = seen.waits.iter().map(|wait| wait.sentence(&seen.run.id, now)).collect();
     sentences.dedup();
     sentences

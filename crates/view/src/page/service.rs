@@ -8,11 +8,11 @@ use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 
 use super::act::Rights;
-use super::mark::{self, Mark};
 use super::{clock, command, left_out, lists, overview, person, run, run_link, words};
-use crate::deed::Deed;
+use crate::action::OperatorAction;
 use crate::history::RunLine;
-use crate::protection;
+use crate::mark::{self, Mark};
+use crate::readiness;
 use crate::status::View;
 use crate::text;
 
@@ -20,13 +20,13 @@ use crate::text;
 const SIGNALS_MAX: usize = 200;
 const REASON_MAX: usize = 300;
 
-/// `judged` is the leader's current judgement, with every rule; `None` without a quorum.
+/// `evaluation` is the leader's current judgement, with every rule; `None` without a quorum.
 pub fn service(
     view: &View,
     id: &ServiceId,
     service: &Service,
-    judged: Option<&JudgementRecord>,
-    going: &[run::Going],
+    evaluation: Option<&JudgementRecord>,
+    going: &[run::RunView],
     runs: &[RunLine],
     rights: Rights,
 ) -> Markup {
@@ -41,7 +41,7 @@ pub fn service(
                 (text::duration(objectives.rpo)) ". Automatic failover: " (service.manifest.policy.automatic.name()) "."
                 @if !service.armed { " Only observed: the mesh changes nothing for it." }
             }
-            @if let Some(known) = protection::known(service, view.looked.get(id)) { p { (standby(&known, now)) } }
+            @if let Some(known) = readiness::of(service, view.readiness_checks.get(id)) { p { (standby(&known, now)) } }
             @if let Some(freeze) = service.freeze.as_ref().filter(|freeze| freeze.until > now) {
                 p {
                     (Mark::Watch.sign()) "Frozen until " (clock(freeze.until, now)) " by " (person(&freeze.by)) ": "
@@ -49,17 +49,17 @@ pub fn service(
                 }
                 (command("End the freeze", &format!("meshctl unfreeze {id}")))
             }
-            (rights.buttons([Deed::freeze_or_unfreeze(view, Some(id))]))
+            (rights.buttons([OperatorAction::freeze_or_unfreeze(view, Some(id))]))
         }
         @for item in view.attention_of(id) { (overview::need(&item, now, rights)) }
         @if let Some(move_it) = overview::move_it(view, id, service) { (move_it) }
         @for going in going { (run::going(going, now, rights)) }
         section {
             h2 { "Regions" }
-            (overview::region_rows(service, judged.or(view.judgements.get(id)), now))
-            @for line in view.aws_says(service, now) { p { (Mark::Watch.sign()) (line) } }
+            (overview::region_rows(service, evaluation.or(view.evaluations.get(id)), now))
+            @for line in view.aws_health(service, now) { p { (Mark::Watch.sign()) (line) } }
         }
-        @if let Some(judged) = judged { (rules(&judged.rules)) }
+        @if let Some(evaluation) = evaluation { (rules(&evaluation.rules)) }
         (seen(id, &view.signals_of(id), now))
         @if !runs.is_empty() { section { h2 { "Runs" } (lists::runs_table(runs, now)) } }
         @for run in service.left_behind.iter().filter(|left| left.reconciled.is_none()) {
@@ -68,13 +68,13 @@ pub fn service(
     }
 }
 
-fn standby(known: &protection::Known, now: Timestamp) -> Markup {
+fn standby(known: &readiness::Readiness, now: Timestamp) -> Markup {
     match known {
-        protection::Known::Protected { by, .. } => html! { (Mark::Good.sign()) (by) " could take over." },
-        protection::Known::Unprotected { since } => html! {
+        readiness::Readiness::Protected { by, .. } => html! { (Mark::Good.sign()) (by) " could take over." },
+        readiness::Readiness::Unprotected { since } => html! {
             (Mark::Bad.sign()) b { "NOT PROTECTED" } " since " (clock(*since, now)) ": no standby could take over."
         },
-        protection::Known::Unknown { because } => html! {
+        readiness::Readiness::Unknown { because } => html! {
             (Mark::Unknown.sign()) "Not known whether a standby could take over: " (words(because)) "."
         },
     }

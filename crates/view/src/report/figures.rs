@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use crate::text;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{PlanKind, PredictedLoss, Role, Step};
 use mesh_core::state::run::{Cause, MeasuredLoss, Run, RunState, Work, WorkState};
-use mesh_view::text;
 
 use super::Report;
 
@@ -15,7 +15,7 @@ const START_TAKES: Duration = Duration::from_secs(5);
 
 /// A figure beside its objective.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Against {
+pub enum Compliance {
     Met,
     Missed,
     /// It could be either.
@@ -36,7 +36,7 @@ pub struct Outage {
     pub shown: bool,
 }
 
-impl Against {
+impl Compliance {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Met => "met",
@@ -55,16 +55,16 @@ impl Outage {
         self.seen && self.shown && self.ended.is_some()
     }
 
-    pub fn against(&self, rto: Duration, now: Timestamp) -> Against {
+    pub fn against(&self, rto: Duration, now: Timestamp) -> Compliance {
         match (self.lasted(now) <= rto, self.is_exact()) {
-            (false, _) => Against::Missed,
-            (true, true) => Against::Met,
-            (true, false) => Against::Unknown,
+            (false, _) => Compliance::Missed,
+            (true, true) => Compliance::Met,
+            (true, false) => Compliance::Unknown,
         }
     }
 
     /// `4 min 10 s`, `at least 4 min 10 s`.
-    pub fn in_words(&self, now: Timestamp) -> String {
+    pub fn describe(&self, now: Timestamp) -> String {
         let at_least = if self.is_exact() { "" } else { "at least " };
         format!("{at_least}{}", text::duration(self.lasted(now)))
     }
@@ -156,23 +156,23 @@ fn loses_nothing(run: &Run) -> bool {
     run.state == RunState::Done && run.plan.loss == PredictedLoss::Nothing && keeps_all
 }
 
-pub fn loss_against(run: &Run, rpo: Duration) -> Against {
-    let within = |lost: Duration| if lost <= rpo { Against::Met } else { Against::Missed };
+pub fn loss_against(run: &Run, rpo: Duration) -> Compliance {
+    let within = |lost: Duration| if lost <= rpo { Compliance::Met } else { Compliance::Missed };
     match &run.measured {
-        None if loses_nothing(run) => Against::Met,
-        None => Against::Unknown,
-        Some(MeasuredLoss::Nothing { .. }) => Against::Met,
+        None if loses_nothing(run) => Compliance::Met,
+        None => Compliance::Unknown,
+        Some(MeasuredLoss::Nothing { .. }) => Compliance::Met,
         Some(MeasuredLoss::Time { lost, .. }) => within(*lost),
         // The old region accepted writes until the outage at least, and until it was closed at most. The target may have more of
         // them than is known, unless a part of the old primary's log is known to be missing.
         Some(MeasuredLoss::After { through, outage, closed, bytes_at_least, .. }) => {
             if bytes_at_least.is_some() && outage.is_some_and(|outage| outage.since(*through) > rpo) {
-                return Against::Missed;
+                return Compliance::Missed;
             }
             let at_most = closed.map(|closed| closed.since(*through));
-            if at_most.is_some_and(|lost| lost <= rpo) { Against::Met } else { Against::Unknown }
+            if at_most.is_some_and(|lost| lost <= rpo) { Compliance::Met } else { Compliance::Unknown }
         }
-        Some(MeasuredLoss::Bytes { .. } | MeasuredLoss::Unknown { .. }) => Against::Unknown,
+        Some(MeasuredLoss::Bytes { .. } | MeasuredLoss::Unknown { .. }) => Compliance::Unknown,
     }
 }
 
@@ -226,7 +226,7 @@ fn has_taken_over(run: &Run) -> bool {
 /// `; it was unavailable for 5 min 3 s (RTO 15 min: met) and lost the writes of 3.2 s (RPO 30 s: met)`
 fn effects(report: &Report) -> String {
     let run = &report.run;
-    let objective = |name: &str, objective: Option<Duration>, against: &dyn Fn(Duration) -> Against| {
+    let objective = |name: &str, objective: Option<Duration>, against: &dyn Fn(Duration) -> Compliance| {
         let text = |limit| format!(" ({name} {}: {})", text::duration(limit), against(limit).name());
         objective.map(text).unwrap_or_default()
     };
@@ -234,7 +234,7 @@ fn effects(report: &Report) -> String {
     let outage = outage(run).map(|outage| {
         let rto = objective("RTO", objectives.map(|it| it.rto), &|rto| outage.against(rto, report.until()));
         let unusable = if run.plan.kind == PlanKind::Switchover { "took no writes" } else { "was unavailable" };
-        format!("{unusable} for {}{rto}", outage.in_words(report.until()))
+        format!("{unusable} for {}{rto}", outage.describe(report.until()))
     });
     let lost = lost(run)
         .map(|lost| format!("{lost}{}", objective("RPO", objectives.map(|it| it.rpo), &|rpo| loss_against(run, rpo))));

@@ -11,17 +11,17 @@ use crate::text;
 
 /// The result and time of the leader's last check of the standbys.
 #[derive(Clone, Debug)]
-pub struct Looked {
+pub struct ReadinessCheck {
     pub protection: Protection,
     pub at: Timestamp,
 }
 
 /// The current protection status. A single bad result only triggers another check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum Readiness {
     Protected {
         by: String,
-        looked_at: Timestamp,
+        checked_at: Timestamp,
     },
     /// Committed: it lasts until a check finds a standby that could take over.
     Unprotected {
@@ -34,34 +34,34 @@ pub enum Known {
 }
 
 /// `None`: the service is only observed, and nothing can be moved.
-pub fn known(service: &Service, looked: Option<&Looked>) -> Option<Known> {
+pub fn of(service: &Service, check: Option<&ReadinessCheck>) -> Option<Readiness> {
     if !service.armed {
         return None;
     }
     let open = service.open_alert(Kind::Unprotected);
     if let Some(episode) = open.filter(|episode| !episode.is_about(RECHECK)) {
-        return Some(Known::Unprotected { since: episode.at });
+        return Some(Readiness::Unprotected { since: episode.at });
     }
-    let because = match looked {
+    let because = match check {
         // No standby is checked while the active region is down.
         _ if service.has_outage() => "clients fail, so the last check may be obsolete".to_owned(),
         None => open.map_or_else(|| "the leader has not checked yet".to_owned(), |episode| episode.text.clone()),
-        Some(Looked { protection, at }) => match protection {
-            Protection::Protected { by } => return Some(Known::Protected { by: by.to_string(), looked_at: *at }),
+        Some(ReadinessCheck { protection, at }) => match protection {
+            Protection::Protected { by } => return Some(Readiness::Protected { by: by.to_string(), checked_at: *at }),
             Protection::Unprotected { text, .. } => {
                 format!("the last check found no standby that could take over, and the next one decides. {text}")
             }
             Protection::Unknown { text } => text.clone(),
         },
     };
-    Some(Known::Unknown { because })
+    Some(Readiness::Unknown { because })
 }
 
-impl Known {
+impl Readiness {
     pub fn line(&self, now: Timestamp) -> String {
         match self {
-            Self::Protected { by, looked_at } => {
-                format!("protected: {by} could take over (checked {} ago)", text::duration(now.since(*looked_at)))
+            Self::Protected { by, checked_at } => {
+                format!("protected: {by} could take over (checked {} ago)", text::duration(now.since(*checked_at)))
             }
             Self::Unprotected { since } => format!("NOT PROTECTED since {}", text::time(*since)),
             Self::Unknown { because } => format!("not known whether protected: {because}"),
@@ -70,7 +70,7 @@ impl Known {
 
     pub fn json(&self) -> Value {
         match self {
-            Self::Protected { by, looked_at } => json!({ "state": "protected", "by": by, "looked_at": looked_at }),
+            Self::Protected { by, checked_at } => json!({ "state": "protected", "by": by, "looked_at": checked_at }),
             Self::Unprotected { since } => json!({ "state": "unprotected", "since": since }),
             Self::Unknown { because } => json!({ "state": "unknown", "because": because }),
         }

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use crate::text;
 use mesh_core::alerts::Kind;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
 use mesh_core::state::run::{Run, RunState};
 use mesh_core::state::{Service, has_databases};
-use mesh_view::text;
 
-use super::{Against, outage};
-use crate::mesh::RunLine;
+use super::{Compliance, outage};
+use crate::history::RunLine;
 
 /// After a move the region that was left holds old data, until it follows the new writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,15 +28,15 @@ impl Standby {
         self.again.or(self.moved).unwrap_or(now).since(self.since)
     }
 
-    pub fn against(&self, limit: Duration, now: Timestamp) -> Against {
+    pub fn against(&self, limit: Duration, now: Timestamp) -> Compliance {
         match (self.lacked(now) <= limit, self.again) {
-            (false, _) => Against::Missed,
-            (true, Some(_)) => Against::Met,
-            (true, None) => Against::Unknown,
+            (false, _) => Compliance::Missed,
+            (true, Some(_)) => Compliance::Met,
+            (true, None) => Compliance::Unknown,
         }
     }
 
-    pub fn in_words(&self, now: Timestamp) -> String {
+    pub fn describe(&self, now: Timestamp) -> String {
         let lacked = text::duration(self.lacked(now));
         match (self.again, self.moved) {
             (Some(_), _) => format!("again after {lacked}"),

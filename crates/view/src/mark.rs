@@ -84,23 +84,24 @@ pub fn of_work(state: &WorkState) -> (Mark, &'static str) {
 }
 
 fn verdict(view: &View, service: &ServiceId, region: &RegionId) -> Option<Verdict> {
-    view.judgements.get(service)?.regions.get(region).map(|seen| seen.verdict)
+    view.evaluations.get(service)?.regions.get(region).map(|seen| seen.verdict)
 }
 
 pub fn of_service(view: &View, id: &ServiceId, service: &Service) -> Mark {
     if view.attention.iter().any(|item| item.service == *id) {
         return Mark::Bad;
     }
-    let moves = view.judgements.get(id).is_some_and(|judged| matches!(judged.conclusion, Conclusion::Act { .. }));
+    let moves =
+        view.evaluations.get(id).is_some_and(|evaluation| matches!(evaluation.conclusion, Conclusion::Act { .. }));
     if moves || service.current_run.is_some() || service.procedure.is_some() {
         return Mark::Busy;
     }
     if verdict(view, id, &service.active) == Some(Verdict::Down) {
         return Mark::Bad;
     }
-    match view.judgements.get(id) {
+    match view.evaluations.get(id) {
         None => Mark::Unknown,
-        Some(judged) if judged.regions.values().all(|seen| seen.verdict == Verdict::Healthy) => Mark::Good,
+        Some(evaluation) if evaluation.regions.values().all(|seen| seen.verdict == Verdict::Healthy) => Mark::Good,
         Some(_) => Mark::Watch,
     }
 }

@@ -1,4 +1,4 @@
-//! The mesh's judgement of a service.
+//! The mesh's evaluation of a service.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json as value};
 
 use crate::json as shapes;
 
-/// The judgement that started a run; `None` if a person started it.
+/// The evaluation that started a run; `None` if a person started it.
 pub fn cause(run: &Run) -> Option<&JudgementRecord> {
     match &run.cause {
         Cause::Asked | Cause::DespiteFreeze { .. } => None,
@@ -30,9 +30,9 @@ pub fn why(run: &Run, left_out: u32, attention: &[Item], aws_health: &[String]) 
     })
 }
 
-/// What `why-not --json` shows beside the judgement.
+/// What `why-not --json` shows beside the evaluation.
 #[derive(Clone, Debug, Default)]
-pub struct Beside {
+pub struct WhyNotContext {
     pub attention: Vec<Item>,
     pub episodes: Episodes,
     pub aws_health: Vec<String>,
@@ -41,40 +41,40 @@ pub struct Beside {
 }
 
 /// The shape of `why-not --json`.
-pub fn why_not(judged: &JudgementRecord, beside: &Beside) -> Value {
-    let mut shown = json(judged);
+pub fn why_not(evaluation: &JudgementRecord, context: &WhyNotContext) -> Value {
+    let mut shown = json(evaluation);
     if let Some(members) = shown.as_object_mut() {
-        members.insert("attention".to_owned(), value!(beside.attention));
-        members.insert("episodes".to_owned(), value!(beside.episodes));
-        members.insert("aws_health".to_owned(), value!(beside.aws_health));
-        if !beside.passed_on.is_empty() {
-            members.insert("passed_on".to_owned(), value!(beside.passed_on));
+        members.insert("attention".to_owned(), value!(context.attention));
+        members.insert("episodes".to_owned(), value!(context.episodes));
+        members.insert("aws_health".to_owned(), value!(context.aws_health));
+        if !context.passed_on.is_empty() {
+            members.insert("passed_on".to_owned(), value!(context.passed_on));
         }
     }
     shown
 }
 
-/// A judgement. Times are Unix milliseconds.
-pub fn json(judged: &JudgementRecord) -> Value {
-    let (kind, to, said) = match &judged.conclusion {
+/// An evaluation. Times are Unix milliseconds.
+pub fn json(evaluation: &JudgementRecord) -> Value {
+    let (kind, to, said) = match &evaluation.conclusion {
         Conclusion::Nothing { text } => ("nothing", None, text.as_str()),
         Conclusion::Blocked { text } => ("blocked", None, text.as_str()),
         Conclusion::Notify { to, text } => ("notify", Some(to), text.as_str()),
         Conclusion::Act { to, .. } => ("act", Some(to), ""),
     };
     let regions: serde_json::Map<String, Value> =
-        judged.regions.iter().map(|(region, verdict)| (region.to_string(), region_json(verdict))).collect();
+        evaluation.regions.iter().map(|(region, verdict)| (region.to_string(), region_json(verdict))).collect();
     value!({
-        "service": judged.service,
-        "at": judged.at,
+        "service": evaluation.service,
+        "at": evaluation.at,
         "conclusion": kind,
         "to": to,
         "text": said,
         "regions": regions,
-        "rules": judged.rules.iter().map(|rule| value!({
+        "rules": evaluation.rules.iter().map(|rule| value!({
             "rule": rule.rule, "state": rule.state, "text": rule.text,
         })).collect::<Vec<_>>(),
-        "next_look": judged.next_look,
+        "next_look": evaluation.next_look,
     })
 }
 

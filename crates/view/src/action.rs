@@ -18,7 +18,7 @@ pub use approval::{closes_old_region_now, valid_for, wants_approval};
 
 /// An action that the web page and `meshctl top` offer. A freeze without a service is that of the whole mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum OperatorAction {
     Approve(RunId, Option<StepId>),
     Pause(RunId),
     Resume(RunId),
@@ -26,7 +26,7 @@ pub enum Deed {
     Unfreeze(Option<ServiceId>),
 }
 
-impl Deed {
+impl OperatorAction {
     /// The command of `meshctl` that does the same.
     pub const fn verb(&self) -> &'static str {
         match self {

@@ -1,6 +1,7 @@
 //! The result of a run, for people who were not there: figures against the objectives, who decided what, and what is
-//! still open. This module is pure; [`crate::render::report`] renders it.
+//! still open.
 
+use crate::text;
 use mesh_core::alerts::Item;
 use mesh_core::controller::evaluation::Conclusion;
 use mesh_core::manifest::Objectives;
@@ -9,12 +10,11 @@ use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Direction;
 use mesh_core::state::LeftBehind;
 use mesh_core::state::run::{Cause, Run, RunState, Work, WorkState};
-use mesh_view::text;
 
 mod figures;
 mod standby;
 
-pub use figures::{Against, Outage, loss_against, lost, outage, summary};
+pub use figures::{Compliance, Outage, loss_against, lost, outage, summary};
 pub use standby::{Standby, standby};
 
 pub struct Report {

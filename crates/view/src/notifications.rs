@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::status::View;
 
-/// One notice through one channel.
+/// One notification through one channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Line {
     pub at: Timestamp,
@@ -49,7 +49,7 @@ impl State {
     }
 }
 
-/// The notices of the wanted services, newest first.
+/// The notifications of the wanted services, newest first.
 pub fn all(view: &View, wanted: &dyn Fn(&ServiceId) -> bool) -> Vec<Line> {
     let services = view.services.iter().filter(|(id, _)| wanted(id));
     let mut all: Vec<Line> = services.flat_map(|(_, service)| lines(service, |_| true)).collect();
@@ -59,12 +59,12 @@ pub fn all(view: &View, wanted: &dyn Fn(&ServiceId) -> bool) -> Vec<Line> {
     all
 }
 
-/// Notices that may not have arrived.
+/// Notifications that may not have arrived.
 pub fn unknown(lines: &[Line]) -> usize {
     lines.iter().filter(|line| line.state == State::Unknown).count()
 }
 
-/// Notices that said that they may be repeats.
+/// Notifications that said that they may be repeats.
 pub fn marked(lines: &[Line]) -> usize {
     lines.iter().filter(|line| line.marked).count()
 }
@@ -74,14 +74,14 @@ pub fn json(lines: &[Line]) -> Value {
     json!({ "notices": lines, "unknown": unknown(lines), "marked": marked(lines) })
 }
 
-/// The notices of one service, without AWS Health events.
+/// The notifications of one service, without AWS Health events.
 pub fn lines(service: &Service, wanted: impl Fn(Kind) -> bool) -> Vec<Line> {
     let episodes = service.episodes.iter().filter(|(kind, _)| wanted(**kind));
     let noted = episodes.map(|(kind, episode)| Noted { service, kind: *kind, event: None, episode });
     noted.flat_map(of_episode).collect()
 }
 
-/// The lines of one episode. The end of an alert is not listed as a separate notice.
+/// The lines of one episode. The end of an alert is not listed as a separate notification.
 fn of_episode(noted: Noted<'_>) -> Vec<Line> {
     let told = noted.episode.told.iter().filter(|(step, _)| !notification::is_end(step));
     told.map(|(step, telling)| line(&noted, step, telling)).collect()
@@ -115,7 +115,7 @@ fn result(telling: &Telling) -> (State, String) {
     }
 }
 
-/// The notices of AWS Health events that go to the wanted services' channels.
+/// The notifications of AWS Health events that go to the wanted services' channels.
 fn of_aws<'v>(view: &'v View, wanted: &'v dyn Fn(&ServiceId) -> bool) -> impl Iterator<Item = Line> + 'v {
     view.aws_events.iter().flat_map(move |(id, event)| {
         let notes = event.notes.iter().filter(|(service, _)| wanted(service));
