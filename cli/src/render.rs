@@ -3,6 +3,7 @@
 pub mod attention;
 pub mod copy;
 pub mod diff;
+pub mod document;
 pub mod drill;
 pub mod home;
 pub mod live;

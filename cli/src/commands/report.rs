@@ -2,6 +2,8 @@
 
 use mesh_core::model::ids::Hash32;
 use mesh_core::state::Service;
+use mesh_view::document::{html, markdown};
+use mesh_view::report::{self, AuditHead, Report, standby};
 use serde_json::json;
 
 use super::{Context, import};
@@ -9,9 +11,8 @@ use crate::args::report::{Format, Report as Asked};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::mesh::Mesh;
-use crate::render::report as render;
+use crate::render::document;
 use crate::render::status::View;
-use mesh_view::report::{AuditHead, Report, standby};
 
 /// The number of log entries searched for the newest audit record. Some entries, such as a new leader's first, have no
 /// record, but only a few in a row.
@@ -22,14 +23,14 @@ const LATER_RUNS: u32 = 100;
 pub async fn report(context: &Context, args: &Asked) -> Outcome {
     let report = gather(&context.mesh()?, args).await?;
     let Some(format) = args.format() else {
-        let text = || render::whole(&report, context.output.paint);
-        context.output.either(&render::json::render(&report), text)?;
+        let text = || document::write(&report.brief(), context.output.paint);
+        context.output.either(&report::json(&report), text)?;
         return Ok(Exit::Ok);
     };
     let text = match format {
-        Format::Md => render::markdown::render(&report),
-        Format::Html => render::html::render(&report),
-        Format::Json => render::json::render(&report).to_string() + "\n",
+        Format::Md => markdown::write(&report.title(), &report.full()),
+        Format::Html => html::write(&report.title(), &report.full()),
+        Format::Json => report::json(&report).to_string() + "\n",
     };
     let Some(file) = &args.output else {
         context.output.data(&text);

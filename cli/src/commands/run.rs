@@ -13,6 +13,7 @@ use crate::exit::Exit;
 use crate::failure::Outcome;
 use crate::mesh::{Controlled, Order, RunLine};
 use crate::prompt::confirm;
+use crate::render::document;
 use crate::render::table::Table;
 use crate::render::{json as shapes, report as render, text};
 
@@ -79,7 +80,7 @@ pub async fn abort(context: &Context, run: &RunId, reason: &str, yes: bool) -> O
     let mesh = context.mesh()?;
     if !yes {
         let now = mesh.run(run).await?;
-        context.output.note(&render::render(&now, context.output.paint));
+        context.output.note(&document::write(&mesh_view::report::details(&now), context.output.paint));
     }
     let question = format!("Type yes to abort {run} and undo what can be undone:");
     confirm(&question, &["yes", run.as_str()], yes, "abort")?;

@@ -9,13 +9,13 @@ use crate::doctor::coordinators;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::output::Paint;
-use crate::render::status::{self as render, Shown};
+use crate::render::status as render;
 
 pub async fn status(context: &Context, stale: bool) -> Outcome {
     let status = context.mesh()?.status(stale).await?;
     let warning = certificates(&status, context.output.paint);
     let view = render::View::of(status)?;
-    context.output.either(&view.json(), || warning + &view.render(context.output.paint))?;
+    context.output.either(&view.json(), || warning + &render::render(&view, context.output.paint))?;
     Ok(Exit::Ok)
 }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::Context;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::render::status::{self, Shown};
+use crate::render::status;
 use crate::render::text;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -34,7 +34,7 @@ async fn follow(context: &Context, service: Option<&ServiceId>) -> Outcome {
                 heard = Instant::now();
                 let mut view = status::View::of(answer)?;
                 view.services.retain(|id, _| service.is_none_or(|service| service == id));
-                let now = view.lines();
+                let now = status::lines(&view);
                 for (subject, line) in &now {
                     if said.get(subject) != Some(line) {
                         show(context, &view, subject, line)?;

@@ -3,14 +3,14 @@
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_runtime::clock::unix_now;
-use mesh_view::evaluation;
+use mesh_view::{evaluation, report};
 
 use super::Context;
 use crate::exit::Exit;
 use crate::failure::Outcome;
 use crate::mesh::{Mesh, WhyNot};
 use crate::render::status::View;
-use crate::render::{attention as needs, report, text, why as render};
+use crate::render::{attention as needs, document, text, why as render};
 
 pub async fn why(context: &Context, run: &RunId) -> Outcome {
     let mesh = context.mesh()?;
@@ -24,7 +24,8 @@ pub async fn why(context: &Context, run: &RunId) -> Outcome {
             Some(judged) => render::acted(judged, paint),
             None => render::asked(&run),
         };
-        format!("{}{cause}\n{}{}", needs::section(&attention, now, paint), lines(&aws), report::timeline(&run))
+        let timeline = document::write(&report::timeline(&run), paint);
+        format!("{}{cause}\n{}{timeline}", needs::section(&attention, now, paint), lines(&aws))
     })?;
     Ok(Exit::Ok)
 }

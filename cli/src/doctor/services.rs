@@ -106,10 +106,10 @@ pub fn standby(service: &Service, looked: Option<&ReadinessCheck>, now: Timestam
     looked?;
     let known = readiness::of(service, looked)?;
     match &known {
-        Readiness::Protected { .. } => Some(Finding::ok("standby", known.line(now))),
+        Readiness::Protected { .. } => Some(Finding::ok("standby", known.line(now).to_string())),
         Readiness::Unprotected { .. } => None,
         Readiness::Unknown { .. } => {
-            Some(Finding::warning("standby", known.line(now), "fix what could not be checked below"))
+            Some(Finding::warning("standby", known.line(now).to_string(), "fix what could not be checked below"))
         }
     }
 }

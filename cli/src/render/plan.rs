@@ -8,6 +8,7 @@ use mesh_core::model::command_line;
 use mesh_core::model::ids::Hash32;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Program, Reversibility, Role, Step};
 use mesh_core::planner::in_words;
+pub use mesh_view::run::way;
 
 use crate::expected::Expected;
 use crate::fold::fold;
@@ -48,11 +49,6 @@ pub fn render(plan: &Plan, hash: &Hash32, expected: &Expected, verbose: bool, pa
 pub fn heading(plan: &Plan, paint: Paint) -> String {
     let service = paint.bold(plan.service.as_str());
     format!("{service}: {} {}, generation {}", plan.what(), way(plan), plan.generation)
-}
-
-/// `us-east-1 → us-west-2`, or one region if nothing moves.
-pub fn way(plan: &Plan) -> String {
-    if plan.from == plan.to { plan.from.to_string() } else { format!("{} → {}", plan.from, plan.to) }
 }
 
 /// One step, with its region where that is not the target.

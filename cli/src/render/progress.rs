@@ -3,10 +3,11 @@
 use mesh_core::alerts::held;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Direction, Role, Step};
-use mesh_core::state::run::{Need, Run, RunState, StepRun, Work, WorkState};
+use mesh_core::state::run::{Run, RunState, Work, WorkState};
+use mesh_view::run::{StepView, all_steps, took};
 
 use crate::output::Paint;
-use crate::render::attention::remedies;
+use crate::render::document::remedies;
 use crate::render::text;
 
 /// Widest part of a reason that one line shows.
@@ -14,12 +15,8 @@ const REASON_LEN_MAX: usize = 200;
 
 /// Lines for everything that differs between `before` (none at first) and `now`.
 pub fn changes(before: Option<&Run>, now: &Run, paint: Paint) -> Vec<String> {
-    let mut lines = Vec::new();
-    for step in &now.plan.steps {
-        let Some(current) = now.steps.get(&step.id) else { continue };
-        let former = before.and_then(|run| run.steps.get(&step.id));
-        lines.extend(step_changes(now, step, former, current, paint));
-    }
+    let former = |it: StepView<'_>| before.and_then(|run| run.work(&it.step.id, it.direction));
+    let mut lines: Vec<_> = all_steps(now).flat_map(|it| step_changes(now, it, former(it), paint)).collect();
     lines.sort_by_key(|(at, _)| *at);
     let lines = lines.into_iter().map(|(_, line)| line);
     lines.chain(run_changes(before, now, paint)).collect()
@@ -39,37 +36,12 @@ fn target_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String
     Some(format!("  {former} cannot take over ({reason}): {}", paint.yellow(&format!("the run continues with {to}"))))
 }
 
-fn step_changes(
-    run: &Run,
-    step: &Step,
-    former: Option<&StepRun>,
-    current: &StepRun,
-    paint: Paint,
-) -> Vec<(Timestamp, String)> {
-    let forward =
-        work_changes(run, step, Direction::Forward, former.map(|former| &former.forward), &current.forward, paint);
-    let undo = current
-        .undo
-        .as_ref()
-        .map(|undo| {
-            work_changes(run, step, Direction::Undo, former.and_then(|former| former.undo.as_ref()), undo, paint)
-        })
-        .unwrap_or_default();
-    forward.into_iter().chain(undo).collect()
-}
-
-fn work_changes(
-    run: &Run,
-    step: &Step,
-    direction: Direction,
-    former: Option<&Work>,
-    current: &Work,
-    paint: Paint,
-) -> Vec<(Timestamp, String)> {
-    let (direction, title) = match (direction, &step.undo) {
-        (Direction::Forward, _) => ("", step.title.clone()),
-        (Direction::Undo, Some(undo)) => ("undo ", super::plan::action(undo)),
-        (Direction::Undo, None) => ("", format!("check that the database in {} is still a replica", step.region)),
+fn step_changes(run: &Run, view: StepView<'_>, former: Option<&Work>, paint: Paint) -> Vec<(Timestamp, String)> {
+    let (step, current, direction) = (view.step, view.work, view.prefix());
+    let title = match (view.direction, &step.undo) {
+        (Direction::Forward, _) => step.title.clone(),
+        (Direction::Undo, Some(undo)) => super::plan::action(undo),
+        (Direction::Undo, None) => format!("check that the database in {} is still a replica", step.region),
     };
     let mut lines = Vec::new();
     let seen = former.map_or(0, |former| former.intents.len());
@@ -83,7 +55,7 @@ fn work_changes(
     if former.map(|former| &former.state) == Some(&current.state) {
         return lines;
     }
-    let took = |end: Timestamp| current.started_at.map(|start| text::duration(end.since(start))).unwrap_or_default();
+    let (at, took) = (current.ended_at.unwrap_or(run.started_at), view.took().map(text::duration).unwrap_or_default());
     match &current.state {
         WorkState::Waiting | WorkState::Open => {}
         WorkState::Backoff { reason, .. } => {
@@ -95,31 +67,26 @@ fn work_changes(
             ));
         }
         WorkState::Done => {
-            let at = current.ended_at.unwrap_or(run.started_at);
-            lines.push(line(at, paint.green("✔"), format!("{}{}", took(at), read_back(current))));
-            let evidence = current.intents.last().and_then(|intent| intent.outcome.as_ref());
-            for warning in evidence.iter().flat_map(|outcome| text::warnings(&outcome.read_back)) {
+            lines.push(line(at, paint.green("✔"), format!("{took}{}", read_back(view))));
+            for warning in text::warnings(view.read_back()) {
                 lines.push(line(at, paint.yellow("!"), warning));
             }
         }
         WorkState::Skipped { reason } => {
-            let at = current.ended_at.unwrap_or(run.started_at);
             lines.push(line(at, paint.yellow("–"), format!("skipped: {}", text::clip(reason, REASON_LEN_MAX))));
         }
         WorkState::Failed { reason } => {
-            let at = current.ended_at.unwrap_or(run.started_at);
             lines.push(line(at, paint.red("✘"), text::clip(reason, REASON_LEN_MAX)));
         }
     }
     lines
 }
 
-fn read_back(work: &Work) -> String {
-    let outcome = work.intents.last().and_then(|intent| intent.outcome.as_ref());
-    if let Some(ended) = outcome.and_then(|outcome| text::ended_clients(&outcome.read_back)) {
+fn read_back(view: StepView<'_>) -> String {
+    if let Some(ended) = text::ended_clients(view.read_back()) {
         return format!("  {ended}");
     }
-    match outcome {
+    match view.outcome() {
         Some(outcome) if !outcome.detail.is_empty() && outcome.detail != "done" => {
             format!("  {}", text::clip(&outcome.detail, REASON_LEN_MAX))
         }
@@ -145,7 +112,7 @@ fn state_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String>
     if before.is_some_and(|run| run.state == now.state) {
         return None;
     }
-    let took = now.ended_at.map(|end| text::duration(end.since(now.started_at))).unwrap_or_default();
+    let took = took(now).map(text::duration).unwrap_or_default();
     match &now.state {
         RunState::Running => before.is_some().then(|| "  running again".to_owned()),
         RunState::Unwinding => Some(format!("  {}: undoing what is reversible", paint.yellow("unwinding"))),
@@ -174,11 +141,4 @@ fn remains(run: &Run) -> String {
         (true, false) => "every step that has an undo was undone".to_owned(),
         (false, _) => format!("these changes stay, and what they created costs money: {}", left.join("; ")),
     }
-}
-
-/// The remedies for a run that is held for `need`.
-pub fn need_text(run: &Run, need: &Need) -> String {
-    let state = RunState::Held { reason: String::new(), need: need.clone() };
-    let item = held(&Run { state, ..run.clone() }, run.started_at);
-    item.map(|item| remedies(&item.remedies, "    ")).unwrap_or_default()
 }

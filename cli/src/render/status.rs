@@ -1,6 +1,6 @@
 //! The state of the mesh, and of one service.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use mesh_core::controller::evaluation::{Conclusion, JudgementRecord};
 use mesh_core::health::Verdict;
@@ -9,85 +9,79 @@ use mesh_core::manifest::{RegionRole, WriterMode};
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::RunState;
-use mesh_core::state::{AuthorityState, Freeze, Service};
+use mesh_core::state::{AuthorityState, Service};
 use mesh_proto::v1;
-use mesh_view::status::cool_down_until;
+use mesh_view::status::{self, ServiceView, frozen};
 pub use mesh_view::status::{View, members_json};
 
 use crate::output::Paint;
 use crate::render::table::Table;
 use crate::render::{attention, home, rollout, text, why};
-use mesh_view::readiness;
 
-/// Renders the status as text.
-pub trait Shown {
-    fn render(&self, paint: Paint) -> String;
-    /// What `watch` shows of each service and of the mesh, without values that change only because time passes.
-    fn lines(&self) -> BTreeMap<String, String>;
+/// Widest reason of one observer.
+const REASON_LEN_MAX: usize = 80;
+
+pub fn render(view: &View, paint: Paint) -> String {
+    let mut out = format!("mesh {}\n", paint.bold(&view.mesh));
+    if view.stale {
+        out.push_str(&format!(
+            "{} from node {} alone, without a quorum: it may be out of date\n",
+            paint.yellow("STALE:"),
+            view.answered_by
+        ));
+    }
+    let attention = attention::section(&view.attention, view.now, paint);
+    if !attention.is_empty() {
+        out = format!("{attention}{out}");
+    }
+    out.push_str(&format!("\n{}\n{}", paint.bold("Services"), service_table(view, paint)));
+    out.push_str(&home::lines(&view.services));
+    if view.signals_left_out > 0 {
+        out.push_str(&format!(
+            "  {} more signals are not counted here: `meshctl why-not SERVICE` counts all\n",
+            view.signals_left_out
+        ));
+    }
+    out.push_str(&format!("\n{}\n{}", paint.bold("Automatic failover"), automatic_failover(view, paint)));
+    out.push_str(&format!("\n{}\n{}", paint.bold("Agents"), agent_table(view, paint)));
+    out.push_str(&format!("\n{}\n{}", paint.bold("Coordinators"), coordinators(&view.membership, paint)));
+    out
 }
 
-impl Shown for View {
-    fn render(&self, paint: Paint) -> String {
-        let mut out = format!("mesh {}\n", paint.bold(&self.mesh));
-        if self.stale {
-            out.push_str(&format!(
-                "{} from node {} alone, without a quorum: it may be out of date\n",
-                paint.yellow("STALE:"),
-                self.answered_by
-            ));
-        }
-        let attention = attention::section(&self.attention, self.now, paint);
-        if !attention.is_empty() {
-            out = format!("{attention}{out}");
-        }
-        out.push_str(&format!("\n{}\n{}", paint.bold("Services"), service_table(self, paint)));
-        out.push_str(&home::lines(&self.services));
-        if self.signals_left_out > 0 {
-            out.push_str(&format!(
-                "  {} more signals are not counted here: `meshctl why-not SERVICE` counts all\n",
-                self.signals_left_out
-            ));
-        }
-        out.push_str(&format!("\n{}\n{}", paint.bold("Automatic failover"), automatic_failover(self, paint)));
-        out.push_str(&format!("\n{}\n{}", paint.bold("Agents"), agent_table(self, paint)));
-        out.push_str(&format!("\n{}\n{}", paint.bold("Coordinators"), coordinators(&self.membership, paint)));
-        out
+/// What `watch` shows of each service and of the mesh, without values that change only because time passes.
+pub fn lines(view: &View) -> BTreeMap<String, String> {
+    let mut lines = BTreeMap::new();
+    let leader = match view.membership.leader {
+        0 => "no coordinator leads".to_owned(),
+        node => format!("node {node} leads in term {}", view.membership.term),
+    };
+    lines.insert("leader".to_owned(), leader);
+    if let Some(freeze) = view.freeze_in_force(None) {
+        lines.insert("freeze".to_owned(), format!("every service is {}", frozen(freeze)));
     }
-
-    fn lines(&self) -> BTreeMap<String, String> {
-        let mut lines = BTreeMap::new();
-        let leader = match self.membership.leader {
-            0 => "no coordinator leads".to_owned(),
-            node => format!("node {node} leads in term {}", self.membership.term),
-        };
-        lines.insert("leader".to_owned(), leader);
-        if let Some(freeze) = self.freeze.as_ref().filter(|freeze| freeze.until > self.now) {
-            lines.insert("freeze".to_owned(), format!("every service is {}", frozen(freeze)));
-        }
-        for item in &self.attention {
-            let commands: Vec<String> = item.remedies.iter().map(|remedy| format!("`{}`", remedy.command)).collect();
-            // The remaining time of a limit is left out, because it changes constantly.
-            let subject = format!("{} {}", item.service, item.subject);
-            lines.insert(
-                format!("attention {}", item.kind.name()) + &subject,
-                format!("{}: {}", item.service, commands.join(", ")),
-            );
-        }
-        for (id, service) in &self.services {
-            if let Some(judged) = self.evaluations.get(id) {
-                lines.insert(format!("{id} verdict"), why::headline(judged));
-            }
-            let run = service.current_run.as_ref().map_or_else(
-                || format!("active in {}, no run in progress", service.active),
-                |run| format!("active in {}, run {run} is in progress: meshctl watch {run}", service.active),
-            );
-            lines.insert(format!("{id} run"), format!("{id}: {run}"));
-            if let Some(freeze) = service.freeze.as_ref().filter(|freeze| freeze.until > self.now) {
-                lines.insert(format!("{id} freeze"), format!("{id}: {}", frozen(freeze)));
-            }
-        }
-        lines
+    for item in &view.attention {
+        let commands: Vec<String> = item.remedies.iter().map(|remedy| format!("`{}`", remedy.command)).collect();
+        // The remaining time of a limit is left out, because it changes constantly.
+        let subject = format!("{} {}", item.service, item.subject);
+        lines.insert(
+            format!("attention {}", item.kind.name()) + &subject,
+            format!("{}: {}", item.service, commands.join(", ")),
+        );
     }
+    for (id, service) in &view.services {
+        if let Some(judged) = view.evaluations.get(id) {
+            lines.insert(format!("{id} verdict"), why::headline(judged));
+        }
+        let run = service.current_run.as_ref().map_or_else(
+            || format!("active in {}, no run in progress", service.active),
+            |run| format!("active in {}, run {run} is in progress: meshctl watch {run}", service.active),
+        );
+        lines.insert(format!("{id} run"), format!("{id}: {run}"));
+        if let Some(freeze) = view.freeze_in_force(Some(id)) {
+            lines.insert(format!("{id} freeze"), format!("{id}: {}", frozen(freeze)));
+        }
+    }
+    lines
 }
 
 fn service_table(view: &View, paint: Paint) -> String {
@@ -96,8 +90,7 @@ fn service_table(view: &View, paint: Paint) -> String {
     }
     let mut table = Table::new(&["service", "mode", "active", "standby", "run", "checks passing"]);
     for (id, service) in &view.services {
-        let standby: Vec<&str> =
-            service.manifest.regions.keys().filter(|region| **region != service.active).map(|r| r.as_str()).collect();
+        let standby: Vec<&str> = ServiceView::of(view, service).standbys().map(|region| region.as_str()).collect();
         table.row(vec![
             id.to_string(),
             mode(service).to_owned(),
@@ -122,33 +115,47 @@ fn run(view: &View, id: &ServiceId, service: &Service) -> String {
 /// Verdicts, freezes and cool-downs.
 fn automatic_failover(view: &View, paint: Paint) -> String {
     let mut out = String::new();
-    if let Some(freeze) = view.freeze.as_ref().filter(|freeze| freeze.until > view.now) {
+    if let Some(freeze) = view.freeze_in_force(None) {
         out.push_str(&format!("  {} every service, {}\n", paint.yellow("FROZEN:"), frozen(freeze)));
     }
-    for (id, service) in &view.services {
-        let mode = service.manifest.policy.automatic.name();
-        out.push_str(&format!("  {}  automatic: {mode}\n", paint.bold(id.as_str())));
-        match view.evaluations.get(id) {
-            Some(judged) => {
-                out.push_str(&verdicts(judged, paint));
-                out.push_str(&way_out(service, judged));
-            }
-            None => out.push_str("    not judged yet: this coordinator is not the leader, or has just become it\n"),
+    for it @ ServiceView { id, service, .. } in view.service_views() {
+        out.push_str(&format!(
+            "  {}  automatic: {}\n",
+            paint.bold(id.as_str()),
+            service.manifest.policy.automatic.name()
+        ));
+        let mut lines = match it.evaluation {
+            Some(found) => evaluation(found, paint),
+            None => vec!["not judged yet: this coordinator is not the leader, or has just become it".to_owned()],
+        };
+        if let Some((problem, remedies)) = it.manual_failover() {
+            lines.push(problem + ":");
+            lines.extend(remedies.iter().map(|remedy| format!("  {}", remedy.command)));
         }
-        if let Some(known) = readiness::of(service, view.readiness_checks.get(id)) {
-            out.push_str(&format!("    {}\n", known.line(view.now)));
-        }
+        lines.extend(it.readiness().map(|readiness| readiness.line(view.now).to_string()));
         if let (Some(run), Some((_, waits))) = (&service.current_run, view.runs.get(id)) {
-            for wait in waits {
-                out.push_str(&format!("    {run} waits at {}: {}\n", wait.step, wait.sentence(run, view.now)));
-            }
+            lines.extend(waits.iter().map(|it| format!("{run} waits at {}: {}", it.step, it.sentence(run, view.now))));
         }
-        let notes = restraints(view, service).into_iter().chain(astray(service, &view.signals_of(id)));
-        for note in notes.chain(view.aws_health(service, view.now)) {
-            out.push_str(&format!("    {note}\n"));
-        }
+        out.extend(lines.into_iter().chain(notes(it)).map(|line| format!("    {line}\n")));
     }
     out
+}
+
+fn evaluation(evaluation: &JudgementRecord, paint: Paint) -> Vec<String> {
+    let JudgementRecord { service, at, regions, conclusion, .. } = evaluation;
+    let is_blocked = matches!(conclusion, Conclusion::Blocked { .. });
+    let hint = if is_blocked { format!("  (meshctl why-not {service})") } else { String::new() };
+    let regions = regions.iter().map(|(region, health)| format!("{region}  {}", why::in_a_line(health, *at, paint)));
+    regions.chain(status::conclusion(conclusion).map(|line| format!("{line}{hint}"))).collect()
+}
+
+fn notes(it: ServiceView<'_>) -> Vec<String> {
+    let freeze = it.freeze().map(|freeze| frozen(freeze).to_string());
+    freeze
+        .into_iter()
+        .chain(restraints(it.view, it.service))
+        .chain(it.notes().iter().map(ToString::to_string))
+        .collect()
 }
 
 fn agent_table(view: &View, paint: Paint) -> String {
@@ -169,41 +176,10 @@ fn agent_table(view: &View, paint: Paint) -> String {
     table.render("  ", paint.width)
 }
 
-fn frozen(freeze: &Freeze) -> String {
-    format!("frozen until {} by {}: {}", text::time(freeze.until), text::person(&freeze.by), freeze.reason)
-}
-
-/// Where nothing is decided automatically, a person has to know the commands.
-fn way_out(service: &Service, judged: &JudgementRecord) -> String {
-    let (id, active) = (&service.manifest.service, &service.active);
-    mesh_view::status::way_out(service, judged).map_or_else(String::new, |remedies| {
-        let commands: String = remedies.iter().map(|remedy| format!("      {}\n", remedy.command)).collect();
-        format!("    {active} is down, and {id} moves only if you start a failover:\n{commands}")
-    })
-}
-
-fn verdicts(judged: &JudgementRecord, paint: Paint) -> String {
-    let mut out: String = judged
-        .regions
-        .iter()
-        .map(|(region, verdict)| format!("    {region}  {}\n", why::in_a_line(verdict, judged.at, paint)))
-        .collect();
-    match &judged.conclusion {
-        Conclusion::Nothing { .. } => {}
-        Conclusion::Blocked { text } => {
-            out.push_str(&format!("    does not act: {text}  (meshctl why-not {})\n", judged.service));
-        }
-        Conclusion::Notify { to, text } => out.push_str(&format!("    a person should move it to {to}: {text}\n")),
-        Conclusion::Act { to, .. } => out.push_str(&format!("    moves to {to}\n")),
-    }
-    out
-}
-
 /// The conditions that keep the service from moving.
 fn restraints(view: &View, service: &Service) -> Vec<String> {
     let now = view.now;
-    let mut notes: Vec<String> =
-        service.freeze.as_ref().filter(|freeze| freeze.until > now).map(frozen).into_iter().collect();
+    let mut notes = Vec::new();
     let id = &service.manifest.service;
     if let Some((rollout, _)) = service.rolling() {
         let paused = if rollout.paused.is_some() { ", PAUSED" } else { "" };
@@ -219,9 +195,6 @@ fn restraints(view: &View, service: &Service) -> Vec<String> {
         };
         notes.push(format!("traffic is shifted: {}{advice}", service.shares));
     }
-    for left in service.unreconciled() {
-        notes.push(format!("writes that {} accepted may be missing: meshctl reconcile {}", left.region, left.run));
-    }
     notes.extend(service.scheduled.as_ref().filter(|it| it.missed.is_none()).map(|scheduled| {
         format!(
             "switches over to {} at {}, scheduled by {} (`--at never` cancels it)",
@@ -234,52 +207,7 @@ fn restraints(view: &View, service: &Service) -> Vec<String> {
         let stage = super::drill::stage(drill);
         format!("a drill is in progress: {stage} (meshctl drill {id} follows it, --end REASON ends it)")
     }));
-    if service.unconfirmed {
-        let because = match &service.newer {
-            None => "restored from a backup".to_owned(),
-            Some(newer) => {
-                format!(
-                    "agent {} has seen generation {}, this mesh knows {}",
-                    newer.agent, newer.generation, newer.known
-                )
-            }
-        };
-        let until = match service.manifest.writer {
-            WriterMode::Single if !service.manifest.fence.is_leased() => {
-                "the mesh changes nothing until you name the region that writes"
-            }
-            WriterMode::Single => "no region may write until you name the one that does",
-            WriterMode::Multi => "its names stay as they are until you name the region that serves",
-        };
-        notes.push(format!("{because}: {until} (meshctl arm {id})"));
-    }
-    let until = cool_down_until(service).filter(|until| *until > now);
-    notes.extend(until.map(|until| {
-        format!(
-            "cool-down until {} after an automatic move (meshctl ack {} ends it)",
-            text::time(until),
-            service.manifest.service
-        )
-    }));
     notes
-}
-
-/// The names that point clients to the wrong region. They are not listed during a run, when that is temporary.
-fn astray(service: &Service, signals: &[&Signal]) -> BTreeSet<String> {
-    let is_due = |signal: &&&Signal| {
-        let is_settled = service.armed && service.current_run.is_none();
-        is_settled && signal.is_of_records() && signal.region == service.active
-    };
-    let lines = signals.iter().filter(is_due).filter_map(|signal| match &signal.reading {
-        Reading::Drift { reason, .. } => Some(format!("{reason}: meshctl traffic repair {}", service.manifest.service)),
-        Reading::Passing { .. }
-        | Reading::Failing { .. }
-        | Reading::ReplicaLag { .. }
-        | Reading::Items { .. }
-        | Reading::Fence { .. }
-        | Reading::Unknown { .. } => None,
-    });
-    lines.collect()
 }
 
 fn heard(ms: Option<u64>) -> String {
@@ -356,7 +284,7 @@ pub fn coordinators(membership: &v1::Membership, paint: Paint) -> String {
 
 pub fn service(view: &View, service: &Service, paint: Paint) -> String {
     let (manifest, now) = (&service.manifest, view.now);
-    let id = &manifest.service;
+    let (id, it) = (&manifest.service, ServiceView::of(view, service));
     let mut out = attention::section(&view.attention_of(id), now, paint);
     out.push_str(&format!("{}  {}\n", paint.bold(id.as_str()), manifest.description));
     let mut line = |name: &str, value: String| out.push_str(&format!("  {name:<12} {value}\n"));
@@ -374,10 +302,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
         ),
     );
     line("generation", service.generation.to_string());
-    line(
-        "objectives",
-        format!("RTO {}, RPO {}", text::duration(manifest.objectives.rto), text::duration(manifest.objectives.rpo)),
-    );
+    line("objectives", it.objectives());
     line(
         "run",
         service.current_run.as_ref().map_or_else(
@@ -392,8 +317,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
         line("procedure", format!("{run}  (meshctl watch {run})"));
     }
     out.push_str(&format!("\nRegions\n{}", regions(service, paint)));
-    let notes = restraints(view, service).into_iter().chain(astray(service, &view.signals_of(id)));
-    for note in notes.chain(view.aws_health(service, now)) {
+    for note in notes(it) {
         out.push_str(&format!("\n{} {note}\n", paint.yellow("note:")));
     }
     for episode in text::episodes(&service.episodes) {
@@ -408,7 +332,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
             text::time(call.until)
         ));
     }
-    out.push_str(&format!("\nSeen by the agents\n{}", signal_table(&view.signals_of(id), now, paint)));
+    out.push_str(&format!("\nSeen by the agents\n{}", signal_table(&it.signals(), now, paint)));
     out
 }
 
@@ -448,26 +372,13 @@ fn signal_table(signals: &[&Signal], now: Timestamp, paint: Paint) -> String {
     if signals.is_empty() {
         return "  nothing yet\n".to_owned();
     }
-    let mut sorted: Vec<&&Signal> = signals.iter().collect();
-    sorted.sort_by_key(|signal| (signal.region.clone(), signal.subject.clone(), signal.observer.clone()));
     let mut table = Table::new(&["region", "subject", "observer", "sees", "when"]);
-    for signal in sorted {
-        let sees = match &signal.reading {
-            Reading::Passing { latency } => format!("passing, {}", text::duration(*latency)),
-            Reading::Failing { reason, since } => {
-                format!("FAILING for {}: {}", text::duration(now.since(*since)), text::clip(reason, 80))
-            }
-            Reading::ReplicaLag { lag } => format!("lag {}", text::duration(*lag)),
-            Reading::Items { from, there, here } => format!("{here} items, {there} in {from}"),
-            Reading::Fence { state, .. } => state.name().to_owned(),
-            Reading::Drift { reason, .. } => format!("DRIFT: {}", text::clip(reason, 80)),
-            Reading::Unknown { reason } => format!("unknown: {}", text::clip(reason, 80)),
-        };
+    for signal in signals {
         table.row(vec![
             signal.region.to_string(),
             signal.subject.clone(),
             signal.observer.to_string(),
-            sees,
+            status::reading(&signal.reading, now, REASON_LEN_MAX).to_string(),
             format!("{} ago", text::duration(now.since(signal.at))),
         ]);
     }

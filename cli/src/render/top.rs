@@ -8,9 +8,7 @@ use mesh_core::state::Service;
 use mesh_core::state::run::Run;
 use mesh_view::mark::{self, Mark};
 use mesh_view::notifications;
-use mesh_view::page::overview::{Headline, Marks, marks};
-use mesh_view::readiness::{self, Readiness};
-use mesh_view::status::View;
+use mesh_view::status::{Headline, ServiceView, View, marks};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
@@ -128,7 +126,7 @@ fn first_row(rows: &[Row], place: Place, room: usize) -> usize {
 fn head(shown: &Shown, width: usize) -> Vec<Row> {
     let view = &shown.view;
     let headline = Headline::new(view, shown.lost.is_none(), &marks(view));
-    let said = format!("{} {}", headline.mark.shape(), headline.said);
+    let said = format!("{} {}", headline.mark.shape(), headline.text);
     let right = format!("mesh {}  {}", view.mesh, clock(view.now));
     let gap = width.saturating_sub(said.chars().count() + right.chars().count()).max(2);
     let first = format!("{said}{}{right}", " ".repeat(gap));
@@ -151,7 +149,7 @@ fn body(shown: &Shown, place: Place, width: usize) -> Vec<Row> {
     let view = &shown.view;
     section("What to do", view.attention.iter().take(ITEMS_MAX).flat_map(|item| needed(item, width)).collect());
     section("Runs", shown.going.iter().flat_map(|going| run(going, view.now, width)).collect());
-    section("Services", services(view, &marks(view), place, width));
+    section("Services", services(view, place, width));
     section("Notifications", notification_rows(view, width));
     rows
 }
@@ -171,42 +169,26 @@ fn run(going: &Going, now: Timestamp, width: usize) -> Vec<Row> {
     lines.into_iter().enumerate().map(|(nth, line)| Row::new(line, tone(nth))).collect()
 }
 
-fn services(view: &View, marks: &Marks<'_>, place: Place, width: usize) -> Vec<Row> {
+fn services(view: &View, place: Place, width: usize) -> Vec<Row> {
     let longest = view.services.keys().map(|id| id.as_str().chars().count()).max().unwrap_or_default();
-    let row = |(nth, (id, service)): (usize, (&ServiceId, &Service))| {
-        let mark = marks.get(id).copied().unwrap_or(Mark::Unknown);
+    let row = |(nth, it): (usize, ServiceView<'_>)| {
+        let mark = it.mark();
         let is_chosen = nth == place.chosen;
         let cursor = if is_chosen { '>' } else { ' ' };
-        let text = format!(
-            "{cursor} {} {:<longest$}  {}",
-            mark.shape(),
-            id.as_str(),
-            where_it_is(view, id, service).join("  ")
-        );
+        let text = format!("{cursor} {} {:<longest$}  {}", mark.shape(), it.id.as_str(), summary(it));
         Row { text: text::clip(&text, width), tone: Tone::Of(mark), is_chosen }
     };
-    view.services.iter().enumerate().map(row).collect()
+    view.service_views().enumerate().map(row).collect()
 }
 
-/// The active region first, each with its verdict; then what could take over.
-fn where_it_is(view: &View, id: &ServiceId, service: &Service) -> Vec<String> {
-    let judged = view.evaluations.get(id);
-    let verdict = |region| match judged.and_then(|judged| judged.regions.get(region)) {
-        Some(seen) => mark::of_verdict(seen.verdict).1,
-        None => "not observed",
-    };
-    let others = service.manifest.regions.keys().filter(|region| **region != service.active);
-    let regions = std::iter::once(&service.active).chain(others);
-    let mut said: Vec<String> = regions.map(|region| format!("{region} {}", verdict(region))).collect();
-    let protected = match readiness::of(service, view.readiness_checks.get(id)) {
-        None => "only observed",
-        Some(Readiness::Protected { .. }) => "protected",
-        Some(Readiness::Unprotected { .. }) => "NOT PROTECTED",
-        Some(Readiness::Unknown { .. }) => "not known whether protected",
-    };
-    let frozen = service.freeze.iter().chain(&view.freeze).any(|freeze| freeze.until > view.now);
-    said.push(format!("{protected}{}", if frozen { ", frozen" } else { "" }));
-    said
+/// The active region first, each with its health; then the readiness.
+fn summary(it: ServiceView<'_>) -> String {
+    let health = |region| it.health(region).map_or("not observed", |health| mark::of_verdict(health.verdict).1);
+    let regions = std::iter::once(&it.service.active).chain(it.standbys());
+    let regions: Vec<String> = regions.map(|region| format!("{region} {}", health(region))).collect();
+    let readiness = it.readiness().map_or_else(|| "only observed".to_owned(), |it| it.state().to_string());
+    let frozen = it.freeze().or(it.view.freeze_in_force(None)).map_or("", |_| ", frozen");
+    format!("{}  {readiness}{frozen}", regions.join("  "))
 }
 
 fn notification_rows(view: &View, width: usize) -> Vec<Row> {

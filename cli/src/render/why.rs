@@ -8,10 +8,11 @@ use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::run::{Cause, Run};
 pub use mesh_view::evaluation::{cause, json};
+use mesh_view::status;
 
 use crate::output::Paint;
 use crate::render::table::Table;
-use crate::render::text;
+use crate::render::{document, text};
 
 /// Widest reason of one observer.
 const REASON_LEN_MAX: usize = 80;
@@ -50,11 +51,11 @@ pub fn judgement(judged: &JudgementRecord, paint: Paint) -> String {
 }
 
 fn conclusion(conclusion: &Conclusion, paint: Paint) -> String {
+    let line = document::line(&status::conclusion(conclusion).unwrap_or_default(), paint);
     match conclusion {
         Conclusion::Nothing { text } => format!("nothing to do: {text}"),
-        Conclusion::Blocked { text } => format!("{} {text}", paint.yellow("does not act:")),
-        Conclusion::Notify { to, text } => format!("{} move it to {to}: {text}", paint.yellow("a person should")),
-        Conclusion::Act { to, mode } => format!("{} to {to} (automatic: {})", paint.red("moves"), mode.name()),
+        Conclusion::Blocked { .. } | Conclusion::Notify { .. } => line,
+        Conclusion::Act { mode, .. } => format!("{line} (automatic: {})", mode.name()),
     }
 }
 
@@ -93,28 +94,8 @@ pub fn passed_on(agents: &BTreeMap<String, String>) -> String {
     lines.collect()
 }
 
-/// `DOWN (outage) for 4.2 s: 4 of 4 outside observers in 2 regions see it fail; 3 needed, from 2 regions`
-pub fn in_a_line(verdict: &RegionVerdict, at: Timestamp, paint: Paint) -> String {
-    let name = match verdict.verdict {
-        Verdict::Healthy => paint.green("healthy"),
-        Verdict::Suspect => paint.yellow("SUSPECT"),
-        Verdict::Down => paint.red("DOWN"),
-        Verdict::Unknown => paint.yellow("UNKNOWN"),
-    };
-    if verdict.verdict == Verdict::Healthy {
-        return name;
-    }
-    let since = verdict.since.map(|since| format!(" for {}", text::duration(at.since(since)))).unwrap_or_default();
-    let quorum = verdict.quorum;
-    format!(
-        "{name} ({}){since}: {} of {} outside observers in {} regions see it fail; {} needed, from {} regions",
-        verdict.pattern.name(),
-        quorum.failing,
-        quorum.fresh,
-        quorum.regions_failing,
-        quorum.needed,
-        quorum.regions_needed
-    )
+pub fn in_a_line(health: &RegionVerdict, at: Timestamp, paint: Paint) -> String {
+    document::line(&status::health(health, at), paint)
 }
 
 fn views(views: &[View], at: Timestamp, paint: Paint) -> String {

@@ -23,7 +23,9 @@ use mesh_core::state::run::{
 };
 use mesh_core::state::{Command, Fleet, Freeze, Service};
 use mesh_proto::v1::CheckVerdict;
+use mesh_view::document::{html, markdown};
 use mesh_view::readiness::ReadinessCheck;
+use mesh_view::report::details;
 use mesh_view::report::{AuditHead, Compliance, Report, loss_against, lost, outage, standby, summary};
 use meshctl::commands::follow::may_change_target;
 use meshctl::expected::{Expected, expected};
@@ -31,11 +33,13 @@ use meshctl::fold::fold;
 use meshctl::mesh::{RunLine, StepCheck};
 use meshctl::output::Paint;
 use meshctl::pace::Pace;
+use meshctl::render::document;
 use meshctl::render::rehearsal::Forecast;
-use meshctl::render::status::Shown;
 use meshctl::render::{diff, drill, json, plan, progress, rehearsal, report, rollout, status, top, why};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+
+mod agreement;
 
 const STARTED: u64 = 1_700_000_000_000;
 
@@ -292,9 +296,9 @@ fn everything_fits_a_terminal_of_45_columns() {
     for text in [
         plan::render(&plan, &HASH, &expected, false, narrow),
         plan::render(&plan, &HASH, &expected, true, narrow),
-        report::render(&run, narrow),
+        document::write(&details(&run), narrow),
         why::judgement(&local_only(), narrow),
-        sample_status().render(narrow),
+        status::render(&sample_status(), narrow),
         progress::changes(None, &run, narrow).join("\n"),
     ] {
         // A hash, a URL or a command is not broken: it must work when it is copied.
@@ -308,8 +312,11 @@ fn everything_fits_a_terminal_of_45_columns() {
 #[test]
 fn a_held_run_suggests_to_leave_a_step_out_only_where_that_would_be_accepted() {
     let mut run = waiting(sample_run());
-    let text =
-        |run: &Run, step: &str| progress::need_text(run, &Need::Decision { step: StepId::new(step).expect("a step") });
+    let text = |run: &Run, step: &str| {
+        let need = Need::Decision { step: StepId::new(step).expect("a step") };
+        let run = Run { state: RunState::Held { reason: String::new(), need }, ..run.clone() };
+        document::write(&details(&run), Paint::PLAIN)
+    };
     for step in run.plan.steps.clone() {
         let suggested = text(&run, step.id.as_str()).contains("--skip");
         assert_eq!(suggested, can_be_skipped(&run, &step.id), "{}", step.id);
@@ -342,7 +349,7 @@ fn protect_is_offered_only_after_a_move_that_promoted_a_database() {
 
 #[test]
 fn a_report_says_what_took_how_long_and_what_was_read_back() {
-    fixture("report.txt", &report::render(&sample_run(), Paint::PLAIN));
+    fixture("report.txt", &document::write(&details(&sample_run()), Paint::PLAIN));
 }
 
 /// Words that would do harm in a page, a table or a code span.
@@ -395,7 +402,7 @@ fn a_report_begins_with_one_sentence_that_holds_the_outage_and_the_loss_against_
         "{text}"
     );
     assert!(text.contains(": met) and lost up to 14.0 s of writes (RPO"), "{text}");
-    let value = report::json::render(&report);
+    let value = mesh_view::report::json(&report);
     assert_eq!((&value["outage"]["duration_ms"], &value["rpo"]), (&23_800.into(), &"met".into()));
     assert_eq!(value["audit_head"]["hash"], "ab".repeat(32));
 }
@@ -403,7 +410,7 @@ fn a_report_begins_with_one_sentence_that_holds_the_outage_and_the_loss_against_
 #[test]
 fn a_markdown_report_draws_each_step_and_keeps_what_came_from_outside_in_code_spans() {
     let report = sample_report();
-    let page = report::markdown::render(&report);
+    let page = markdown::write(&report.title(), &report.full());
     assert_eq!(page.lines().filter(|line| line.contains('█')).count(), report.run.plan.steps.len(), "{page}");
     assert!(page.contains(&format!("````{HOSTILE}````")), "no text ends its own span: {page}");
     for part in ["## Who decided what", "## Still open on", "meshctl protect maip", "meshctl audit verify --head abab"]
@@ -414,7 +421,7 @@ fn a_markdown_report_draws_each_step_and_keeps_what_came_from_outside_in_code_sp
 
 #[test]
 fn an_html_report_is_one_file_that_loads_and_runs_nothing() {
-    let page = report::html::render(&sample_report());
+    let page = html::write(HOSTILE, &sample_report().full());
     assert!(page.contains("&lt;img src=x onerror=alert(1)&gt;"), "what came from outside is shown as it is");
     for bad in ["<img", "<script", "<link", "<a ", "url(", "@import"] {
         assert!(!page.contains(bad), "{bad}");
@@ -825,7 +832,7 @@ fn unprotected(cause: readiness::Cause) -> status::View {
 #[test]
 fn a_service_that_no_standby_could_take_over_stands_first_with_the_time_the_reason_and_the_command() {
     let view = unprotected(readiness::Cause::Replica);
-    fixture("unprotected.txt", &view.render(Paint::PLAIN));
+    fixture("unprotected.txt", &status::render(&view, Paint::PLAIN));
     assert_eq!(
         view.json()["services"][0]["protection"],
         serde_json::json!({ "state": "unprotected", "since": STARTED })
@@ -850,7 +857,7 @@ fn what_is_not_known_is_never_shown_as_protected() {
             .map(|protection| (id.clone(), ReadinessCheck { protection, at: at(5_000) }))
             .into_iter()
             .collect();
-        let shown = view.render(Paint::PLAIN);
+        let shown = status::render(&view, Paint::PLAIN);
         assert!(shown.contains("not known whether protected: ") && shown.contains(because), "{shown}");
         assert_eq!(view.json()["services"][0]["protection"]["state"], "unknown");
     }
@@ -904,8 +911,8 @@ fn a_question_that_does_not_fit_the_screen_says_so() {
 #[test]
 fn a_status_shows_verdicts_freezes_and_cool_downs() {
     let view = sample_status();
-    fixture("status.txt", &view.render(Paint::PLAIN));
-    let lines: Vec<String> = view.lines().into_values().collect();
+    fixture("status.txt", &status::render(&view, Paint::PLAIN));
+    let lines: Vec<String> = status::lines(&view).into_values().collect();
     fixture("watch.txt", &(lines.join("\n") + "\n"));
     assert_eq!(view.json()["freeze"], serde_json::Value::Null, "it has expired");
 }

@@ -102,7 +102,7 @@ impl Asked {
         }
     }
 
-    async fn going(&self, seen: &Seen, services: &[&Service]) -> Result<Vec<page::run::RunView>, Status> {
+    async fn going(&self, seen: &Seen, services: &[&Service]) -> Result<Vec<mesh_view::run::RunView>, Status> {
         let runs = services.iter().flat_map(|service| service.current_run.iter().chain(&service.procedure));
         let runs: Vec<&RunId> = runs.take(GOING_MAX).collect();
         let mut going = Vec::new();

@@ -17,7 +17,7 @@ use mesh_runtime::client::may_try_another;
 use mesh_view::history::RunLine;
 use mesh_view::pace::{Pace, drilled_as};
 use mesh_view::page::Freshness;
-use mesh_view::page::run::RunView;
+use mesh_view::run::RunView;
 use mesh_view::status::View;
 use mesh_view::{Unreadable, all, present};
 use tokio::sync::Mutex;

@@ -9,7 +9,7 @@ use meshctl::exit::Exit;
 use meshctl::failure::{Failure, Outcome};
 use meshctl::mesh::Mesh;
 use meshctl::output::Output;
-use meshctl::render::status::{Shown, View};
+use meshctl::render::status::{View, render};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -209,7 +209,7 @@ pub async fn status(context: &Context, dir: Option<&Path>) -> Outcome {
         "dir": layout.dir, "running": running, "dead": state.dead, "parted": state.parted, "mesh": view.json(),
     });
     context.output.either(&value, || {
-        format!("{}\n{}\n{}", disasters(&state), view.render(context.output.paint), how_to_play(&layout))
+        format!("{}\n{}\n{}", disasters(&state), render(&view, context.output.paint), how_to_play(&layout))
     })?;
     Ok(Exit::Ok)
 }

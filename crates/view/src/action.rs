@@ -56,7 +56,7 @@ impl OperatorAction {
 
     /// Ends the freeze if there is one, and freezes otherwise.
     pub fn freeze_or_unfreeze(view: &View, service: Option<&ServiceId>) -> Self {
-        match freeze_in_force(view, service) {
+        match view.freeze_in_force(service) {
             Some(_) => Self::Unfreeze(service.cloned()),
             None => Self::Freeze(service.cloned()),
         }
@@ -116,7 +116,7 @@ impl Offer {
         if let Some(missing) = service.filter(|id| !view.services.contains_key(*id)) {
             return Err(NotNow::new(format!("no service {missing}")));
         }
-        let (what, former) = (frozen_name(service), freeze_in_force(view, service));
+        let (what, former) = (frozen_name(service), view.freeze_in_force(service));
         let effect =
             "No automatic failover starts, and running ones take no further step. An old region that comes back \
                       is still closed."
@@ -132,11 +132,9 @@ impl Offer {
 
     pub fn unfreeze(view: &View, service: Option<&ServiceId>) -> Result<Self, NotNow> {
         let what = frozen_name(service);
-        let freeze = freeze_in_force(view, service).ok_or_else(|| NotNow::new(format!("{what} is not frozen")))?;
+        let freeze = view.freeze_in_force(service).ok_or_else(|| NotNow::new(format!("{what} is not frozen")))?;
         let effect = match service {
-            Some(_) if freeze_in_force(view, None).is_some() => {
-                "The freeze of the whole mesh still applies afterwards."
-            }
+            Some(_) if view.freeze_in_force(None).is_some() => "The freeze of the whole mesh still applies afterwards.",
             Some(_) => "Runs continue, and an automatic failover can start at once.",
             None => "Runs continue, and automatic failovers can start at once. A service's own freeze still applies.",
         };
@@ -210,14 +208,6 @@ fn stopped(unacknowledged: &[String], silent_after: Duration) -> String {
 fn without_loss(subject: &str) -> &str {
     let has_loss = matches!(Signed::from_subject(subject), Some(Signed::Loss | Signed::Proceed));
     subject.rsplit_once(' ').filter(|_| has_loss).map_or(subject, |(decision, _)| decision)
-}
-
-fn freeze_in_force<'v>(view: &'v View, service: Option<&ServiceId>) -> Option<&'v Freeze> {
-    let freeze = match service {
-        Some(id) => view.services.get(id)?.freeze.as_ref(),
-        None => view.freeze.as_ref(),
-    };
-    freeze.filter(|freeze| freeze.until > view.now)
 }
 
 fn frozen_name(service: Option<&ServiceId>) -> &str {

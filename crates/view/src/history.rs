@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::{Unreadable, present};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct RunLine {
     pub run: String,
     pub service: String,
@@ -45,10 +45,6 @@ impl RunLine {
 
     /// One value of `history --json`.
     pub fn json(&self) -> Value {
-        json!({
-            "run": self.run, "service": self.service, "kind": self.kind, "from": self.from, "to": self.to,
-            "state": self.state, "paused": self.paused, "requested_by": self.requested_by,
-            "started_at": self.started_at, "ended_at": self.ended_at, "waits": self.waits,
-        })
+        json!(self)
     }
 }

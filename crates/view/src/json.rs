@@ -2,9 +2,11 @@
 
 use mesh_core::model::ids::Hash32;
 use mesh_core::model::time::duration_millis;
-use mesh_core::plan::{Plan, PredictedLoss, Step};
-use mesh_core::state::run::{Intent, OutcomeResult, Run, RunState, StepRun, Work, WorkState};
+use mesh_core::plan::{Direction, Plan, PredictedLoss, Step};
+use mesh_core::state::run::{Intent, OutcomeResult, Run};
 use serde_json::{Value, json};
+
+use crate::run::{StepView, reason, took};
 
 pub fn plan(plan: &Plan, hash: &Hash32) -> Value {
     json!({
@@ -65,7 +67,7 @@ pub fn run(run: &Run) -> Value {
         "aborted": run.unwind.as_ref().map(|unwind| json!({ "by": unwind.by, "reason": unwind.reason, "at": unwind.at })),
         "started_at": run.started_at,
         "ended_at": run.ended_at,
-        "duration_ms": run.ended_at.map(|end| duration_millis(end.since(run.started_at))),
+        "duration_ms": took(run).map(duration_millis),
         "predicted_loss": loss(&run.plan.loss),
         "expected_loss": loss(&run.loss),
         "measured_loss": run.measured,
@@ -75,7 +77,7 @@ pub fn run(run: &Run) -> Value {
         "approvals": run.approvals.iter().map(|approval| json!({
             "key": approval.key, "subject": approval.subject, "at": approval.at, "expires_at": approval.expires_at,
         })).collect::<Vec<_>>(),
-        "steps": run.plan.steps.iter().map(|step| run_step(step, run.steps.get(&step.id))).collect::<Vec<_>>(),
+        "steps": run.plan.steps.iter().map(|step| run_step(step, run)).collect::<Vec<_>>(),
         "timeline": run.timeline.iter().map(|entry| json!({
             "at": entry.at,
             "offset_ms": duration_millis(entry.at.since(run.started_at)),
@@ -85,38 +87,25 @@ pub fn run(run: &Run) -> Value {
     })
 }
 
-pub fn reason(state: &RunState) -> Option<&str> {
-    match state {
-        RunState::Held { reason, .. } | RunState::Refused { reason } => Some(reason),
-        RunState::Running | RunState::Unwinding | RunState::Done | RunState::Compensated => None,
-    }
-}
-
-fn run_step(step: &Step, run: Option<&StepRun>) -> Value {
+fn run_step(step: &Step, run: &Run) -> Value {
     json!({
         "id": step.id,
         "title": step.title,
         "region": step.region,
         "action": step.action.name(),
-        "forward": run.map(|run| work(&run.forward)),
-        "undo": run.and_then(|run| run.undo.as_ref()).map(work),
+        "forward": StepView::of(run, step, Direction::Forward).map(work),
+        "undo": StepView::of(run, step, Direction::Undo).map(work),
     })
 }
 
-fn work(work: &Work) -> Value {
-    let reason = match &work.state {
-        WorkState::Backoff { reason, .. } | WorkState::Skipped { reason } | WorkState::Failed { reason } => {
-            Some(reason)
-        }
-        WorkState::Waiting | WorkState::Open | WorkState::Done => None,
-    };
-    let duration = work.ended_at.zip(work.started_at).map(|(end, start)| duration_millis(end.since(start)));
+fn work(step: StepView<'_>) -> Value {
+    let work = step.work;
     json!({
         "state": work.state.name(),
-        "reason": reason,
+        "reason": step.reason(),
         "started_at": work.started_at,
         "ended_at": work.ended_at,
-        "duration_ms": duration,
+        "duration_ms": step.took().map(duration_millis),
         "intents": work.intents.iter().map(intent).collect::<Vec<_>>(),
     })
 }

@@ -1,8 +1,11 @@
-//! What the mesh shows to programs and in a browser: the JSON of `meshctl --json` and of the coordinators' web API, and the
-//! pages of that web API. Pure functions of what the coordinators answer.
+//! The view model of the mesh: pure functions of the coordinators' responses.
+//!
+//! [`status`], [`run`] and [`report`] derive each fact and sentence once, the sentences as a [`document::Line`]. The
+//! terminal, Markdown, HTML, JSON and the coordinators' [`page`] select from them and lay them out.
 
 pub mod action;
 pub mod audit;
+pub mod document;
 pub mod evaluation;
 pub mod expected;
 pub mod history;
@@ -13,6 +16,7 @@ pub mod pace;
 pub mod page;
 pub mod readiness;
 pub mod report;
+pub mod run;
 pub mod status;
 pub mod text;
 

@@ -1,13 +1,8 @@
 //! A status mark: a shape and a colour, always with a word beside them.
 
 use maud::{Markup, html};
-use mesh_core::controller::evaluation::Conclusion;
 use mesh_core::health::Verdict;
-use mesh_core::model::ids::{RegionId, ServiceId};
-use mesh_core::state::Service;
 use mesh_core::state::run::{RunState, WorkState};
-
-use crate::status::View;
 
 /// Most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,28 +75,5 @@ pub fn of_work(state: &WorkState) -> (Mark, &'static str) {
         WorkState::Done => (Mark::Good, "done"),
         WorkState::Skipped { .. } => (Mark::Watch, "skipped"),
         WorkState::Failed { .. } => (Mark::Bad, "FAILED"),
-    }
-}
-
-fn verdict(view: &View, service: &ServiceId, region: &RegionId) -> Option<Verdict> {
-    view.evaluations.get(service)?.regions.get(region).map(|seen| seen.verdict)
-}
-
-pub fn of_service(view: &View, id: &ServiceId, service: &Service) -> Mark {
-    if view.attention.iter().any(|item| item.service == *id) {
-        return Mark::Bad;
-    }
-    let moves =
-        view.evaluations.get(id).is_some_and(|evaluation| matches!(evaluation.conclusion, Conclusion::Act { .. }));
-    if moves || service.current_run.is_some() || service.procedure.is_some() {
-        return Mark::Busy;
-    }
-    if verdict(view, id, &service.active) == Some(Verdict::Down) {
-        return Mark::Bad;
-    }
-    match view.evaluations.get(id) {
-        None => Mark::Unknown,
-        Some(evaluation) if evaluation.regions.values().all(|seen| seen.verdict == Verdict::Healthy) => Mark::Good,
-        Some(_) => Mark::Watch,
     }
 }

@@ -20,7 +20,9 @@ pub mod run;
 pub mod service;
 pub mod sign_in;
 
-use crate::{mark, text};
+use crate::document::{Line, Span};
+use crate::mark;
+use crate::text::person;
 
 const STYLE: &str = include_str!("page/style.css");
 const SCRIPT: &str = include_str!("page/script.js");
@@ -168,6 +170,24 @@ pub(crate) fn words(text: &str) -> Markup {
     }
 }
 
+fn line(line: &Line, now: Timestamp) -> Markup {
+    html! {
+        @for part in &line.0 {
+            @match part {
+                Span::Text(text) => (words(text)),
+                Span::Quote(text) => (text),
+                Span::Code(text) => { code { (text) } },
+                Span::Strong(text) => { b { (text) } },
+                Span::Detail(text) => { small { (text) } },
+                Span::State(mark, text) => (mark.word(text)),
+                Span::Time(at) => (clock(*at, now)),
+                Span::Since { start, .. } => { "since " (clock(*start, now)) },
+                Span::Volatile(_) => {},
+            }
+        }
+    }
+}
+
 /// `03:12:05 UTC`; with the date if it is not today.
 pub fn clock(at: Timestamp, now: Timestamp) -> String {
     let (at, now) = (at.to_string(), now.to_string());
@@ -202,6 +222,7 @@ pub(crate) fn left_out(left_out: usize, command: &str) -> Markup {
     html! { @if left_out > 0 { p.quiet { (left_out) " more are not shown. " code { (command) } " lists all." } } }
 }
 
-pub(crate) fn person(spiffe: &str) -> String {
-    text::person(spiffe)
+fn sentence(word: &str) -> String {
+    let mut letters = word.chars();
+    letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
 }

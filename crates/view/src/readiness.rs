@@ -5,8 +5,10 @@ use mesh_core::controller::readiness::Protection;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Service;
 use mesh_core::state::readiness::RECHECK;
-use serde_json::{Value, json};
+use serde::Serialize;
 
+use crate::document::{Line, Span, spans};
+use crate::mark::Mark;
 use crate::text;
 
 /// The result and time of the leader's last check of the standbys.
@@ -17,20 +19,18 @@ pub struct ReadinessCheck {
 }
 
 /// The current protection status. A single bad result only triggers another check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", rename_all = "kebab-case")]
 pub enum Readiness {
     Protected {
         by: String,
+        #[serde(rename = "looked_at")]
         checked_at: Timestamp,
     },
     /// Committed: it lasts until a check finds a standby that could take over.
-    Unprotected {
-        since: Timestamp,
-    },
+    Unprotected { since: Timestamp },
     /// Protection is unknown, which must never be treated as protected.
-    Unknown {
-        because: String,
-    },
+    Unknown { because: String },
 }
 
 /// `None`: the service is only observed, and nothing can be moved.
@@ -58,21 +58,22 @@ pub fn of(service: &Service, check: Option<&ReadinessCheck>) -> Option<Readiness
 }
 
 impl Readiness {
-    pub fn line(&self, now: Timestamp) -> String {
+    pub fn state(&self) -> Span {
         match self {
-            Self::Protected { by, checked_at } => {
-                format!("protected: {by} could take over (checked {} ago)", text::duration(now.since(*checked_at)))
-            }
-            Self::Unprotected { since } => format!("NOT PROTECTED since {}", text::time(*since)),
-            Self::Unknown { because } => format!("not known whether protected: {because}"),
+            Self::Protected { .. } => Span::State(Mark::Good, "protected".into()),
+            Self::Unprotected { .. } => Span::State(Mark::Bad, "NOT PROTECTED".into()),
+            Self::Unknown { .. } => Span::State(Mark::Unknown, "not known whether protected".into()),
         }
     }
 
-    pub fn json(&self) -> Value {
+    pub fn line(&self, now: Timestamp) -> Line {
         match self {
-            Self::Protected { by, checked_at } => json!({ "state": "protected", "by": by, "looked_at": checked_at }),
-            Self::Unprotected { since } => json!({ "state": "unprotected", "since": since }),
-            Self::Unknown { because } => json!({ "state": "unknown", "because": because }),
+            Self::Protected { by, checked_at } => {
+                let age = format!(" (checked {} ago)", text::duration(now.since(*checked_at)));
+                spans![self.state(), format!(": {by} could take over"), Span::Volatile(age)]
+            }
+            Self::Unprotected { since } => spans![self.state(), " since ", Span::Time(*since)],
+            Self::Unknown { because } => spans![self.state(), ": ", because.as_str()],
         }
     }
 }

@@ -1,7 +1,6 @@
 //! The result of a run, for people who were not there: figures against the objectives, who decided what, and what is
 //! still open.
 
-use crate::text;
 use mesh_core::alerts::Item;
 use mesh_core::controller::evaluation::Conclusion;
 use mesh_core::manifest::Objectives;
@@ -9,12 +8,20 @@ use mesh_core::model::ids::Hash32;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Direction;
 use mesh_core::state::LeftBehind;
-use mesh_core::state::run::{Cause, Run, RunState, Work, WorkState};
+use mesh_core::state::run::{Cause, Run};
+use serde::Serialize;
+
+use crate::run::steps;
+use crate::text;
 
 mod figures;
+mod json;
+mod sections;
 mod standby;
 
-pub use figures::{Compliance, Outage, loss_against, lost, outage, summary};
+pub use figures::{Compliance, Objective, Outage, loss_against, lost, outage, summary};
+pub use json::json;
+pub use sections::{details, timeline};
 pub use standby::{Standby, standby};
 
 pub struct Report {
@@ -37,14 +44,14 @@ pub struct Report {
 
 /// The newest audit record when the report was made. `meshctl audit verify --head` proves with it that no earlier record was
 /// changed since.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct AuditHead {
     pub index: u64,
     pub hash: Hash32,
 }
 
 /// Somebody decided something.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Decision {
     pub at: Timestamp,
     pub who: String,
@@ -53,51 +60,33 @@ pub struct Decision {
     pub reason: String,
 }
 
-/// One direction of one step in the picture of the run.
-pub struct Bar<'a> {
-    /// `rds-promote-database`, `undo rds-fence-database`.
-    pub name: String,
-    pub region: &'a str,
-    pub work: &'a Work,
-    pub began: Timestamp,
-    /// The current time if the work is still in progress.
-    pub ended: Timestamp,
-}
-
 impl Report {
     /// When the run ended, or now.
     pub fn until(&self) -> Timestamp {
         self.run.ended_at.unwrap_or(self.at)
     }
 
-    /// In the order in which the steps began. A step that never began has no place in time.
-    pub fn bars(&self) -> Vec<Bar<'_>> {
-        let of = |direction| {
-            self.run.plan.steps.iter().filter_map(move |step| {
-                let work = self.run.work(&step.id, direction)?;
-                let undo = if direction == Direction::Undo { "undo " } else { "" };
-                let began = work.started_at?;
-                Some(Bar {
-                    name: format!("{undo}{}", step.id),
-                    region: step.region.as_str(),
-                    work,
-                    began,
-                    ended: work.ended_at.unwrap_or(self.until()).max(began),
-                })
-            })
-        };
-        let mut bars: Vec<Bar<'_>> = of(Direction::Forward).chain(of(Direction::Undo)).collect();
-        bars.sort_by_key(|bar| bar.began);
-        bars
+    pub fn rto(&self) -> Option<Objective> {
+        let limit = self.objectives.as_ref()?.rto;
+        Some(Objective { name: "RTO", limit, compliance: outage(&self.run)?.against(limit, self.until()) })
+    }
+
+    pub fn rpo(&self) -> Option<Objective> {
+        let limit = self.objectives.as_ref().filter(|_| self.run.plan.kind.moves())?.rpo;
+        Some(Objective { name: "RPO", limit, compliance: loss_against(&self.run, limit) })
+    }
+
+    pub fn protected_again(&self) -> Option<Objective> {
+        let limit = self.objectives.as_ref()?.protected_again?;
+        Some(Objective { name: "protected-again", limit, compliance: self.standby?.against(limit, self.at) })
     }
 
     /// The warnings that the steps reported, each with its step. They stopped nothing, but may need a person now.
     pub fn warnings(&self) -> Vec<String> {
-        let of_steps = self.run.plan.steps.iter().filter_map(|step| {
-            let outcome = self.run.work(&step.id, Direction::Forward)?.intents.last()?.outcome.as_ref()?;
-            Some(text::warnings(&outcome.read_back).into_iter().map(move |warning| format!("{}: {warning}", step.id)))
+        let warnings = steps(&self.run, Direction::Forward).flat_map(|it| {
+            text::warnings(it.read_back()).into_iter().map(move |warning| format!("{}: {warning}", it.step.id))
         });
-        of_steps.flatten().collect()
+        warnings.collect()
     }
 
     /// Oldest first.
@@ -152,22 +141,4 @@ fn begun(run: &Run) -> Decision {
         }
     };
     Decision { at: run.started_at, who, what: format!("started the {}", run.plan.what()), reason }
-}
-
-/// `done`, `failed: …`, as one word or sentence of the step's state.
-pub fn state_of(work: &Work) -> String {
-    match &work.state {
-        WorkState::Skipped { reason } | WorkState::Failed { reason } | WorkState::Backoff { reason, .. } => {
-            format!("{}: {reason}", work.state.name())
-        }
-        WorkState::Waiting | WorkState::Open | WorkState::Done => work.state.name().to_owned(),
-    }
-}
-
-/// Why the run is stopped, or never began.
-pub fn stands_because(run: &Run) -> Option<&str> {
-    match &run.state {
-        RunState::Held { reason, .. } | RunState::Refused { reason } => Some(reason),
-        RunState::Running | RunState::Unwinding | RunState::Done | RunState::Compensated => None,
-    }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::alerts::{Item, Remedy, Wait, aws_events};
-use mesh_core::controller::evaluation::{JudgementRecord, left_standing};
+use mesh_core::alerts::{Item, Wait, aws_events};
+use mesh_core::controller::evaluation::JudgementRecord;
 use mesh_core::controller::readiness::Protection;
-use mesh_core::health::Verdict;
 use mesh_core::health::signal::{Reading, Signal};
-use mesh_core::manifest::AutomaticMode;
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::state::aws_event::AwsEvent;
@@ -16,8 +14,18 @@ use mesh_core::state::{Freeze, Service};
 use mesh_proto::v1;
 use serde_json::{Value, json};
 
-use crate::readiness::{self, ReadinessCheck};
+use crate::readiness::ReadinessCheck;
 use crate::{Unreadable, all, evaluation, text};
+
+mod headline;
+mod region;
+mod sentences;
+mod service;
+
+pub use headline::{Headline, Marks, is_silent, marks};
+pub use region::RegionView;
+pub use sentences::{alert, alerts, conclusion, frozen, health, reading};
+pub use service::ServiceView;
 
 /// A status answer, checked.
 pub struct View {
@@ -53,6 +61,19 @@ fn aws_event(named: v1::NamedAwsEvent) -> Result<(String, AwsEvent), Unreadable>
 }
 
 impl View {
+    pub fn service_views(&self) -> impl Iterator<Item = ServiceView<'_>> {
+        self.services.values().map(|service| ServiceView::of(self, service))
+    }
+
+    /// The freeze of a service, or of the whole mesh, unless it has expired.
+    pub fn freeze_in_force(&self, service: Option<&ServiceId>) -> Option<&Freeze> {
+        let freeze = match service {
+            Some(id) => &self.services.get(id)?.freeze,
+            None => &self.freeze,
+        };
+        freeze.as_ref().filter(|freeze| freeze.until > self.now)
+    }
+
     pub fn attention_of(&self, service: &ServiceId) -> Vec<Item> {
         self.attention.iter().filter(|item| item.service == *service).cloned().collect()
     }
@@ -133,8 +154,8 @@ impl View {
                 members
                     .insert("judgement".to_owned(), self.evaluations.get(id).map(evaluation::json).unwrap_or_default());
                 members.insert("aws_health".to_owned(), json!(self.aws_health(service, self.now)));
-                let known = readiness::of(service, self.readiness_checks.get(id));
-                members.insert("protection".to_owned(), known.map(|known| known.json()).unwrap_or_default());
+                let readiness = ServiceView::of(self, service).readiness();
+                members.insert("protection".to_owned(), json!(readiness));
                 if let Some((state, waits)) = self.runs.get(id) {
                     members.insert("run_state".to_owned(), json!(state));
                     members.insert("waits".to_owned(), json!(waits));
@@ -151,7 +172,7 @@ impl View {
             "applied_index": self.applied_index,
             "state_hash": self.state_hash,
             "signals_left_out": self.signals_left_out,
-            "freeze": self.freeze.as_ref().filter(|freeze| freeze.until > self.now),
+            "freeze": self.freeze_in_force(None),
             "services": services.collect::<Vec<_>>(),
             "agents": self.agents.iter().map(agent_json).collect::<Vec<_>>(),
             "coordinators": {
@@ -161,20 +182,6 @@ impl View {
             },
         })
     }
-}
-
-/// The commands that move a service which is down where it is active and which nothing moves automatically.
-pub fn way_out(service: &Service, evaluation: &JudgementRecord) -> Option<Vec<Remedy>> {
-    let is_down = evaluation.regions.get(&service.active).is_some_and(|seen| seen.verdict == Verdict::Down);
-    let is_automatic = service.armed && service.manifest.policy.automatic != AutomaticMode::Off;
-    if !is_down || is_automatic || service.current_run.is_some() {
-        return None;
-    }
-    let (id, to) = (&service.manifest.service, left_standing(service, &evaluation.regions)?);
-    // A failover of a service that is only observed is refused.
-    let arm = Remedy::new("The mesh only observes it. Let the mesh move it", format!("meshctl arm {id}"));
-    let go = Remedy::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));
-    Some((!service.armed).then_some(arm).into_iter().chain([go]).collect())
 }
 
 /// When an automatic move is allowed again, unless a person has acknowledged the last one.

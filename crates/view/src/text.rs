@@ -148,6 +148,15 @@ pub fn left_behind_in_full(left: &LeftBehind) -> String {
     out
 }
 
+/// Makes one line without invisible characters or characters that change the text direction.
+pub fn printable(text: &str) -> String {
+    let turns = |char: char| {
+        let marks = matches!(char, '\u{61c}' | '\u{200b}'..='\u{200f}');
+        marks || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    text.chars().map(|char| if char.is_control() || turns(char) { ' ' } else { char }).collect()
+}
+
 /// At most `max` characters; a longer text ends in `…`.
 pub fn clip(text: &str, max: usize) -> String {
     if text.chars().count() <= max {

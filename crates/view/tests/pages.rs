@@ -20,8 +20,8 @@ use mesh_proto::v1;
 use mesh_view::action::{Offer, OperatorAction};
 use mesh_view::pace::{Left, Pace};
 use mesh_view::page::act::{self, Rights};
-use mesh_view::page::run::RunView;
 use mesh_view::page::{self, Frame, Freshness, Tab, overview, service};
+use mesh_view::run::RunView;
 use mesh_view::status::View;
 
 const STARTED: u64 = 1_700_000_000_000;
@@ -316,7 +316,7 @@ fn a_service_that_is_being_moved_is_not_said_to_be_left_alone() {
     let (view, going) = trouble();
     let beside = overview::Activity { going: vec![going], ..Default::default() };
     let text = kept("moving", Freshness::Confirmed, &overview::overview(&view, &Freshness::Confirmed, &beside));
-    assert_eq!(text.matches("The mesh does not act").count(), 1, "for orders, not for maip:\n{text}");
+    assert_eq!(text.matches("does not act").count(), 1, "for orders, not for maip:\n{text}");
 }
 
 #[test]

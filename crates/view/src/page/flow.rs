@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use mesh_core::model::ids::StepId;
-use mesh_core::plan::{Direction, Step};
+use mesh_core::plan::Step;
 use mesh_core::state::run::Run;
 
 use crate::mark::{self, Mark};
+use crate::run::StepView;
 
 /// A larger plan is only listed: its dots could not be read on a phone.
 const STEPS_MAX: usize = 48;
@@ -30,7 +31,7 @@ impl Dot<'_> {
     }
 }
 
-pub(super) fn flow(run: &Run, direction: Direction) -> Markup {
+pub(super) fn flow(run: &Run) -> Markup {
     let steps = &run.plan.steps;
     if !(2..=STEPS_MAX).contains(&steps.len()) {
         return html! {};
@@ -44,7 +45,7 @@ pub(super) fn flow(run: &Run, direction: Direction) -> Markup {
             path d=(steps.iter().map(|step| lines_to(step, &dots)).collect::<String>()) {}
             @for (number, step) in (1..).zip(steps) {
                 @if let Some((x, y)) = dots.get(&step.id).map(Dot::point) {
-                    @let work = run.work(&step.id, direction).or_else(|| run.work(&step.id, Direction::Forward));
+                    @let work = StepView::current(run, step).map(|step| step.work);
                     @let (mark, word) = work.map_or((Mark::Later, "waits"), |work| mark::of_work(&work.state));
                     g class=(mark.class()) {
                         title { (step.title) ": " (word) }

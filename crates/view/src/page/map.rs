@@ -6,11 +6,9 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use mesh_core::health::Verdict;
 
-use super::run::RunView;
-use crate::mark::Mark;
-use crate::status::View;
+use crate::run::RunView;
+use crate::status::{RegionView, View};
 use crate::text;
 
 /// The size of the drawing, in its own units. A unit is about one pixel on a phone.
@@ -65,48 +63,23 @@ const LAND: &str = "M-166 68-156 71-128 70-110 68-95 69-86 68-94 60-82 55-80 51-
 
 type Point = (i32, i32);
 
-/// What the services say of one region.
-#[derive(Default)]
-struct Region<'v> {
-    active: Vec<&'v str>,
-    standing_by: usize,
-    down: Vec<&'v str>,
-    suspect: Vec<&'v str>,
-    is_unknown: bool,
-    agents_missing: usize,
-}
-
-impl Region<'_> {
-    fn mark(&self) -> Mark {
-        if !self.down.is_empty() {
-            Mark::Bad
-        } else if !self.suspect.is_empty() || self.agents_missing > 0 {
-            Mark::Watch
-        } else if self.is_unknown {
-            Mark::Unknown
-        } else {
-            Mark::Good
-        }
-    }
-
-    /// What runs there, then what is wrong.
-    fn lines(&self) -> Vec<String> {
-        let named = |services: &[&str]| match services {
-            [one] => text::clip(one, NAME_MAX),
-            many => format!("{} services", many.len()),
-        };
-        let runs = match (self.active.is_empty(), self.standing_by) {
-            (false, _) => format!("runs {}", named(&self.active)),
-            (true, 0) => "no service".to_owned(),
-            (true, _) => "standby".to_owned(),
-        };
-        let wrong = [
-            (!self.down.is_empty()).then(|| format!("down: {}", named(&self.down))),
-            (!self.suspect.is_empty()).then(|| format!("suspect: {}", named(&self.suspect))),
-            (self.agents_missing > 0).then(|| format!("agents missing: {}", self.agents_missing)),
-        ];
-        std::iter::once(runs).chain(wrong.into_iter().flatten().next()).collect()
-    }
+/// What runs there, then what is wrong.
+fn lines(region: &RegionView<'_>) -> Vec<String> {
+    let named = |services: &[&str]| match services {
+        [one] => text::clip(one, NAME_MAX),
+        many => format!("{} services", many.len()),
+    };
+    let runs = match (region.active.is_empty(), region.standing_by) {
+        (false, _) => format!("runs {}", named(&region.active)),
+        (true, 0) => "no service".to_owned(),
+        (true, _) => "standby".to_owned(),
+    };
+    let wrong = [
+        (!region.down.is_empty()).then(|| format!("down: {}", named(&region.down))),
+        (!region.suspect.is_empty()).then(|| format!("suspect: {}", named(&region.suspect))),
+        (region.agents_missing > 0).then(|| format!("agents missing: {}", region.agents_missing)),
+    ];
+    std::iter::once(runs).chain(wrong.into_iter().flatten().next()).collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,7 +133,7 @@ impl Window {
 }
 
 pub(super) fn map(view: &View, going: &[RunView]) -> Markup {
-    let regions = regions(view);
+    let regions = RegionView::all(view);
     if regions.is_empty() {
         return html! {};
     }
@@ -186,38 +159,10 @@ pub(super) fn map(view: &View, going: &[RunView]) -> Markup {
                 }
             }
             @for (name, region) in regions.iter().filter(|(name, _)| !labels.contains_key(*name)) {
-                p { (region.mark().sign()) b { (name) } ": " (region.lines().join(", ")) small { " (not on the map)" } }
+                p { (region.mark().sign()) b { (name) } ": " (lines(region).join(", ")) small { " (not on the map)" } }
             }
         }
     }
-}
-
-fn regions(view: &View) -> BTreeMap<&str, Region<'_>> {
-    let mut regions: BTreeMap<&str, Region<'_>> = BTreeMap::new();
-    for (id, service) in &view.services {
-        let evaluation = view.evaluations.get(id);
-        for name in service.manifest.regions.keys() {
-            let region = regions.entry(name.as_str()).or_default();
-            if *name == service.active {
-                region.active.push(id.as_str());
-            } else {
-                region.standing_by += 1;
-            }
-            match evaluation.and_then(|evaluation| evaluation.regions.get(name)).map(|seen| seen.verdict) {
-                Some(Verdict::Down) => region.down.push(id.as_str()),
-                Some(Verdict::Suspect) => region.suspect.push(id.as_str()),
-                Some(Verdict::Unknown) | None => region.is_unknown = true,
-                Some(Verdict::Healthy) => {}
-            }
-        }
-    }
-    for agent in &view.agents {
-        regions.entry(&agent.region).or_default().agents_missing += usize::from(!agent.connected);
-    }
-    for member in &view.membership.members {
-        regions.entry(&member.region).or_default();
-    }
-    regions
 }
 
 fn place(region: &str) -> Option<Point> {
@@ -225,7 +170,7 @@ fn place(region: &str) -> Option<Point> {
 }
 
 /// A free area near its dot for each label that fits. Regions in trouble choose first.
-fn labels<'v>(regions: &BTreeMap<&'v str, Region<'_>>, dots: &BTreeMap<&'v str, Point>) -> BTreeMap<&'v str, Area> {
+fn labels<'v>(regions: &BTreeMap<&'v str, RegionView<'_>>, dots: &BTreeMap<&'v str, Point>) -> BTreeMap<&'v str, Area> {
     let around = |(x, y): &Point| Area { x: x - CLEAR, y: y - CLEAR, width: 2 * CLEAR, height: 2 * CLEAR };
     let mut taken: Vec<Area> = dots.values().map(around).collect();
     let mut order: Vec<_> =
@@ -233,7 +178,7 @@ fn labels<'v>(regions: &BTreeMap<&'v str, Region<'_>>, dots: &BTreeMap<&'v str, 
     order.sort_by_key(|(_, region, _)| region.mark());
     let mut labels = BTreeMap::new();
     for (name, region, dot) in order {
-        let lines = region.lines();
+        let lines = lines(region);
         let letters = lines.iter().map(|line| line.chars().count()).fold(name.len() + 3, usize::max);
         let size = |count: usize, each: i32| i32::try_from(count).unwrap_or(0) * each + 2;
         if let Some(area) = free_area(&taken, dot, size(letters, LETTER), size(lines.len() + 1, LINE)) {
@@ -252,14 +197,14 @@ fn free_area(taken: &[Area], dot: Point, width: i32, height: i32) -> Option<Area
     free.min_by_key(|area| (area.x + width / 2 - dot.0).pow(2) + 2 * (area.y - CLEAR - dot.1).pow(2))
 }
 
-fn pin(name: &str, region: &Region<'_>, dot: Point, label: Area) -> Markup {
+fn pin(name: &str, region: &RegionView<'_>, dot: Point, label: Area) -> Markup {
     let (mark, end, middle) = (region.mark(), label.nearest(dot), label.x + label.width / 2);
     html! {
         g class=(mark.class()) {
             line x1=(dot.0) y1=(dot.1) x2=(end.0) y2=(end.1) {}
             circle cx=(dot.0) cy=(dot.1) r="4" .hollow[region.active.is_empty()] {}
             text.name x=(middle) y=(label.y + LINE - 2) { (mark.shape()) "\u{fe0e} " (name) }
-            @for (nth, line) in (2..).zip(region.lines()) { text x=(middle) y=(label.y + nth * LINE - 2) { (line) } }
+            @for (nth, line) in (2..).zip(lines(region)) { text x=(middle) y=(label.y + nth * LINE - 2) { (line) } }
         }
     }
 }
@@ -279,8 +224,9 @@ mod tests {
         let dots: BTreeMap<&str, Point> =
             PLACES.iter().map(|(name, east, north)| (*name, window.point((*east, *north)))).collect();
         assert!(dots.values().all(|(x, y)| (0..WIDTH).contains(x) && (0..HEIGHT).contains(y)), "{dots:?}");
-        let mut regions: BTreeMap<&str, Region<'_>> = dots.keys().map(|name| (*name, Region::default())).collect();
-        regions.insert("us-west-2", Region { down: vec!["maip"], ..Region::default() });
+        let mut regions: BTreeMap<&str, RegionView<'_>> =
+            dots.keys().map(|name| (*name, RegionView::default())).collect();
+        regions.insert("us-west-2", RegionView { down: vec!["maip"], ..RegionView::default() });
         let labels = labels(&regions, &dots);
         assert!(labels.contains_key("us-west-2"), "a region that is down has a label on a crowded map");
         for (name, area) in &labels {

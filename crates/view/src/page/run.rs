@@ -1,38 +1,25 @@
 //! A run: its steps as a graph over time, what it waits for, what it needs, and how long it will still take.
 
 use maud::{Markup, html};
-use mesh_core::alerts::{Item, Wait};
-use mesh_core::model::time::{Timestamp, countdown, duration_millis};
-use mesh_core::plan::{Direction, Step};
-use mesh_core::state::run::{Run, Work, WorkState};
+use mesh_core::model::time::{Timestamp, countdown};
+use mesh_core::state::run::Run;
 
 use super::act::Rights;
 use super::flow::flow;
-use super::{clock, command, overview, person, run_link, service_link, words};
-use crate::json::reason;
+use super::{clock, command, overview, person, run_link, sentence, service_link, words};
 use crate::mark::{self, Mark};
 use crate::pace::Left;
+use crate::run::{Progress, RunView, StepView, elapsed, reason, took, wait_reasons};
 use crate::text;
 
 /// Width of the graph, in its own units.
-const GRAPH_WIDTH: u64 = 1000;
+const GRAPH_WIDTH: usize = 1000;
 /// The minimum width of a bar, so that a step that took no time is still visible.
-const BAR_MIN: u64 = 6;
+const BAR_MIN: usize = 6;
 /// Longest reason of one step.
 const REASON_MAX: usize = 400;
 /// The newest lines of a timeline; `meshctl report` has all.
 const TIMELINE_MAX: usize = 300;
-
-/// A run as it stands now.
-#[derive(Clone, Debug)]
-pub struct RunView {
-    pub run: Run,
-    pub waits: Vec<Wait>,
-    /// The items of this run that need a person.
-    pub attention: Vec<Item>,
-    /// `None` if the run is halted, has moved its service, or has ended.
-    pub left: Option<Left>,
-}
 
 /// On the first page and on that of its service: what the run does now.
 pub fn going(going: &RunView, now: Timestamp, rights: Rights) -> Markup {
@@ -57,7 +44,7 @@ pub fn page(seen: &RunView, now: Timestamp, rights: Rights) -> Markup {
             p {
                 (what(run)) ", of " (service_link(run.plan.service.as_str())) ". Started " (clock(run.started_at, now)) " by "
                 (person(&run.requested_by)) "."
-                @if let Some(ended) = run.ended_at { " Took " (text::duration(ended.since(run.started_at))) "." }
+                @if let Some(took) = took(run) { " Took " (text::duration(took)) "." }
             }
             @if let Some(reason) = reason(&run.state) { p { (words(reason)) } }
             (rights.run_buttons(run))
@@ -97,24 +84,13 @@ fn what(run: &Run) -> String {
     }
 }
 
-fn sentence(word: &str) -> String {
-    let mut letters = word.chars();
-    letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
-}
-
-const fn direction(run: &Run) -> Direction {
-    if run.unwind.is_some() { Direction::Undo } else { Direction::Forward }
-}
-
 fn progress(seen: &RunView, now: Timestamp) -> Markup {
     let run = &seen.run;
-    let works: Vec<&Work> = run.plan.steps.iter().filter_map(|step| run.work(&step.id, direction(run))).collect();
-    let settled = works.iter().filter(|work| work.state.is_settled()).count();
-    let word = if run.unwind.is_some() { "undone" } else { "done" };
+    let count = Progress::of(run);
     html! {
         p.progress {
-            progress max=(works.len()) value=(settled) {}
-            " " b { (settled) " of " (works.len()) " steps " (word) }
+            progress max=(count.total) value=(count.settled) {}
+            " " b { (count) }
             @if run.ended_at.is_none() { ", " (countdown(now.since(run.started_at))) " so far" }
             @match &seen.left {
                 Some(Left::Usually(left)) => {
@@ -129,58 +105,38 @@ fn progress(seen: &RunView, now: Timestamp) -> Markup {
             @if let Some(pause) = &run.paused { ". " b { "Paused" } " by " (person(&pause.by)) }
         }
         @if run.paused.is_some() { (command("Go on", &format!("meshctl resume {}", run.id))) }
-        @for sentence in sentences(seen, now) { p.wait { (Mark::Watch.sign()) (words(&sentence)) } }
+        @for sentence in wait_reasons(run, &seen.waits, now) { p.wait { (Mark::Watch.sign()) (words(&sentence)) } }
     }
-}
-
-/// The reasons for waiting, without repeats: several steps may wait for the same thing.
-fn sentences(seen: &RunView, now: Timestamp) -> Vec<String> {
-    let mut sentences: Vec<String> = seen.waits.iter().map(|wait| wait.sentence(&seen.run.id, now)).collect();
-    sentences.dedup();
-    sentences
 }
 
 /// The order of the steps as a drawing. Then a row for each step, and the time that it took as a bar below its name.
 fn graph(run: &Run, now: Timestamp) -> Markup {
-    let whole = duration_millis(run.ended_at.unwrap_or(now).since(run.started_at)).max(1);
-    let direction = direction(run);
     html! {
-        (flow(run, direction))
+        (flow(run))
         ol.steps {
             @for (number, step) in (1..).zip(&run.plan.steps) {
-                @if let Some(work) = run.work(&step.id, direction).or_else(|| run.work(&step.id, Direction::Forward)) {
-                    (row(run, number, step, work, whole, now))
-                }
+                @if let Some(step) = StepView::current(run, step) { (row(run, number, step, now)) }
             }
         }
     }
 }
 
-fn row(run: &Run, number: usize, step: &Step, work: &Work, whole: u64, now: Timestamp) -> Markup {
+fn row(run: &Run, number: usize, view: StepView<'_>, now: Timestamp) -> Markup {
+    let (step, work, bar) = (view.step, view.work, view.bar(now));
     let (mark, word) = mark::of_work(&work.state);
-    let until =
-        work.ended_at.unwrap_or_else(|| if run.state.is_terminal() { run.ended_at.unwrap_or(now) } else { now });
-    let place =
-        |at: Timestamp| duration_millis(at.since(run.started_at)).min(whole).saturating_mul(GRAPH_WIDTH) / whole;
-    let reason = match &work.state {
-        WorkState::Backoff { reason, .. } | WorkState::Skipped { reason } | WorkState::Failed { reason } => {
-            Some(reason)
-        }
-        WorkState::Waiting | WorkState::Open | WorkState::Done => None,
-    };
     let agent = work.intents.last().map(|intent| &intent.agent);
     html! {
         li class=(mark.class()) {
             span.state { (mark.word(word)) }
             span.title { (number) ". " (sentence(&step.title)) small { " " (step.region) @if let Some(agent) = agent { ", " (agent) } } }
-            span.took { @if let Some(start) = work.started_at { (text::duration(until.since(start))) } }
-            @if let Some(start) = work.started_at {
-                @let from = place(start).min(GRAPH_WIDTH - BAR_MIN);
+            span.took { @if let Some(bar) = &bar { (text::duration(bar.length)) } }
+            @if let Some(bar) = &bar {
+                @let (from, width) = bar.extent(elapsed(run, now), GRAPH_WIDTH, BAR_MIN);
                 svg viewBox={ "0 0 " (GRAPH_WIDTH) " 4" } preserveAspectRatio="none" aria-hidden="true" {
-                    rect x=(from) y="0" width=(place(until).saturating_sub(from).max(BAR_MIN)) height="4" {}
+                    rect x=(from) y="0" width=(width) height="4" {}
                 }
             }
-            @if let Some(reason) = reason { p { (words(&text::clip(reason, REASON_MAX))) } }
+            @if let Some(reason) = view.reason() { p { (words(&text::clip(reason, REASON_MAX))) } }
         }
     }
 }

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
-use crate::text;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{PlanKind, PredictedLoss, Role, Step};
 use mesh_core::state::run::{Cause, MeasuredLoss, Run, RunState, Work, WorkState};
 
 use super::Report;
+use crate::document::Span;
+use crate::mark::Mark;
+use crate::run::Progress;
+use crate::text;
 
 /// Maximum time between the leader's last observation of the old region and the start of a run.
 const START_TAKES: Duration = Duration::from_secs(5);
@@ -20,6 +23,14 @@ pub enum Compliance {
     Missed,
     /// It could be either.
     Unknown,
+}
+
+/// A limit of the manifest, and whether the run kept it.
+#[derive(Clone, Copy, Debug)]
+pub struct Objective {
+    pub name: &'static str,
+    pub limit: Duration,
+    pub compliance: Compliance,
 }
 
 /// The time in which clients could not use the service, or not write.
@@ -43,6 +54,18 @@ impl Compliance {
             Self::Missed => "missed",
             Self::Unknown => "unknown",
         }
+    }
+}
+
+impl Objective {
+    /// `RTO 15 min: met`.
+    pub fn span(self) -> Span {
+        let mark = match self.compliance {
+            Compliance::Met => Mark::Good,
+            Compliance::Missed => Mark::Bad,
+            Compliance::Unknown => Mark::Unknown,
+        };
+        Span::State(mark, format!("{} {}: {}", self.name, text::duration(self.limit), self.compliance.name()))
     }
 }
 
@@ -182,8 +205,8 @@ pub fn summary(report: &Report) -> String {
     let (service, from, to) = (&run.plan.service, &run.plan.from, &run.plan.to);
     let what = run.plan.what();
     let took = text::duration(report.until().since(run.started_at));
-    let settled = run.steps.values().filter(|step| step.forward.state.is_settled()).count();
-    let steps = format!("{settled} of {} steps", run.steps.len());
+    let Progress { settled, total, is_undo } = Progress::of(run);
+    let steps = format!("{settled} of {total} {}steps", if is_undo { "undo " } else { "" });
     let way = if from == to { format!("in {to}") } else { format!("from {from} to {to}") };
     match &run.state {
         RunState::Done if run.plan.kind.moves() => {
@@ -226,18 +249,16 @@ fn has_taken_over(run: &Run) -> bool {
 /// `; it was unavailable for 5 min 3 s (RTO 15 min: met) and lost the writes of 3.2 s (RPO 30 s: met)`
 fn effects(report: &Report) -> String {
     let run = &report.run;
-    let objective = |name: &str, objective: Option<Duration>, against: &dyn Fn(Duration) -> Compliance| {
-        let text = |limit| format!(" ({name} {}: {})", text::duration(limit), against(limit).name());
-        objective.map(text).unwrap_or_default()
-    };
-    let objectives = report.objectives.as_ref();
     let outage = outage(run).map(|outage| {
-        let rto = objective("RTO", objectives.map(|it| it.rto), &|rto| outage.against(rto, report.until()));
+        let rto = in_brackets(report.rto());
         let unusable = if run.plan.kind == PlanKind::Switchover { "took no writes" } else { "was unavailable" };
         format!("{unusable} for {}{rto}", outage.describe(report.until()))
     });
-    let lost = lost(run)
-        .map(|lost| format!("{lost}{}", objective("RPO", objectives.map(|it| it.rpo), &|rpo| loss_against(run, rpo))));
+    let lost = lost(run).map(|lost| lost + &in_brackets(report.rpo()));
     let effects: Vec<String> = outage.into_iter().chain(lost).collect();
     if effects.is_empty() { String::new() } else { format!("; it {}", effects.join(" and ")) }
+}
+
+pub(super) fn in_brackets(objective: Option<Objective>) -> String {
+    objective.map(|it| format!(" ({})", it.span())).unwrap_or_default()
 }

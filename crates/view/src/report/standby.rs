@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::text;
 use mesh_core::alerts::Kind;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
@@ -11,6 +10,7 @@ use mesh_core::state::{Service, has_databases};
 
 use super::{Compliance, outage};
 use crate::history::RunLine;
+use crate::text;
 
 /// After a move the region that was left holds old data, until it follows the new writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,12 +3,13 @@
 use mesh_core::model::time::duration_millis;
 use serde_json::{Value, json};
 
-use crate::render::json as shapes;
-use mesh_view::report::{self, Report};
+use super::{Objective, Report, outage, summary};
+use crate::json as shapes;
 
-pub fn render(report: &Report) -> Value {
+pub fn json(report: &Report) -> Value {
+    let compliance = |objective: Option<Objective>| objective.map(|it| it.compliance.name());
     let objectives = report.objectives.as_ref();
-    let outage = report::outage(&report.run).map(|outage| {
+    let outage = outage(&report.run).map(|outage| {
         json!({
             "began": outage.began,
             "seen": outage.seen,
@@ -16,7 +17,7 @@ pub fn render(report: &Report) -> Value {
             "shown": outage.shown,
             "duration_ms": duration_millis(outage.lasted(report.until())),
             "rto_ms": objectives.map(|it| duration_millis(it.rto)),
-            "rto": objectives.map(|it| outage.against(it.rto, report.until()).name()),
+            "rto": compliance(report.rto()),
         })
     });
     let standby = report.standby.as_ref().map(|standby| {
@@ -26,26 +27,24 @@ pub fn render(report: &Report) -> Value {
             "again": standby.again,
             "lacked_ms": duration_millis(standby.lacked(report.at)),
             "protected_again_ms": limit.map(duration_millis),
-            "protected_again": limit.map(|limit| standby.against(limit, report.at).name()),
+            "protected_again": compliance(report.protected_again()),
         })
     });
     let mut value = shapes::run(&report.run);
     let more = json!({
         "mesh": report.mesh,
-        "summary": report::summary(report),
+        "summary": summary(report),
         "made_at": report.at,
         "outage": outage,
         "standby": standby,
         "rpo_ms": objectives.map(|it| duration_millis(it.rpo)),
-        "rpo": objectives.filter(|_| report.run.plan.kind.moves()).map(|it| report::loss_against(&report.run, it.rpo).name()),
-        "decisions": report.decisions().iter().map(|decision| json!({
-            "at": decision.at, "who": decision.who, "what": decision.what, "reason": decision.reason,
-        })).collect::<Vec<_>>(),
+        "rpo": compliance(report.rpo()),
+        "decisions": report.decisions(),
         "open": report.open,
         "warnings": report.warnings(),
         "left_behind": report.left_behind,
         "left_out": report.left_out,
-        "audit_head": report.head.as_ref().map(|head| json!({ "index": head.index, "hash": head.hash })),
+        "audit_head": report.head,
     });
     if let (Some(value), Value::Object(more)) = (value.as_object_mut(), more) {
         value.extend(more);
