@@ -11,7 +11,7 @@
 # Matters:  a failover script looks at the dead region first, and then gets no credentials for the healthy one. A program that has run for
 #           a while fails when its credentials expire: by default within an hour of the region's death. Make a session for each region.
 # The mesh: is not affected: its agents ask STS in their own region, whatever they call
-#           (crates/providers: a_role_is_taken_in_the_agents_own_region).
+#           (crates/kinds: a_role_is_taken_in_the_agents_own_region).
 set -euo pipefail
 
 dir=$(mktemp -d)

@@ -11,7 +11,7 @@
 #             its directory: no server starts from it
 # Matters:  the replica is lost, somebody begins to make a new one, commits go on, and the primary is lost before the copy is whole:
 #           confirmed writes are gone, although the setting promises the opposite. Name the standbys: 'ANY 1 (west, central)'.
-# The mesh: does not count a running backup as the standby that `*` waits for (crates/providers: a_backup_is_no_standby).
+# The mesh: does not count a running backup as the standby that `*` waits for (crates/kinds: a_backup_is_no_standby).
 set -euo pipefail
 
 conda=$(command -v micromamba || command -v mamba || command -v conda) || { echo "cannot run: needs micromamba or conda"; exit 2; }

@@ -11,7 +11,7 @@
 # Matters:  it happens to people who fail over to undo a mistake. Instead of promoting, stop the replica, set `recovery_target_time` and
 #           `recovery_target_action = 'promote'`, and start it. As a standby for a lost region a delayed replica is slow: it must
 #           replay the whole delay first.
-# The mesh: refuses a replica with a delay as the target of a move, and says why (crates/providers: a_delayed_replica_is_no_target).
+# The mesh: refuses a replica with a delay as the target of a move, and says why (crates/kinds: a_delayed_replica_is_no_target).
 set -euo pipefail
 
 conda=$(command -v micromamba || command -v mamba || command -v conda) || { echo "cannot run: needs micromamba or conda"; exit 2; }

@@ -15,13 +15,17 @@ CRATES = [
     "coordinator",
     "crates/copy",
     "crates/core",
+    "crates/kinds",
     "crates/manifest",
+    "crates/provider-api",
     "crates/providers",
     "crates/runbook",
     "crates/runtime",
     "crates/view",
     "proto",
 ]
+
+ROOTS = ["src/lib.rs", "src/main.rs", "provider.rs"]
 
 # Modules that only group others. Their members must not import each other, either.
 GROUPS = {"crates/core": {"agent", "controller", "model", "policy"}}
@@ -95,6 +99,11 @@ def paths(file, module):
         if words[at] == "}" and inline and inline[-1][1] == depth:
             inline.pop()
         at += 1
+    if not module and file.stem == "provider":
+        # The folders of the kinds also hold files of another crate.
+        for child in sorted(file.parent.glob("*/provider.rs")):
+            yield from paths(child, [child.parent.name, "provider"])
+        return
     # By files, not by `mod` lines: macros declare modules, too.
     left_out = {"lib", "main", *TEST_MODULE.findall(file.read_text())}
     for child in sorted((file.with_suffix("") if module else file.parent).glob("*.rs")):
@@ -104,7 +113,7 @@ def paths(file, module):
 
 def imports(crate):
     """For each top-level module, the modules that it imports, and where."""
-    root = next(file for file in (Path(crate, "src/lib.rs"), Path(crate, "src/main.rs")) if file.exists())
+    root = next(file for file in (Path(crate, name) for name in ROOTS) if file.exists())
     found = [each for each in paths(root, []) if each[1]]
     exported = {name: path[0] for here, path, name, _ in found if not here}
     graph = {}

@@ -94,7 +94,7 @@ def route53(data):
     """The page size of the record listing, which stands in the documentation of the model alone."""
     text = re.sub(r"<[^>]+>", "", model(data, "route53")["operations"]["ListResourceRecordSets"]["documentation"])
     stated = re.search(r"returns up to (\d+) resource record sets", text)
-    source = (ROOT / "crates/providers/src/aws/route53.rs").read_text()
+    source = (ROOT / "crates/kinds/route53/provider/client.rs").read_text()
     page = re.search(r"const PAGE: i32 = (\d+);", source)
     if stated is None or page is None:
         return ["route53: the size of a page was not found, there or here"]

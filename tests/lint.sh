@@ -4,15 +4,15 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo fmt --all --check
 # A macro declares these modules, so `cargo fmt` does not find them.
-rustfmt --check crates/{core,providers}/src/kinds/*.rs
-(cd tests/whole && cargo fmt --check -p mesh-whole -p mesh-providers -p validit)
+rustfmt --check crates/core/src/kinds/*.rs
+(cd tests/whole && cargo fmt --check -p mesh-whole -p validit)
 if [ "${1:-}" != --no-clippy ]; then
   cargo clippy --locked --workspace --all-targets -- -D warnings
   # Its features differ, so that everything beneath is checked a second time.
   (
     cd tests/whole
     export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-../../target}/whole"
-    cargo clippy --locked -p mesh-whole -p mesh-providers -p validit --lib --bins --tests -- -D warnings
+    cargo clippy --locked -p mesh-whole -p validit --lib --bins --tests -- -D warnings
   )
 fi
 
@@ -30,8 +30,10 @@ grep -rlE '\bopenraft::' --include='*.rs' coordinator agent cli crates proto | g
   complain "openraft is named outside the consensus and store modules"
 grep -rlE '\bsled::' --include='*.rs' coordinator agent cli crates proto | grep -vE '^coordinator/(src|tests/all)/(store|raft)' &&
   complain "sled is named outside the store"
-grep -rlE '\baws_sdk_' --include='*.rs' coordinator agent cli proto crates/core crates/runtime crates/manifest &&
-  complain "an AWS SDK is named outside crates/providers"
+grep -rlE '\baws_sdk_' --include='*.rs' coordinator agent cli proto crates/core crates/provider-api crates/runtime crates/manifest &&
+  complain "an AWS SDK is named outside crates/providers, crates/kinds and crates/copy"
+cargo tree --locked -p mesh-agent-lib -e normal --prefix none | grep -E '^(aws-sdk-|mesh-kinds |mesh-providers )' &&
+  complain "the agent's library depends on a provider: it may use mesh-provider-api only"
 
 tests/cycles.py || complain "modules import each other: docs/architecture.md describes the layers"
 

@@ -1,12 +1,12 @@
 //! A running agent: all parts wired together, so that the binary and tests start the same thing.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh_providers::probe::Asks;
-use mesh_providers::{AwsInbox, Inbox, Provider, Providers, ProvidersConfig, Supervisor, Surveyor, Surveys, mesh_dns};
+use mesh_provider_api::inbox::Inbox;
+use mesh_provider_api::records::Zones;
+use mesh_provider_api::{Probes, Provider, Surveys};
 use mesh_runtime::backoff::os_seed;
 use mesh_runtime::client::MeshClient;
 use mesh_runtime::grpc::Listener;
@@ -29,9 +29,9 @@ use crate::gate::Gate;
 use crate::journal::{Journal, JournalLog, Log};
 use crate::lease::Leases;
 use crate::names::{self, Names};
+use crate::prober::Prober;
 use crate::prober::board::Board;
 use crate::prober::slip::Slip;
-use crate::prober::{Prober, Probes};
 use crate::serving::Serving;
 use crate::session::{self, Link};
 use crate::steer::{self, Steering};
@@ -49,25 +49,8 @@ pub struct Outside {
     pub provider: Arc<dyn Provider>,
     pub probes: Arc<dyn Probes>,
     pub surveys: Arc<dyn Surveys>,
-}
-
-impl Outside {
-    /// `supervisor` is the path of this executable. It starts other programs so that they end with the agent.
-    pub async fn new(config: &AgentConfig, supervisor: Option<PathBuf>) -> anyhow::Result<Self> {
-        let working_directory = config.data_dir.join("empty");
-        let supervisor = supervisor.map(|executable| Supervisor { executable, working_directory });
-        let providers = Providers::new(ProvidersConfig { supervisor, ..config.providers() })
-            .await
-            .context("setting up the providers")?;
-        let provider = Arc::clone(&providers) as Arc<dyn Provider>;
-        let surveyor = Surveyor::new(
-            config.agent.to_string(),
-            config.providers(),
-            Arc::clone(&providers) as Arc<dyn Asks>,
-            Arc::clone(&provider),
-        );
-        Ok(Self { provider, probes: providers, surveys: Arc::new(surveyor) })
-    }
+    /// The queue of AWS Health events, if one is configured.
+    pub inbox: Option<Arc<dyn Inbox>>,
 }
 
 /// A callback that receives the agent's leases.
@@ -144,7 +127,6 @@ pub async fn run_in(
         observe_deadline: OBSERVE_DEADLINE,
     };
     let log = through(log);
-    let inbox = inbox(config).await?;
     let provider = Arc::clone(&outside.provider);
     let (region, longest) = (config.region.clone(), settings.call_deadline);
     let leases = Leases::start(Arc::clone(&log), Arc::clone(&clock), region, longest);
@@ -158,7 +140,7 @@ pub async fn run_in(
         identities.denials().set(session::denied(&reported));
     }
     let steering = Steering::new(config.region.clone(), Arc::clone(&clock), Arc::clone(&leases));
-    let zones = mesh_dns::Zones(config.name_server.zones.clone());
+    let zones = Zones(config.name_server.zones.clone());
     let rights = Arc::clone(&leases);
     let names = Names::open(&zones, &config.data_dir, Arc::clone(&clock), move |writer| rights.may_lead_to(writer));
     let gate = Gate::with_leases(Arc::clone(&clock), Arc::clone(&leases));
@@ -229,7 +211,7 @@ pub async fn run_in(
     let _serving = serving.with_orders(emergency).start(&leases, &identities, &config.region, &stop);
     let _checked = checked.map(|listener| steer::start(listener, &steering, &stop));
     let _asked = asked.map(|sockets| names::start(sockets, &names, &stop));
-    let _hearing = inbox.map(|inbox| {
+    let _hearing = outside.inbox.map(|inbox| {
         let (agent, region, watched) = (config.agent.clone(), config.region.clone(), watched.clone());
         let (reports, alone) = (aws_events, Mutex::default());
         let events =
@@ -254,12 +236,6 @@ pub async fn run_in(
     stop.cancel();
     tracing::info!(unfinished = link.executor.unfinished().len(), "agent drained");
     Ok(())
-}
-
-async fn inbox(config: &AgentConfig) -> anyhow::Result<Option<Arc<dyn Inbox>>> {
-    let Some(events) = &config.aws_events else { return Ok(None) };
-    let inbox = AwsInbox::new(events, &config.mesh, &config.providers()).await.map_err(anyhow::Error::msg);
-    Ok(Some(Arc::new(inbox.context("setting up [aws_events]")?)))
 }
 
 /// The session continues meanwhile, so that outcomes of the last calls are still reported.

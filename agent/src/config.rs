@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mesh_core::model::ids::{AgentId, RegionId};
-use mesh_providers::hook::{self, HookConfig};
-use mesh_providers::program::{self, ProgramConfig};
-use mesh_providers::rfc2136::{self, ZoneConfig};
-use mesh_providers::{AwsConfig, AwsEventsConfig, PostgresConfig, ProvidersConfig, mesh_dns};
+use mesh_provider_api::config::{
+    AwsConfig, AwsEventsConfig, HookConfig, PostgresConfig, ProgramConfig, ProvidersConfig, ZoneConfig, validate,
+};
 use mesh_runtime::client::COORDINATORS_MAX;
 use mesh_runtime::config::{self, ConfigError};
 use mesh_runtime::monitor::MetricsConfig;
@@ -162,14 +161,14 @@ impl AgentConfig {
             let (least, most) = CALL_TIMEOUT_MS.into_inner();
             return Some(("call_timeout", format!("must be {least} to {most} milliseconds")));
         }
-        if let Some(reason) = hook::fault(&self.hooks) {
+        if let Some(reason) = validate::hooks(&self.hooks) {
             return Some(("hooks", reason));
         }
-        let zones = rfc2136::fault(&self.dns.zones).or_else(|| mesh_dns::fault(&self.name_server.zones));
+        let zones = validate::zones(&self.dns.zones).or_else(|| validate::name_servers(&self.name_server.zones));
         if let Some(reason) = zones {
             return Some(("zones", reason));
         }
-        if let Some(reason) = program::fault(&self.programs) {
+        if let Some(reason) = validate::programs(&self.programs) {
             return Some(("programs", reason));
         }
         if self.aws.access_key_id.is_some() != self.aws.secret_access_key.is_some() {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use mesh_core::agent::executor::MeshTime;
 use mesh_core::model::ids::{RegionId, RunId};
 use mesh_core::plan::job::Job;
-use mesh_providers::Provider;
+use mesh_provider_api::Provider;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

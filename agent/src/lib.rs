@@ -14,7 +14,6 @@ pub mod guard;
 pub mod journal;
 pub mod lease;
 pub mod names;
-mod outside;
 pub mod prober;
 pub mod serving;
 pub mod session;

@@ -16,7 +16,7 @@ use mesh_core::controller::routing::Writer;
 use mesh_core::manifest::RecordSet;
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_proto::v1;
-use mesh_providers::mesh_dns::Zones;
+use mesh_provider_api::records::Zones;
 use mesh_runtime::files;
 use prost::Message;
 use tokio::net::{TcpListener, UdpSocket};

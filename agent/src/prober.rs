@@ -5,15 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use mesh_core::health::signal::{FenceState, NameDrift, Reading, Signal};
-use mesh_core::kinds::Declared;
-use mesh_core::manifest::{PostgresInstance, TrafficRecord};
-use mesh_core::model::ids::{AgentId, RegionId, ServiceId};
-use mesh_core::model::time::Timestamp;
-use mesh_core::plan::Step;
-use mesh_providers::Count;
-use mesh_providers::probe::{self, Answer};
+use mesh_core::health::signal::{Reading, Signal};
+use mesh_core::model::ids::{AgentId, RegionId};
+use mesh_provider_api::Probes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
@@ -40,37 +34,6 @@ pub const QUESTIONS_MAX: usize = 4096;
 
 /// The interval between two checks of published records by one agent.
 const RECORDS_APART: Duration = Duration::from_secs(4);
-
-/// Asks the questions. Tests supply their own implementation.
-#[async_trait]
-pub trait Probes: Send + Sync {
-    async fn ask(&self, question: &probe::Question, about: &RegionId, timeout: Duration) -> Answer;
-    /// The last published lag of a replica in this region and when it was measured.
-    async fn rds_lag(&self, instance: &str) -> Result<Option<(Duration, Timestamp)>, String>;
-    /// How far a PostgreSQL replica is behind now; `None` while it does not stream.
-    async fn postgres_lag(
-        &self,
-        instance: &PostgresInstance,
-        primary: Option<&PostgresInstance>,
-        timeout: Duration,
-    ) -> Result<Option<Duration>, String>;
-    /// How far the copy of the resource in a region is behind, as last published here, and when that was measured.
-    async fn declared_lag(&self, resource: &Declared, _: &RegionId) -> Result<Option<(Duration, Timestamp)>, String> {
-        Err(format!("this agent cannot measure the lag of {}", resource.key()))
-    }
-    /// The name's actual answer, if it differs from what the manifest specifies for the active region.
-    async fn records_astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
-        Err(format!("this agent cannot check {} for {active}", traffic.record))
-    }
-    /// The state of the fence that this step closes, in this region.
-    async fn fence_state(&self, _: &ServiceId, fence: &Step) -> Result<FenceState, String> {
-        Err(format!("this agent cannot read the fence {}", fence.id))
-    }
-    /// Items in the active region, and here.
-    async fn items(&self, count: &Count) -> Result<(u64, u64), String> {
-        Err(format!("this agent cannot count {count:?}"))
-    }
-}
 
 pub struct Prober {
     pub observer: AgentId,

@@ -10,7 +10,7 @@ use mesh_core::agent::seek::{Next, Patience, Seeker, Target};
 use mesh_core::health::SelfReport;
 use mesh_core::model::ids::{AgentId, JournalId, RegionId};
 use mesh_proto::v1;
-use mesh_providers::Surveys;
+use mesh_provider_api::Surveys;
 use mesh_runtime::backoff::Backoff;
 use mesh_runtime::seldom::Seldom;
 use mesh_runtime::systemd;

@@ -9,7 +9,7 @@ use mesh_core::agent::gate::PERMIT_FOR;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, PROGRAM_ALONE};
 use mesh_core::state::run::Outcome;
-use mesh_providers::permit::while_permitted;
+use mesh_provider_api::permit::while_permitted;
 use mesh_runtime::telemetry::runs::{self, Place};
 use tracing::{Instrument, Span};
 

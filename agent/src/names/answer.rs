@@ -9,7 +9,7 @@ use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, SOA, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use mesh_core::controller::routing::Writer;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
-use mesh_providers::mesh_dns::{Zones, mark};
+use mesh_provider_api::records::{Zones, mark};
 
 /// For the records of the zone itself, which change only with the configuration.
 const ZONE_TTL_S: u32 = 300;

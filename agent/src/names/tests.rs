@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hickory_proto::op::{Edns, Message as Dns, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use mesh_core::manifest::{RecordData, RecordKind, Routing};
-use mesh_providers::Resolver;
+use mesh_providers::dns::Resolver;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -7,15 +7,13 @@ use mesh_core::controller::routing::follows_agents;
 use mesh_core::health::hysteresis::{Hysteresis, Seen};
 use mesh_core::health::signal::{FenceState, NameDrift, Reading, Signal};
 use mesh_core::manifest::TrafficRecord;
-use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
 use mesh_core::policy::safety::ITEMS_FRESH;
-use mesh_providers::Count;
-use mesh_providers::probe::Answer;
+use mesh_provider_api::probe::Answer;
+use mesh_provider_api::{Lag, Probes, Replica};
 use rand::rngs::StdRng;
 
-use super::Probes;
 use super::board::Board;
 use super::schedule::{Schedule, Turn};
 use super::slip::Slip;
@@ -111,23 +109,13 @@ impl Asker {
                 };
                 Some(self.health(answer, hysteresis))
             }
-            Ask::Lag { instance } => {
-                let answer = self.bounded(self.probes.rds_lag(&instance)).await;
-                self.lag(&instance, answer)
-            }
-            Ask::DeclaredLag { resource } => {
-                let answer = self.bounded(self.probes.declared_lag(&resource, &self.signal.region)).await;
-                self.lag(&self.signal.subject.clone(), answer)
+            Ask::Lag { replica } => {
+                let answer = self.bounded(self.probes.lag(&replica, self.question.timeout)).await;
+                self.lag(answer)
             }
             Ask::Records { traffic } => Some(self.records(&traffic).await),
             Ask::Fence { step } => Some(self.fence(&step).await),
-            Ask::Items { count, from } => self.count(&count, from).await,
-            Ask::PostgresqlLag { instance, primary } => {
-                let asking = self.probes.postgres_lag(&instance, primary.as_deref(), self.question.timeout);
-                let answer = self.bounded(asking).await;
-                let now = self.clock.stamp().unix();
-                self.lag(&instance.address(), answer.map(|answer| answer.map(|lag| lag.map(|lag| (lag, now)))))
-            }
+            Ask::Items { replica, table } => self.count(&replica, table.as_deref()).await,
         }
     }
 
@@ -146,7 +134,7 @@ impl Asker {
             }
             Some(Ok(Some(NameDrift { reason, leads_to }))) => Reading::Drift { reason, leads_to },
             Some(Err(reason)) => Reading::Unknown { reason },
-            None => Reading::Unknown { reason: "Route 53 did not answer".to_owned() },
+            None => Reading::Unknown { reason: "the DNS provider did not answer".to_owned() },
         };
         (reading, began.unix(), Seen::measured(began, began.unix()))
     }
@@ -171,12 +159,12 @@ impl Asker {
 
     /// Counts the items of a table. A full read costs the table's owner money, so it takes at most one part in
     /// [`COUNT_REST`] of the time. While the other region is unreachable, the last count stays in effect and ages.
-    async fn count(&mut self, count: &Count, from: RegionId) -> Option<(Reading, Timestamp, Seen)> {
+    async fn count(&mut self, replica: &Replica, table: Option<&str>) -> Option<(Reading, Timestamp, Seen)> {
         let began = self.clock.stamp();
         if began.monotonic < self.count.rest_until {
             return None;
         }
-        let answer = self.bounded(self.probes.items(count)).await;
+        let answer = self.bounded(self.probes.count(replica, table)).await;
         let now = self.clock.stamp();
         let took = now.monotonic.saturating_sub(began.monotonic);
         self.count.rest_until = now.monotonic.saturating_add(took.saturating_mul(COUNT_REST));
@@ -184,7 +172,11 @@ impl Asker {
             Some(Ok((there, here))) => {
                 self.count.last = Some(began.monotonic);
                 // Dated at the start of the count: later writes may be missing here.
-                return Some((Reading::Items { from, there, here }, began.unix(), Seen::measured(now, began.unix())));
+                return Some((
+                    Reading::Items { from: replica.active.clone(), there, here },
+                    began.unix(),
+                    Seen::measured(now, began.unix()),
+                ));
             }
             Some(Err(reason)) => reason,
             None => format!("no count within {:?}", self.question.timeout),
@@ -229,13 +221,13 @@ impl Asker {
 
     /// The lag, dated at its measurement. If it cannot be read, the last measurement stays in effect and ages, since
     /// the expected loss is computed from it.
-    fn lag(
-        &mut self,
-        replica: &str,
-        answer: Option<Result<Option<(Duration, Timestamp)>, String>>,
-    ) -> Option<(Reading, Timestamp, Seen)> {
+    fn lag(&mut self, answer: Option<Result<Option<Lag>, String>>) -> Option<(Reading, Timestamp, Seen)> {
         let trouble = match answer {
-            Some(Ok(Some((lag, at)))) => {
+            Some(Ok(Some(lag))) => {
+                let (lag, at) = match lag {
+                    Lag::Current(lag) => (lag, self.clock.stamp().unix()),
+                    Lag::Published(lag, at) => (lag, at),
+                };
                 self.trouble.clear();
                 return Some((Reading::ReplicaLag { lag }, at, Seen::measured(self.clock.stamp(), at)));
             }
@@ -244,7 +236,7 @@ impl Asker {
             None => format!("no answer within {:?}", self.question.timeout),
         };
         if trouble != self.trouble {
-            tracing::info!(replica, reason = trouble, "replica lag is not known");
+            tracing::info!(service = %self.signal.service, replica = self.signal.subject, reason = trouble, "replica lag is not known");
             self.trouble = trouble;
         }
         None

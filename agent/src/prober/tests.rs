@@ -1,12 +1,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use async_trait::async_trait;
+use mesh_core::kinds::Declared;
 use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
 use mesh_core::manifest::{
-    Check, Manifest, Objectives, Policy, Probe, RdsInstance, RegionRole, Resource, ResourceKind, RuleScope, SafetyRule,
-    Vantage, WriterMode,
+    Check, Manifest, Objectives, Policy, PostgresInstance, Probe, RdsInstance, RegionRole, Resource, ResourceKind,
+    RuleScope, SafetyRule, Vantage, WriterMode,
 };
 use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_provider_api::probe::{self, Answer};
+use mesh_provider_api::{Lag, Replica};
 
 use super::*;
 use crate::fixtures::sim::SimClock;
@@ -34,35 +39,19 @@ impl Probes for Scripted {
         std::future::pending().await
     }
 
-    async fn rds_lag(&self, _: &str) -> Result<Option<(Duration, Timestamp)>, String> {
+    async fn lag(&self, replica: &Replica, _: Duration) -> Result<Option<Lag>, String> {
         *self.lag_asked.lock().expect("no panic") += 1;
-        match self.lags.lock().expect("no panic").pop() {
-            Some(lag) => Ok(Some(lag)),
-            None => Err("CloudWatch does not answer".to_owned()),
-        }
+        let Replica { resource, region, .. } = replica;
+        self.urls.lock().expect("no panic").insert(format!("lag of {region}"));
+        let (lag, at) = self.lags.lock().expect("no panic").pop().ok_or("CloudWatch does not answer")?;
+        Ok(Some(if matches!(resource, ResourceKind::Postgresql { .. }) {
+            Lag::Current(lag)
+        } else {
+            Lag::Published(lag, at)
+        }))
     }
 
-    async fn declared_lag(
-        &self,
-        resource: &Declared,
-        receiving: &RegionId,
-    ) -> Result<Option<(Duration, Timestamp)>, String> {
-        let table = &resource.names()[receiving];
-        self.urls.lock().expect("no panic").insert(format!("{table} to {receiving}"));
-        self.rds_lag(table).await
-    }
-
-    async fn postgres_lag(
-        &self,
-        instance: &PostgresInstance,
-        _: Option<&PostgresInstance>,
-        _: Duration,
-    ) -> Result<Option<Duration>, String> {
-        self.urls.lock().expect("no panic").insert(instance.address());
-        Ok(self.rds_lag("").await?.map(|(lag, _)| lag))
-    }
-
-    async fn items(&self, _: &Count) -> Result<(u64, u64), String> {
+    async fn count(&self, _: &Replica, _: Option<&str>) -> Result<(u64, u64), String> {
         *self.counted.lock().expect("no panic") += 1;
         self.items.lock().expect("no panic").pop().ok_or_else(|| "us-east-1 does not answer".to_owned())
     }
@@ -240,7 +229,7 @@ async fn a_replica_of_postgresql_is_asked_for_its_lag_where_it_is() {
     let signal = rig.readings("database").remove(&region("us-west-2")).expect("of the replica here");
     assert_eq!(signal.reading, Reading::ReplicaLag { lag: Duration::from_millis(80) });
     let asked = rig.probes.urls.lock().expect("no panic").clone();
-    assert!(asked.contains("us-west-2.example.com:5432") && !asked.contains("us-east-1.example.com:5432"), "{asked:?}");
+    assert!(asked.contains("lag of us-west-2") && !asked.contains("lag of us-east-1"), "{asked:?}");
 }
 
 #[tokio::test]
@@ -260,7 +249,7 @@ async fn the_active_region_measures_how_far_the_other_replicas_of_its_tables_are
     assert_eq!((signal.reading, signal.at), (Reading::ReplicaLag { lag: measured.0 }, measured.1));
     assert_eq!(rig.readings("analytics").len(), 1, "and of no other");
     let asked = rig.probes.urls.lock().expect("no panic").clone();
-    assert!(asked.contains("orders to us-east-1") && !asked.contains("orders to us-west-2"), "{asked:?}");
+    assert!(asked.contains("lag of us-east-1") && !asked.contains("lag of us-west-2"), "{asked:?}");
 
     service.active = region("us-east-1");
     rig.watchlist.send_replace(Arc::new(vec![service]));

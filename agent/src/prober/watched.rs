@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use mesh_core::controller::drift;
 use mesh_core::health::signal::RECORDS;
-use mesh_core::kinds::Declared;
 use mesh_core::manifest::safety::Predicate;
-use mesh_core::manifest::{Check, Manifest, PostgresInstance, ResourceKind, TrafficRecord};
+use mesh_core::manifest::{Check, Manifest, Resource, ResourceKind, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Step;
 use mesh_proto::v1;
-use mesh_providers::{Count, probe};
+use mesh_provider_api::{Replica, probe};
 
 use super::board::Subject;
 
@@ -49,17 +48,9 @@ pub struct Question {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     Health(Box<probe::Question>),
-    Lag {
-        instance: String,
-    },
-    PostgresqlLag {
-        instance: Box<PostgresInstance>,
-        /// The primary is queried too: a replica may not know that it no longer receives anything.
-        primary: Option<Box<PostgresInstance>>,
-    },
     /// The lag of the copy in the subject's region.
-    DeclaredLag {
-        resource: Box<Declared>,
+    Lag {
+        replica: Box<Replica>,
     },
     /// The DNS records of the agent's own region, which is the active one.
     Records {
@@ -71,8 +62,8 @@ pub enum Ask {
     },
     /// For a safety rule that wants as many items here as in the active region.
     Items {
-        count: Count,
-        from: RegionId,
+        replica: Box<Replica>,
+        table: Option<String>,
     },
 }
 
@@ -91,19 +82,12 @@ impl Watched {
     /// replicas of its tables are behind: only the sending side publishes that.
     pub fn questions(&self, here: &RegionId) -> Vec<(Subject, Question)> {
         let checks = self.manifest.checks.iter().flat_map(|check| self.about_each_region(check, here));
-        let databases = self.manifest.databases().filter(|_| self.active != *here);
-        let lags = databases.filter_map(|(name, instances, _)| {
-            let ask = Ask::Lag { instance: instances.get(here)?.instance.clone() };
-            Some((self.subject(here, name), lag_question(ask, LAG_EVERY)))
-        });
-        let servers = self.manifest.postgres().filter(|_| self.active != *here);
-        let replays = servers.filter_map(|(name, instances)| {
-            let primary = instances.get(&self.active).cloned().map(Box::new);
-            let ask = Ask::PostgresqlLag { instance: Box::new(instances.get(here)?.clone()), primary };
-            Some((self.subject(here, name), lag_question(ask, REPLAY_LAG_EVERY)))
-        });
-        let lags = self.copies(here).into_iter().chain(lags).chain(replays);
-        checks.chain(lags).chain(self.counts(here)).chain(self.records(here)).chain(self.fences(here)).collect()
+        checks
+            .chain(self.lags(here))
+            .chain(self.counts(here))
+            .chain(self.records(here))
+            .chain(self.fences(here))
+            .collect()
     }
 
     /// The active region reads its fences too: the mesh fences another region only while this one is seen open.
@@ -138,32 +122,34 @@ impl Watched {
     fn count(&self, rule: &Predicate, here: &RegionId) -> Option<Question> {
         let Predicate::ItemsEqual { resource, table } = rule else { return None };
         let kind = &self.manifest.resources.iter().find(|known| known.name == *resource)?.kind;
-        let count = match (kind, table) {
-            (ResourceKind::Declared(declared), None) if declared.names().contains_key(here) => {
-                Count::Items { resource: Box::new(declared.clone()), from: self.active.clone() }
-            }
-            (ResourceKind::Postgresql { instances }, Some(table)) => Count::Rows {
-                table: table.clone(),
-                there: Box::new(instances.get(&self.active)?.clone()),
-                here: Box::new(instances.get(here)?.clone()),
-            },
-            _ => return None,
-        };
-        let ask = Ask::Items { count, from: self.active.clone() };
+        if !kind.regions().contains(&here) {
+            return None;
+        }
+        let ask = Ask::Items { replica: self.replica(kind, here), table: table.clone() };
         Some(Question { ask, interval: COUNT_EVERY, timeout: COUNT_TIMEOUT, fail_after: 1, pass_after: 1 })
     }
 
     /// A standby measures the lag of its own copy. Where every copy accepts writes, the active region measures the others'.
-    fn copies(&self, here: &RegionId) -> Vec<(Subject, Question)> {
+    fn lags(&self, here: &RegionId) -> Vec<(Subject, Question)> {
         let mut lags = Vec::new();
-        for (name, declared) in self.manifest.declared().filter(|(_, declared)| declared.lag().is_some()) {
-            let measures = |region: &&RegionId| here == if declared.is_multi_writer() { &self.active } else { *region };
-            for region in declared.names().into_keys().filter(|region| **region != self.active).filter(measures) {
-                let ask = Ask::DeclaredLag { resource: Box::new(declared.clone()) };
-                lags.push((self.subject(region, name), lag_question(ask, LAG_EVERY)));
+        for Resource { name, kind } in &self.manifest.resources {
+            let (interval, is_multi_writer) = match kind {
+                ResourceKind::Rds { .. } => (LAG_EVERY, false),
+                ResourceKind::Postgresql { .. } => (REPLAY_LAG_EVERY, false),
+                ResourceKind::Declared(declared) if declared.lag().is_some() => (LAG_EVERY, declared.is_multi_writer()),
+                ResourceKind::Declared(_) => continue,
+            };
+            let measures = |region: &&RegionId| here == if is_multi_writer { &self.active } else { *region };
+            for region in kind.regions().into_iter().filter(|region| **region != self.active).filter(measures) {
+                let ask = Ask::Lag { replica: self.replica(kind, region) };
+                lags.push((self.subject(region, name), lag_question(ask, interval)));
             }
         }
         lags
+    }
+
+    fn replica(&self, resource: &ResourceKind, region: &RegionId) -> Box<Replica> {
+        Box::new(Replica { resource: resource.clone(), region: region.clone(), active: self.active.clone() })
     }
 
     fn about_each_region(&self, check: &Check, here: &RegionId) -> Vec<(Subject, Question)> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mesh_core::diagnostics::Question;
 use mesh_proto::v1;
-use mesh_providers::Surveys;
+use mesh_provider_api::Surveys;
 use prost::Message;
 use tokio::time::timeout;
 use v1::survey_report::Result as Reported;

@@ -8,7 +8,8 @@ use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::aws_event::intake::{ABANDONED_AFTER, Known};
 use mesh_core::state::aws_event::{AwsFacts, MISSED_MAX, SentBy, TEXT_LEN_MAX, WORD_LEN_MAX};
-use serde::Deserialize;
+use mesh_provider_api::config::{AwsEventsConfig, ProvidersConfig};
+use mesh_provider_api::inbox::{Inbox, Received};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -17,7 +18,6 @@ use crate::aws;
 use crate::aws::dynamodb::Dynamodb;
 use crate::aws::error::ReadError;
 use crate::aws::sqs::Sqs;
-use crate::config::ProvidersConfig;
 
 /// A received message that is not deleted within this time is delivered again.
 const HIDDEN: Duration = Duration::from_secs(120);
@@ -31,47 +31,6 @@ const WRITTEN_AT: &str = "timestamp";
 const CLAIMED_BY: &str = "claimedBy";
 /// Names the agent that has done so.
 const SENT_BY: &str = "sentBy";
-
-/// The agent's `[aws_events]` table.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AwsEventsConfig {
-    /// Name of the SQS queue in the agent's region.
-    pub queue: String,
-    /// Name of the DynamoDB table that is kept for other consumers.
-    #[serde(default)]
-    pub table: Option<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Received {
-    pub receipt: String,
-    /// The event's `communicationId` and its details, or why the message is not a valid event.
-    pub event: Result<(String, AwsFacts), String>,
-    /// The time since AWS published the event, by this host's clock. `None` if the event has no time, or one in the
-    /// future.
-    pub age: Option<Duration>,
-}
-
-/// The external calls that an agent makes for these events. Errors are messages for people.
-#[async_trait]
-pub trait Inbox: Send + Sync {
-    /// Waits for up to 20 s.
-    async fn receive(&self) -> Result<Vec<Received>, String>;
-    async fn delete(&self, receipt: &str) -> Result<(), String>;
-    /// Looks up in the table who notified people without the mesh.
-    async fn known(&self, id: &str) -> Result<Known, String>;
-    /// Adds an event that the mesh has committed to the table, unless it is already there.
-    async fn enter(&self, id: &str) -> Result<(), String>;
-    /// Adds the event for an agent that is about to notify people without the mesh. Returns false if it was already
-    /// there.
-    async fn claim(&self, id: &str, agent: &str) -> Result<bool, String>;
-    /// Records that the agent has notified people.
-    async fn confirm(&self, id: &str, sent_by: &SentBy) -> Result<(), String>;
-    /// Removes the agent's claim, because it could not notify anybody.
-    async fn take_back(&self, id: &str, agent: &str) -> Result<(), String>;
-    fn has_table(&self) -> bool;
-}
 
 pub struct AwsInbox {
     config: AwsEventsConfig,

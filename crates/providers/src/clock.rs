@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use mesh_core::model::time::{Timestamp, duration_millis};
 
-pub(crate) fn unix_now() -> Timestamp {
+pub fn unix_now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_millis(duration_millis(since))
 }

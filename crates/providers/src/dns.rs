@@ -10,6 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
+use mesh_core::manifest::RecordKind;
 use tokio::sync::Semaphore;
 
 use crate::trouble::Trouble;
@@ -32,6 +33,9 @@ const NAMESERVERS_MAX: usize = 3;
 const STAGGER: Duration = Duration::from_millis(200);
 /// Maximum number of concurrent system lookups. Each holds a thread, for a long time if no resolver answers.
 const SYSTEM_LOOKUPS_MAX: usize = 32;
+
+/// Stands for any name under a wildcard.
+const ANY_LABEL: &str = "mesh-probe";
 
 /// Resolves names at the given servers, or with the system's resolver if no server is given.
 #[derive(Clone, Debug)]
@@ -71,13 +75,13 @@ impl Resolver {
     }
 
     /// The values of `name`, as the resolvers have them.
-    pub(crate) async fn values(&self, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
+    pub async fn values(&self, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
         let asker = self.with_servers().await?;
         asker.of_any(|server| async move { values(server, name, kind).await.map_err(Trouble::of_another) }).await
     }
 
     /// Is there such a name? One without an address exists, too.
-    pub(crate) async fn exists(&self, name: &str) -> Result<bool, Trouble> {
+    pub async fn exists(&self, name: &str) -> Result<bool, Trouble> {
         let (asker, parsed) = (self.with_servers().await?, parsed(name)?);
         let parsed = &parsed;
         let ask = |server| async move {
@@ -88,7 +92,7 @@ impl Resolver {
     }
 
     /// The resolvers that it asks.
-    pub(crate) async fn servers(&self) -> Result<Vec<SocketAddr>, Trouble> {
+    pub async fn servers(&self) -> Result<Vec<SocketAddr>, Trouble> {
         Ok(self.with_servers().await?.nameservers.iter().copied().take(NAMESERVERS_MAX).collect())
     }
 
@@ -132,13 +136,13 @@ impl Resolver {
 
 /// The values of `name` according to `server`; empty if it has no such record. Names are returned without the final
 /// dot.
-pub(crate) async fn values(server: SocketAddr, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
+pub async fn values(server: SocketAddr, name: &str, kind: RecordType) -> Result<Vec<String>, Trouble> {
     ask(server, &parsed(name)?, kind, true).await.map(|response| answer::values(&response, kind))
 }
 
 /// The values of the TXT record `name` as `server` answers, each with its strings joined; empty if there is no such
 /// record.
-pub(crate) async fn txt(server: SocketAddr, name: &str) -> Result<Vec<String>, String> {
+pub async fn txt(server: SocketAddr, name: &str) -> Result<Vec<String>, String> {
     let response = ask(server, &parsed(name)?, RecordType::TXT, false).await?;
     Ok(answer::texts(&response))
 }
@@ -181,7 +185,7 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -
 }
 
 /// Parses a name that a person wrote. A name from a server is queried as received, because its text may not parse.
-pub(crate) fn parsed(name: &str) -> Result<Name, Trouble> {
+pub fn parsed(name: &str) -> Result<Name, Trouble> {
     let mut parsed =
         Name::from_ascii(name).map_err(|error| Trouble::Own(format!("{name} is not a DNS name: {error}")))?;
     parsed.set_fqdn(true);
@@ -191,4 +195,19 @@ pub(crate) fn parsed(name: &str) -> Result<Name, Trouble> {
 /// Without the final dot, as it was asked for.
 fn shown(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_owned()
+}
+
+pub fn asked_for(record: &str) -> String {
+    match record.strip_prefix("*.") {
+        Some(rest) => format!("{ANY_LABEL}.{rest}"),
+        None => record.to_owned(),
+    }
+}
+
+pub const fn wire_kind(kind: RecordKind) -> RecordType {
+    match kind {
+        RecordKind::A => RecordType::A,
+        RecordKind::Aaaa => RecordType::AAAA,
+        RecordKind::Cname => RecordType::CNAME,
+    }
 }

@@ -6,64 +6,19 @@
 //! than the last one that it handled. If it exceeds its timeout, it is killed with all its child processes.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use serde::Deserialize;
+use mesh_provider_api::config::HookConfig;
 use tokio::process::Command;
 
 use crate::process::{self, Ended, Failed, PATH, exit};
 
-/// Hooks of one agent, and words of one command.
-const HOOKS_MAX: usize = 32;
-const WORDS_MAX: usize = 64;
-const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=50_000;
 /// Exit codes of the check command.
 const CLOSED: i32 = 0;
 const OPEN: i32 = 1;
-
-/// One `[hooks.NAME]` table of the agent's configuration. Each command is a program, by its whole path, and its arguments.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct HookConfig {
-    /// Closes the region: exit code 0 when it has.
-    pub fence: Vec<String>,
-    /// Opens it again.
-    pub unfence: Vec<String>,
-    /// A read-only command. Exit code 0 means closed, 1 means open, and any other code means unknown.
-    pub check: Vec<String>,
-    /// The timeout of each command, in milliseconds.
-    #[serde(default = "timeout_default")]
-    pub timeout: u64,
-}
-
-const fn timeout_default() -> u64 {
-    5_000
-}
-
-/// Validates the hooks' configuration, and returns the first problem.
-pub fn fault(hooks: &BTreeMap<String, HookConfig>) -> Option<String> {
-    if hooks.len() > HOOKS_MAX {
-        return Some(format!("at most {HOOKS_MAX} hooks"));
-    }
-    hooks.iter().find_map(|(name, hook)| {
-        if !TIMEOUT_MS.contains(&hook.timeout) {
-            let (least, most) = (TIMEOUT_MS.start(), TIMEOUT_MS.end());
-            return Some(format!("{name}: timeout must be {least} to {most} milliseconds"));
-        }
-        let commands = [("fence", &hook.fence), ("unfence", &hook.unfence), ("check", &hook.check)];
-        let wrong = |words: &Vec<String>| {
-            !words.first().is_some_and(|program| Path::new(program).is_absolute()) || words.len() > WORDS_MAX
-        };
-        let (what, _) = commands.into_iter().find(|(_, words)| wrong(words))?;
-        Some(format!(
-            "{name}: {what} must be a program, by its absolute path, and its arguments: at most {WORDS_MAX} words"
-        ))
-    })
-}
 
 pub(crate) struct Hooks(pub BTreeMap<String, HookConfig>);
 
@@ -253,20 +208,5 @@ mod tests {
         let Observation::Blocked { reason } = gate.hooks.observe(&other).await else { panic!("blocked") };
         assert!(reason.contains("no hook/us-east-1/other; its hooks: gate"), "{reason}");
         assert!(matches!(gate.hooks.call(&other).await, CallResult::Rejected { .. }));
-    }
-
-    #[test]
-    fn a_table_that_could_not_be_run_is_refused() {
-        let good = Gate::new("true", PLENTY).hooks.0;
-        assert_eq!(fault(&good), None);
-        let change = |change: &dyn Fn(&mut HookConfig)| {
-            let mut hooks = good.clone();
-            hooks.values_mut().for_each(change);
-            fault(&hooks)
-        };
-        assert!(change(&|hook| hook.fence.clear()).is_some_and(|why| why.contains("fence")));
-        assert!(change(&|hook| hook.check = vec!["true".to_owned()]).is_some_and(|why| why.contains("check")));
-        assert!(change(&|hook| hook.timeout = 0).is_some_and(|why| why.contains("timeout")));
-        assert!(change(&|hook| hook.unfence = vec!["/x".to_owned(); WORDS_MAX + 1]).is_some());
     }
 }

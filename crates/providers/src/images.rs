@@ -6,16 +6,13 @@ use mesh_core::model::aws::ecr;
 use mesh_core::model::ids::RegionId;
 
 /// Regions whose registries these images come from.
-pub(crate) fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+pub fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     images.filter_map(ecr::region_of).map(str::to_owned).collect()
 }
 
 /// Warns about images from other regions. `of` lists the workloads in `here`, each with the regions of its images. The
 /// remedy follows the semicolon.
-pub(crate) fn from_elsewhere<'a>(
-    of: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>,
-    here: &RegionId,
-) -> Vec<String> {
+pub fn from_elsewhere<'a>(of: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>, here: &RegionId) -> Vec<String> {
     let mut elsewhere: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, regions) in of {
         for region in regions.iter().filter(|region| *region != here.as_str()) {

@@ -8,11 +8,11 @@ use std::time::Duration;
 use mesh_core::manifest::{Outlet, Payload};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, Alert};
+use mesh_provider_api::permit;
 use serde_json::json;
 use tokio::time::Instant;
 
 use crate::exchange::dial;
-use crate::permit;
 use crate::probe::{Deadline, Dialer};
 
 mod mail;

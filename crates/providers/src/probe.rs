@@ -2,42 +2,31 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use aws_config::SdkConfig;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::Timestamp;
+use mesh_provider_api::config::ProvidersConfig;
+use mesh_provider_api::probe::Question;
 
 use crate::aws::cloudwatch::CloudWatch;
-use crate::config::ProvidersConfig;
 use crate::dns::Resolver;
-use crate::postgres::Servers;
+use crate::trouble::Trouble;
 
-mod aws_status;
+pub mod aws_status;
 mod cloudwatch;
 mod deadline;
 mod dial;
 mod dns;
 mod elsewhere;
-pub(crate) mod files;
+pub mod files;
 mod grpc;
 mod http;
-mod postgresql;
-mod prometheus;
-mod question;
+pub(crate) mod prometheus;
 mod tcp;
 mod tls;
 mod verdict;
 
-pub use cloudwatch::MetricQuestion;
 pub use dial::Dialer;
-pub use dns::DnsQuestion;
-pub use grpc::GrpcQuestion;
-pub use http::HttpQuestion;
-pub use postgresql::PostgresqlQuestion;
-pub use prometheus::PrometheusQuestion;
-
-pub use crate::kinds::AwsResource;
-pub use crate::trouble::{Answer, Trouble};
 
 pub(crate) use deadline::Deadline;
 pub(crate) use dial::{Dialed, Wrap, refused as handshake_failure};
@@ -46,20 +35,6 @@ pub(crate) use tls::Alpn;
 
 pub(crate) fn is_url(url: &str) -> bool {
     http::Place::from_url(url).is_ok()
-}
-
-/// A probe of one region.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
-    Http(HttpQuestion),
-    Tcp { address: String },
-    Grpc(GrpcQuestion),
-    Dns(DnsQuestion),
-    Postgresql(PostgresqlQuestion),
-    AwsStatus(AwsResource),
-    Cloudwatch(MetricQuestion),
-    Alarm { alarm: String, published_in: RegionId },
-    Prometheus(PrometheusQuestion),
 }
 
 /// Asks the questions.
@@ -83,38 +58,28 @@ impl Asker {
 
     /// The CloudWatch client for a region that may be down.
     pub(crate) fn cloudwatch_of(&self, region: &RegionId) -> CloudWatch {
-        self.elsewhere.clients_of(region).cloudwatch.clone()
+        self.elsewhere.cloudwatch(region)
     }
 
-    /// Asks within `timeout`. `servers` holds the sessions with PostgreSQL.
+    /// Asks within `timeout`.
     pub(crate) async fn ask(
         &self,
         question: &Question,
         about: &RegionId,
         timeout: Duration,
         now: Timestamp,
-        servers: &Servers,
-    ) -> Answer {
-        let asked = match question {
+    ) -> Result<Duration, Trouble> {
+        match question {
             Question::Http(http) => self.dialer.http(http, timeout).await.map(|met| met.latency),
             Question::Tcp { address } => self.dialer.tcp(address, timeout).await,
             Question::Grpc(grpc) => self.dialer.grpc(grpc, timeout).await,
             Question::Dns(dns) => self.dialer.dns(dns, timeout).await,
-            Question::Postgresql(postgresql) => {
-                let seen = servers.seen(&postgresql.instance, timeout).await;
-                postgresql.answer(seen)
+            Question::Resource(question) => {
+                Err(Trouble::Own(format!("no provider is registered for {}", question.name)))
             }
-            Question::AwsStatus(resource) => self.elsewhere.status(resource, about, timeout).await,
             Question::Cloudwatch(metric) => self.elsewhere.metric(metric, about, timeout, now).await,
             Question::Alarm { alarm, published_in } => self.elsewhere.alarm(alarm, published_in, timeout).await,
             Question::Prometheus(prometheus) => self.dialer.prometheus(prometheus, about, timeout).await,
-        };
-        asked.into()
+        }
     }
-}
-
-/// Runs probes. The providers implement it in production, a script in tests.
-#[async_trait]
-pub trait Asks: Send + Sync {
-    async fn ask(&self, question: &Question, about: &RegionId, timeout: Duration) -> Answer;
 }

@@ -16,18 +16,15 @@ use mesh_core::model::command_line;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{PROGRAM_LIFETIME, Program};
+use mesh_provider_api::allow;
+use mesh_provider_api::config::validate::WILDCARD_RISK;
+use mesh_provider_api::config::{AwsConfig, ProgramConfig, ProvidersConfig, Supervisor};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use crate::allow;
-pub use crate::config::ProgramConfig;
-use crate::config::{AwsConfig, ProgramRisk, ProvidersConfig, Supervisor};
 use crate::process::{self, Ended, Failed, PATH, exit};
 
-/// Programs of one agent, patterns of one program, and its variables.
-const PROGRAMS_MAX: usize = 32;
-const PATTERNS_MAX: usize = 64;
 /// A check is one observation, which the agent abandons after a minute.
 const CHECK_MAX: Duration = Duration::from_secs(50);
 /// Maximum number of concurrent checks for rehearsals and surveys. They check all steps at once, and one AWS command
@@ -41,38 +38,8 @@ const SAVED_MAX: usize = 1024;
 const INHERITED: [&str; 3] = ["HOME", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// A program gets each in upper and in lower case: curl, for one, ignores `HTTP_PROXY`.
 const PROXIES: [&str; 4] = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"];
-/// The line of a program's table that permits wildcards.
-const WILDCARD_RISK: &str = r#"accepted_risks = ["wildcard-can-select-server-or-program"]"#;
 
 type Environment = BTreeMap<String, OsString>;
-
-/// Validates the programs' configuration, and returns the first problem.
-pub fn fault(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
-    if programs.len() > PROGRAMS_MAX {
-        return Some(format!("at most {PROGRAMS_MAX} programs"));
-    }
-    programs.iter().find_map(|(name, program)| {
-        if program.path.as_ref().is_some_and(|path| !path.is_absolute()) {
-            return Some(format!("{name}: path must be the absolute path of a program"));
-        }
-        if program.allow.len() > PATTERNS_MAX || program.environment.len() > PATTERNS_MAX {
-            return Some(format!("{name}: at most {PATTERNS_MAX} patterns and variables"));
-        }
-        if program.allow.is_empty() != program.allow_any_arguments {
-            return Some(format!("{name}: set either `allow` or `allow_any_arguments = true` (docs/steps.md)"));
-        }
-        if program.allow.iter().any(allow::Pattern::has_wildcard)
-            && !program.accepted_risks.contains(&ProgramRisk::WildcardCanSelectServerOrProgram)
-        {
-            return Some(format!(
-                "{name}: a `*` in `allow` could let a manifest select a server, a file or a program. Write each value in \
-                 full, or check every `*` and add `{WILDCARD_RISK}` (docs/steps.md#allow-a-program)"
-            ));
-        }
-        let own = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));
-        own.map(|variable| format!("{name}: {variable} cannot be set here"))
-    })
-}
 
 pub(crate) struct Programs {
     programs: BTreeMap<String, ProgramConfig>,

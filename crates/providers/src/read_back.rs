@@ -4,7 +4,7 @@ use mesh_core::model::step_output::Findings;
 use serde_json::{Value, json};
 
 /// One JSON object with the findings and with `rest`, which is for people and for later steps of the same provider.
-pub(crate) fn with(findings: &Findings, mut rest: Value) -> String {
+pub fn with(findings: &Findings, mut rest: Value) -> String {
     if let (Some(all), Value::Object(found)) = (rest.as_object_mut(), json!(findings)) {
         all.extend(found);
     }

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use futures::future::join_all;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use mesh_core::plan::job::Observation;
+use mesh_provider_api::records::normal_set;
 use serde_json::json;
 
-use crate::dns::{self, Resolver};
-use crate::route53::steer::{asked_for, wire_kind};
+use crate::dns::{self, Resolver, asked_for, wire_kind};
 use crate::trouble::Trouble;
-use crate::zone::name::normal_set;
 
 /// A resolver that does not answer is only reported, because clients ask the next one.
 pub(crate) async fn observe(resolver: &Resolver, names: &BTreeMap<String, Vec<RecordSet>>) -> Observation {

@@ -7,64 +7,61 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_config::SdkConfig;
-use mesh_core::diagnostics::{Answer, FINDINGS_MAX, Finding, Level, Question};
+use mesh_core::diagnostics::{Answer, Examination, FINDINGS_MAX, Finding, Level, Question};
 use mesh_core::model::ids::RegionId;
+use mesh_provider_api::config::ProvidersConfig;
+use mesh_provider_api::{Probes, Provider, Surveys};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::aws;
 use crate::aws::error::ReadError;
-use crate::config::ProvidersConfig;
-use crate::probe::Asks;
-use crate::{Provider, aws};
 
 mod agent_itself;
 mod channels;
-mod databases;
 mod discover;
 mod examine;
-pub(crate) mod looks;
-mod names;
+pub mod preflight;
 mod probes;
 mod programs;
 mod shares;
 mod topics;
-mod unlisted;
+
+pub use discover::Discovery;
 
 /// The time limit for each part of a survey. A slower part is reported as not checked, and the rest is still answered.
-const PART_MAX: Duration = Duration::from_secs(30);
+pub const PART_MAX: Duration = Duration::from_secs(30);
 /// A survey is hundreds of reads, so further ones wait their turn. The leader lets viewers use only one of the two.
 const AT_ONCE: usize = 2;
 const TURN_MAX: Duration = Duration::from_secs(35);
 
-/// Answers surveys. The providers implement it in production, a script in tests.
+/// The providers of all kinds. Each method calls the method of that name of every kind.
 #[async_trait]
-pub trait Surveys: Send + Sync {
-    /// `Err`: why there is no answer at all.
-    async fn survey(&self, question: &Question) -> Result<Answer, String>;
+pub trait Kinds: Provider + Probes {
+    async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding>;
+
+    async fn discover(&self, discovery: &Discovery<'_>);
 }
 
 pub struct Surveyor {
     agent: String,
     config: ProvidersConfig,
-    asks: Arc<dyn Asks>,
-    /// Checks a resource as a step of a failover would.
-    provider: Arc<dyn Provider>,
+    kinds: Arc<dyn Kinds>,
     turn: Semaphore,
 }
 
 /// One survey's clients and place.
-struct Scene<'a> {
+pub struct Scene<'a> {
     agent: &'a str,
-    region: &'a RegionId,
-    aws: SdkConfig,
-    config: &'a ProvidersConfig,
-    asks: &'a dyn Asks,
-    provider: &'a dyn Provider,
+    pub region: &'a RegionId,
+    pub aws: SdkConfig,
+    pub config: &'a ProvidersConfig,
+    kinds: &'a dyn Kinds,
 }
 
 impl Surveyor {
-    pub fn new(agent: String, config: ProvidersConfig, asks: Arc<dyn Asks>, provider: Arc<dyn Provider>) -> Self {
-        Self { agent, config, asks, provider, turn: Semaphore::new(AT_ONCE) }
+    pub fn new(agent: String, config: ProvidersConfig, kinds: Arc<dyn Kinds>) -> Self {
+        Self { agent, config, kinds, turn: Semaphore::new(AT_ONCE) }
     }
 }
 
@@ -80,8 +77,7 @@ impl Surveys for Surveyor {
             region: &self.config.region,
             aws: aws::config::load(&self.config.region, &self.config.aws).await,
             config: &self.config,
-            asks: self.asks.as_ref(),
-            provider: self.provider.as_ref(),
+            kinds: self.kinds.as_ref(),
         };
         Ok(match question {
             Question::Discover { names, service } => {
@@ -111,7 +107,7 @@ fn fitted(region: &RegionId, mut findings: Vec<Finding>) -> Vec<Finding> {
 }
 
 /// Runs one part under its own time limit, so that a region that hangs fails only this part.
-async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Finding> {
+pub async fn bounded<T>(what: &str, part: impl Future<Output = T>) -> Result<T, Finding> {
     timeout(PART_MAX, part).await.map_err(|_| {
         let text = format!("no answer within {} s", PART_MAX.as_secs());
         Finding::unknown(what, text, "check whether AWS is healthy in this region, then ask again")
@@ -126,7 +122,7 @@ fn not_probed(subject: String) -> Finding {
 }
 
 /// Turns a failed read into a finding for the operator.
-fn failed(subject: &str, error: ReadError) -> Finding {
+pub fn failed(subject: &str, error: ReadError) -> Finding {
     match error {
         ReadError::NotFound(reason) => {
             Finding::problem(subject, reason, "correct the manifest, or create what it names")

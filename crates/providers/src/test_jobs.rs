@@ -1,36 +1,17 @@
-//! Jobs for tests of the rules.
+//! Jobs for the tests of this crate and of `mesh-kinds`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
-use mesh_core::kinds::{Act, Deed};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::plan::job::{Job, Observation};
 use mesh_core::plan::{Action, Direction, Retry};
 
-pub(crate) fn here() -> RegionId {
+pub fn here() -> RegionId {
     RegionId::new("us-west-2").expect("a name")
 }
 
-/// Of a move to [`here`].
-pub(crate) fn deed<R, D>(resource: R, does: D) -> Deed<R, D> {
-    Deed::new(resource, does, &RegionId::new("us-east-1").expect("a name"), &here())
-}
-
-pub(crate) fn of_cluster(does: eks::Does) -> Action {
-    let cluster = EksCluster {
-        cluster: "maip".to_owned(),
-        node_group: Some("nodes".to_owned()),
-        nodes: Some(Nodes { min: 4, max: 20, desired: 8 }),
-        namespace: "maip-services".to_owned(),
-        replicas: 4,
-        deployments: BTreeMap::new(),
-    };
-    Action::Kind { act: Act::Eks(deed(Eks { clusters: [(here(), cluster)].into() }, does)) }
-}
-
-pub(crate) fn job(step: &str, action: Action) -> Job {
+pub fn job(step: &str, action: Action) -> Job {
     Job {
         service: ServiceId::new("maip").expect("a name"),
         run: RunId::new("maip-g7").expect("a name"),
@@ -53,13 +34,7 @@ pub(crate) fn job(step: &str, action: Action) -> Job {
     }
 }
 
-/// Do the coordinators learn from it that the database has no primary?
-pub(crate) fn shows_standalone(observation: &Observation) -> bool {
-    matches!(observation, Observation::WritesAlone { .. })
-        || matches!(observation, Observation::Satisfied { read_back } if mesh_core::model::step_output::Findings::read(read_back).standalone)
-}
-
-pub(crate) fn kind(observation: &Observation) -> &'static str {
+pub fn kind(observation: &Observation) -> &'static str {
     match observation {
         Observation::Satisfied { .. } => "satisfied",
         Observation::Ready { .. } => "ready",

@@ -3,8 +3,8 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::time::Duration;
 
+use mesh_provider_api::probe::Answer;
 use rustix::io::Errno;
 
 /// Why a probe did not pass.
@@ -21,30 +21,12 @@ pub enum Trouble {
     Own(String),
 }
 
-/// The result of one probe.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    Passed {
-        latency: Duration,
-    },
-    Failed {
-        reason: String,
-        /// The target answered, so it is reachable.
-        answered: bool,
-    },
-    /// The probe could not determine the target's health.
-    Unknown {
-        reason: String,
-    },
-}
-
-impl From<Result<Duration, Trouble>> for Answer {
-    fn from(asked: Result<Duration, Trouble>) -> Self {
-        match asked {
-            Ok(latency) => Self::Passed { latency },
-            Err(Trouble::Target(reason)) => Self::Failed { reason, answered: false },
-            Err(Trouble::Answered(reason)) => Self::Failed { reason, answered: true },
-            Err(Trouble::Own(reason)) => Self::Unknown { reason },
+impl From<Trouble> for Answer {
+    fn from(trouble: Trouble) -> Self {
+        match trouble {
+            Trouble::Target(reason) => Self::Failed { reason, answered: false },
+            Trouble::Answered(reason) => Self::Failed { reason, answered: true },
+            Trouble::Own(reason) => Self::Unknown { reason },
         }
     }
 }
@@ -57,12 +39,12 @@ impl From<Trouble> for String {
 
 impl Trouble {
     /// Reclassifies the trouble as that of a third party, such as a resolver or a metrics server.
-    pub(crate) fn of_another(self) -> Self {
+    pub fn of_another(self) -> Self {
         Self::Own(self.into())
     }
 
     /// Classifies the I/O error of an operation towards `peer`.
-    pub(crate) fn io(what: &str, peer: SocketAddr, error: &io::Error) -> Self {
+    pub fn io(what: &str, peer: SocketAddr, error: &io::Error) -> Self {
         #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
         let text = match error.kind() {
             ErrorKind::ConnectionRefused => format!("{what}: {peer} refused the connection"),
@@ -100,7 +82,7 @@ fn has_route(peer: SocketAddr) -> bool {
 }
 
 /// The first cause of that type.
-pub(crate) fn cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
+pub fn cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
     let mut cause = Some(error);
     while let Some(error) = cause {
         if let Some(found) = error.downcast_ref::<T>() {
@@ -112,7 +94,7 @@ pub(crate) fn cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) ->
 }
 
 /// The error with all its causes in one line.
-pub(crate) fn chain(error: &dyn Error) -> String {
+pub fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

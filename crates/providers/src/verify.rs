@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use mesh_core::plan::job::{Job, Observation};
+use mesh_provider_api::probe::HttpQuestion;
 use serde_json::json;
 
-use crate::probe::{Dialer, HttpQuestion, Met};
+use crate::probe::{Dialer, Met};
 
 /// The pause between passes of one observation. It only prevents a tight loop when the service answers at once; outside
 /// tests, resolving and connecting take far longer.

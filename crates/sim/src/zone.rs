@@ -1,6 +1,6 @@
 //! What is published: a zone whose control plane takes batches, all or nothing, and shows them later everywhere; and
 //! topics that drop a repeated notice for five minutes. What the agents make of it is modelled after
-//! `crates/providers/src/{route53,sns}`.
+//! `crates/kinds/route53` and `crates/providers/src/sns.rs`.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! What the providers report and do, for each action that the manifests of the model lead to.
 //!
-//! These are models of `crates/providers`: each has the checks of the real provider, and no others.
+//! These are models of `crates/kinds`: each has the checks of the real provider, and no others.
 
 mod aurora;
 mod postgres;

@@ -7,14 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mesh_agent::agent::Outside;
-use mesh_agent::prober::Probes;
 use mesh_core::diagnostics;
-use mesh_core::manifest::PostgresInstance;
 use mesh_core::model::ids::{AgentId, RegionId};
-use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep, PostgresStep};
-use mesh_providers::{Provider, Surveys, permit, probe};
+use mesh_provider_api::{Lag, Probes, Provider, Replica, Surveys, permit, probe};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
@@ -106,7 +103,7 @@ impl Cloud {
     /// As one agent sees it.
     pub fn outside(&self, agent: &AgentId) -> Outside {
         let hand = Arc::new(Hand { cloud: self.clone(), agent: agent.clone() });
-        Outside { provider: Arc::<Hand>::clone(&hand), probes: Arc::<Hand>::clone(&hand), surveys: hand }
+        Outside { provider: Arc::<Hand>::clone(&hand), probes: Arc::<Hand>::clone(&hand), surveys: hand, inbox: None }
     }
 
     pub fn is_bad(&self, bad: Bad) {
@@ -309,18 +306,9 @@ impl Probes for Hand {
         probe::Answer::Passed { latency }
     }
 
-    async fn rds_lag(&self, _: &str) -> Result<Option<(Duration, Timestamp)>, String> {
-        Ok(None)
-    }
-
-    async fn postgres_lag(
-        &self,
-        instance: &PostgresInstance,
-        _: Option<&PostgresInstance>,
-        _: Duration,
-    ) -> Result<Option<Duration>, String> {
+    async fn lag(&self, replica: &Replica, _: Duration) -> Result<Option<Lag>, String> {
         self.way().await;
-        Ok(self.cloud.lock().databases.lag(&instance.host, now()))
+        Ok(self.cloud.lock().databases.lag(&replica.region, now()).map(Lag::Current))
     }
 }
 

@@ -50,19 +50,6 @@ impl Probes for Slow {
             Answer::Passed { latency: self.takes }
         }
     }
-
-    async fn rds_lag(&self, _: &str) -> Result<Option<(Duration, Timestamp)>, String> {
-        Ok(None)
-    }
-
-    async fn postgres_lag(
-        &self,
-        _: &PostgresInstance,
-        _: Option<&PostgresInstance>,
-        _: Duration,
-    ) -> Result<Option<Duration>, String> {
-        Ok(None)
-    }
 }
 
 /// So many checks of one service, each about both regions.
@@ -151,19 +138,6 @@ async fn a_failure_seen_by_an_agent_that_was_held_up_is_no_evidence() {
         async fn ask(&self, _: &probe::Question, _: &RegionId, timeout: Duration) -> Answer {
             self.0.jump(timeout * 30);
             Answer::Failed { reason: "no answer in time".to_owned(), answered: false }
-        }
-
-        async fn rds_lag(&self, _: &str) -> Result<Option<(Duration, Timestamp)>, String> {
-            Ok(None)
-        }
-
-        async fn postgres_lag(
-            &self,
-            _: &PostgresInstance,
-            _: Option<&PostgresInstance>,
-            _: Duration,
-        ) -> Result<Option<Duration>, String> {
-            Ok(None)
         }
     }
     let clock = SimClock::new();

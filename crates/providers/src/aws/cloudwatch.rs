@@ -1,4 +1,4 @@
-//! CloudWatch: the replication lag that RDS and DynamoDB publish, and whatever metric or alarm a check names.
+//! CloudWatch: metrics of replication lag, and whatever metric or alarm a check names.
 
 use std::time::Duration;
 
@@ -16,64 +16,73 @@ use super::reply::{required, signed};
 
 mod metrics;
 
-pub(crate) use metrics::{Point, Series};
+pub use metrics::{Point, Series};
 
 const OPERATION: &str = "cloudwatch:GetMetricStatistics";
 /// Older datapoints say nothing about a replica now.
 const WINDOW: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug)]
-pub(crate) struct CloudWatch {
+pub struct CloudWatch {
     client: Client,
     period_s: u32,
 }
 
+/// A metric whose values are durations.
+pub struct LagMetric {
+    pub namespace: &'static str,
+    pub name: &'static str,
+    pub units_per_second: f64,
+}
+
 /// The greatest lag that was measured in the period which begins at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LagPoint {
+pub struct LagPoint {
     pub at: Timestamp,
     pub lag: Duration,
 }
 
 /// The answer from CloudWatch in a region that may be down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Latency {
+pub enum Latency {
     /// Oldest first.
     Measured(Vec<LagPoint>),
     /// CloudWatch could not be reached, or failed.
     Unreachable(String),
 }
 
+impl Latency {
+    /// The points, for a caller to whom an unreachable CloudWatch is a failed read.
+    pub fn points(self) -> Result<Vec<LagPoint>, ReadError> {
+        match self {
+            Self::Measured(points) => Ok(points),
+            Self::Unreachable(reason) => Err(ReadError::Unreadable(reason)),
+        }
+    }
+}
+
 impl CloudWatch {
-    pub(crate) fn new(config: &SdkConfig, period_s: u32) -> Self {
+    pub fn new(config: &SdkConfig, period_s: u32) -> Self {
         Self { client: Client::new(config), period_s }
     }
 
     /// CloudWatch of another region, which may be dead.
-    pub(crate) fn elsewhere(config: &SdkConfig, region: &RegionId, period_s: u32, call_timeout: Duration) -> Self {
+    pub fn elsewhere(config: &SdkConfig, region: &RegionId, period_s: u32, call_timeout: Duration) -> Self {
         Self::new(&elsewhere(config, region, call_timeout), period_s)
     }
 
-    /// The lag of a read replica over the last ten minutes, oldest first. Periods in which RDS reports -1, that it
-    /// does not replicate, are left out.
-    pub(crate) async fn replica_lag(&self, instance: &str, now: Timestamp) -> Result<Vec<LagPoint>, ReadError> {
-        let sent = self.maxima("AWS/RDS", "ReplicaLag", &[("DBInstanceIdentifier", instance)], now).send().await;
-        let output = sent.map_err(|error| ReadError::of(&Codes::NONE, OPERATION, &error))?;
-        points(output.datapoints(), Duration::try_from_secs_f64)
-    }
-
-    /// The latency of replication to `receiving` over the last ten minutes, as published by DynamoDB in this client's
-    /// region.
-    pub(crate) async fn replication_latency(
+    /// A lag over the last ten minutes. Periods with a negative value are left out.
+    pub async fn lag(
         &self,
-        table: &str,
-        receiving: &RegionId,
+        metric: &LagMetric,
+        dimensions: &[(&str, &str)],
         now: Timestamp,
     ) -> Result<Latency, ReadError> {
-        let dimensions = [("TableName", table), ("ReceivingRegion", receiving.as_str())];
-        match self.maxima("AWS/DynamoDB", "ReplicationLatency", &dimensions, now).send().await {
-            Ok(output) => points(output.datapoints(), |millis| Duration::try_from_secs_f64(millis / 1000.0))
-                .map(Latency::Measured),
+        match self.maxima(metric.namespace, metric.name, dimensions, now).send().await {
+            Ok(output) => {
+                points(output.datapoints(), |value| Duration::try_from_secs_f64(value / metric.units_per_second))
+                    .map(Latency::Measured)
+            }
             Err(error) => {
                 match (is_unreachable(&Codes::NONE, &error), ReadError::of(&Codes::NONE, OPERATION, &error)) {
                     (true, error) => Ok(Latency::Unreachable(error.reason())),

@@ -3,14 +3,10 @@
 use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
-use aws_config::sts::AssumeRoleProvider;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
-use aws_credential_types::provider::SharedCredentialsProvider;
-use mesh_core::model::aws::partition;
 use mesh_core::model::ids::RegionId;
-
-use crate::config::AwsConfig;
+use mesh_provider_api::config::AwsConfig;
 
 /// Longest wait for a connection: the farthest regions are 0.3 s apart, and TLS asks for three round trips.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -19,12 +15,9 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const ELSEWHERE_CONNECT_MAX: Duration = Duration::from_secs(1);
 const ELSEWHERE_CALL_MAX: Duration = Duration::from_secs(3);
 
-/// As CloudTrail shows it.
-const SESSION_NAME: &str = "mesh-agent";
-
 /// Retries are always off. The executor decides whether to repeat a mutating call, after an observation, and it repeats
 /// failed observations with its own backoff.
-pub(crate) async fn load(region: &RegionId, aws: &AwsConfig) -> SdkConfig {
+pub async fn load(region: &RegionId, aws: &AwsConfig) -> SdkConfig {
     let timeouts = TimeoutConfig::builder()
         .connect_timeout((aws.call_timeout / 2).min(CONNECT_MAX))
         .operation_attempt_timeout(aws.call_timeout)
@@ -59,7 +52,7 @@ fn timeouts_elsewhere(call_timeout: Duration) -> TimeoutConfig {
 }
 
 /// The configuration for another region, with short timeouts because that region may be down.
-pub(crate) fn elsewhere(config: &SdkConfig, region: &RegionId, call_timeout: Duration) -> SdkConfig {
+pub fn elsewhere(config: &SdkConfig, region: &RegionId, call_timeout: Duration) -> SdkConfig {
     let builder = config.to_builder().region(Region::new(region.to_string()));
     builder.timeout_config(timeouts_elsewhere(call_timeout)).build()
 }
@@ -71,14 +64,4 @@ pub(super) fn patient(config: &SdkConfig, wait: Duration) -> SdkConfig {
     timeouts.set_operation_timeout(usual.operation_timeout().map(|usual| usual + wait));
     timeouts.set_operation_attempt_timeout(usual.operation_attempt_timeout().map(|usual| usual + wait));
     config.to_builder().timeout_config(timeouts.build()).build()
-}
-
-/// Route 53 has one endpoint for each partition, and requests to it are signed for one region. The zones may be another
-/// account's: then its role is assumed, for these calls only.
-pub(crate) async fn for_route53(config: &SdkConfig, region: &RegionId, aws: &AwsConfig) -> SdkConfig {
-    let signed_for = Region::from_static(partition::of_region(region.as_str()).global_region);
-    let builder = config.to_builder().region(signed_for);
-    let Some(role) = &aws.route53_role_arn else { return builder.build() };
-    let provider = AssumeRoleProvider::builder(role).session_name(SESSION_NAME).configure(config).build().await;
-    builder.credentials_provider(SharedCredentialsProvider::new(provider)).build()
 }

@@ -13,10 +13,10 @@ use mesh_core::model::time::Timestamp;
 
 /// Give one clone to one operation; read the other after it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ResponseDate(Arc<Mutex<Option<Timestamp>>>);
+pub struct ResponseDate(Arc<Mutex<Option<Timestamp>>>);
 
 impl ResponseDate {
-    pub(super) fn taken(&self) -> Option<Timestamp> {
+    pub fn taken(&self) -> Option<Timestamp> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -44,11 +44,11 @@ fn parse(header: &str) -> Option<Timestamp> {
 }
 
 /// `None` for a time before 1970.
-pub(super) fn timestamp(date: &DateTime) -> Option<Timestamp> {
+pub fn timestamp(date: &DateTime) -> Option<Timestamp> {
     u64::try_from(date.to_millis().ok()?).ok().map(Timestamp::from_millis)
 }
 
-pub(super) fn date_time(at: Timestamp) -> DateTime {
+pub fn date_time(at: Timestamp) -> DateTime {
     DateTime::from_millis(i64::try_from(at.as_millis()).unwrap_or(i64::MAX))
 }
 

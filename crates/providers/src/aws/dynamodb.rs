@@ -1,61 +1,17 @@
-//! DynamoDB tables of this region.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
+//! Items of the DynamoDB table in which agents record AWS Health events.
 
 use aws_config::SdkConfig;
 use aws_sdk_dynamodb::Client;
-use aws_sdk_dynamodb::types::{AttributeValue, MultiRegionConsistency, ReplicaDescription, Select};
-use mesh_core::model::ids::RegionId;
+use aws_sdk_dynamodb::types::AttributeValue;
 
 use super::error::{Codes, ReadError};
-
-/// A page is at most a megabyte, which costs 256 read units: a larger table is not counted.
-const COUNT_PAGES_MAX: u32 = 32;
-/// At most two pages a second of one table are read.
-const PAGE_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Dynamodb(Client);
 
-/// Global tables of this version, the first one, do not name their replicas with the table.
-const FIRST_VERSION: &str = "2017.11.29";
-
-/// What DescribeTable shows of one table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Table {
-    pub status: String,
-    /// Status of the replicas in other regions, and of this region's own where DynamoDB lists it.
-    pub replicas: BTreeMap<String, String>,
-    /// Multi-region strong consistency: a write is in another region before it returns, and no latency is published.
-    pub is_strong: bool,
-}
-
 impl Dynamodb {
     pub(crate) fn new(config: &SdkConfig) -> Self {
         Self(Client::new(config))
-    }
-
-    /// Tables of another region, which may be dead.
-    pub(crate) fn elsewhere(config: &SdkConfig, region: &RegionId, call_timeout: Duration) -> Self {
-        Self::new(&super::config::elsewhere(config, region, call_timeout))
-    }
-
-    /// The items of a table, by reading all of it: the number that DescribeTable gives is up to six hours old.
-    pub(crate) async fn count(&self, name: &str) -> Result<u64, ReadError> {
-        let (mut items, mut start) = (0u64, None);
-        for _ in 0..COUNT_PAGES_MAX {
-            let page = self.0.scan().table_name(name).select(Select::Count).consistent_read(true);
-            let page = page.set_exclusive_start_key(start).send().await;
-            let page = page.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:Scan", &error))?;
-            items = items.saturating_add(u64::try_from(page.count()).unwrap_or(0));
-            start = page.last_evaluated_key().cloned();
-            if start.is_none() {
-                return Ok(items);
-            }
-            tokio::time::sleep(PAGE_EVERY).await;
-        }
-        Err(ReadError::Unreadable(format!("{name} is larger than {COUNT_PAGES_MAX} MB, and so is not counted")))
     }
 
     /// Writes an item, and returns whether it was written. If `unless_known` names the table's key, an existing item is
@@ -116,41 +72,4 @@ impl Dynamodb {
         let found = get.send().await.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:GetItem", &error))?;
         Ok(names.map(|name| found.item().and_then(|item| item.get(name)?.as_s().ok().cloned())))
     }
-
-    pub(crate) async fn table(&self, name: &str) -> Result<Table, ReadError> {
-        let operation = "dynamodb:DescribeTable";
-        let output = self
-            .0
-            .describe_table()
-            .table_name(name)
-            .send()
-            .await
-            .map_err(|error| ReadError::of(&Codes::NONE, operation, &error))?;
-        let found =
-            output.table().ok_or_else(|| ReadError::Unreadable(format!("{operation}: the answer names no table")))?;
-        let mut replicas = with_status(found.replicas(), "");
-        if replicas.is_empty() && found.global_table_version() == Some(FIRST_VERSION) {
-            replicas = self.replicas_of_first_version(name).await?;
-        }
-        let status = found.table_status().map(|status| status.as_str().to_owned()).unwrap_or_default();
-        let is_strong = found.multi_region_consistency() == Some(&MultiRegionConsistency::Strong);
-        Ok(Table { status, replicas, is_strong })
-    }
-
-    async fn replicas_of_first_version(&self, name: &str) -> Result<BTreeMap<String, String>, ReadError> {
-        let asked = self.0.describe_global_table().global_table_name(name).send().await;
-        let output = asked.map_err(|error| ReadError::of(&Codes::NONE, "dynamodb:DescribeGlobalTable", &error))?;
-        let found = output.global_table_description();
-        // The replicas have no status of their own in this answer.
-        Ok(with_status(found.map(|found| found.replication_group()).unwrap_or_default(), "ACTIVE"))
-    }
-}
-
-/// By region; `otherwise` for those without a status.
-fn with_status(replicas: &[ReplicaDescription], otherwise: &str) -> BTreeMap<String, String> {
-    let read = |replica: &ReplicaDescription| {
-        let status = replica.replica_status().map_or(otherwise, |status| status.as_str());
-        Some((replica.region_name()?.to_owned(), status.to_owned()))
-    };
-    replicas.iter().filter_map(read).collect()
 }

@@ -11,9 +11,9 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use mesh_core::plan::job::{CallResult, Observation};
+use mesh_provider_api::permit::PermissionEnded;
 
 use super::http::NoAuthorities;
-use crate::permit::PermissionEnded;
 use crate::trouble::chain;
 
 /// Error codes for throttling.
@@ -31,7 +31,7 @@ const THROTTLED: &[&str] = &[
 
 /// The meaning of one service's error codes.
 #[derive(Debug)]
-pub(crate) struct Codes {
+pub struct Codes {
     pub not_found: &'static [&'static str],
     pub denied: &'static [&'static str],
     /// The call was not carried out, for a temporary reason.
@@ -41,7 +41,7 @@ pub(crate) struct Codes {
 }
 
 impl Codes {
-    pub(crate) const NONE: Self = Self { not_found: &[], denied: &[], not_now: &[], is_stale: |_, _| false };
+    pub const NONE: Self = Self { not_found: &[], denied: &[], not_now: &[], is_stale: |_, _| false };
 
     fn with_common(&self) -> [&Self; 2] {
         [self, &COMMON]
@@ -79,7 +79,7 @@ fn is_of_a_wrong_clock(code: &str, message: Option<&str>) -> bool {
 }
 
 /// Classifies the failure of a mutating call. In doubt it is unknown, never "not applied".
-pub(crate) fn call_failure<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
+pub fn call_failure<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> CallResult
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -100,7 +100,8 @@ where
     }
 }
 
-fn service_failure(
+/// Classifies an error that the service returned for a mutating call.
+pub fn service_failure(
     codes: &Codes,
     code: Option<&str>,
     message: Option<&str>,
@@ -126,7 +127,7 @@ fn service_failure(
 }
 
 /// Whether the service or the network failed, rather than this one request.
-pub(crate) fn is_unreachable<E>(codes: &Codes, error: &SdkError<E, HttpResponse>) -> bool
+pub fn is_unreachable<E>(codes: &Codes, error: &SdkError<E, HttpResponse>) -> bool
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -190,18 +191,18 @@ fn never_sent(error: &(dyn Error + 'static)) -> bool {
 
 /// Why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ReadError {
+pub enum ReadError {
     NotFound(String),
     Denied(String),
     Unreadable(String),
 }
 
-pub(crate) fn is_throttled<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
+pub fn is_throttled<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
     error.as_service_error().and_then(ProvideErrorMetadata::code).is_some_and(|code| THROTTLED.contains(&code))
 }
 
 impl ReadError {
-    pub(crate) fn of<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> Self
+    pub fn of<E>(codes: &Codes, operation: &str, error: &SdkError<E, HttpResponse>) -> Self
     where
         E: ProvideErrorMetadata + Error + 'static,
     {
@@ -216,7 +217,7 @@ impl ReadError {
         }
     }
 
-    pub(crate) fn reason(self) -> String {
+    pub fn reason(self) -> String {
         match self {
             Self::NotFound(reason) | Self::Denied(reason) | Self::Unreadable(reason) => reason,
         }
@@ -260,7 +261,6 @@ mod tests {
     use aws_smithy_runtime_api::client::result::ConnectorError;
 
     use super::*;
-    use crate::aws::{apigateway, ecs, eks, rds, route53};
 
     fn kind(result: &CallResult) -> &'static str {
         match result {
@@ -294,30 +294,9 @@ mod tests {
             (None, "", 502, "unknown"),
             (None, "", 400, "unknown"),
         ] {
-            let result = service_failure(&rds::CODES, code, Some(message), status, String::new());
+            let result = service_failure(&Codes::NONE, code, Some(message), status, String::new());
             assert_eq!(kind(&result), expected, "{code:?} {message} {status}");
         }
-    }
-
-    #[test]
-    fn a_code_means_not_applied_only_for_the_service_that_declares_it() {
-        let stale = "Tried to delete resource record set [name='a.', type='A'] but it was not found";
-        let ended = |codes, code, message, status| {
-            kind(&service_failure(codes, Some(code), Some(message), status, String::new()))
-        };
-        for (own, code, message, status) in [
-            (&route53::CODES, "PriorRequestNotComplete", "", 400),
-            (&route53::CODES, "InvalidChangeBatch", stale, 400),
-            (&rds::CODES, "InvalidDBInstanceState", "", 400),
-            (&rds::CODES, "InvalidGlobalClusterStateFault", "", 400),
-            (&eks::CODES, "ResourceInUseException", "", 409),
-            (&apigateway::CODES, "ConflictException", "", 409),
-        ] {
-            assert_eq!(ended(own, code, message, status), "not-applied", "{code}");
-            assert_eq!(ended(&ecs::CODES, code, message, status), "rejected", "{code} of another service");
-            assert_eq!(ended(&ecs::CODES, code, message, 500), "unknown", "{code} of another service");
-        }
-        assert_eq!(ended(&route53::CODES, "InvalidChangeBatch", "FATAL problem: DomainLabelEmpty", 400), "rejected");
     }
 
     #[test]
@@ -327,7 +306,7 @@ mod tests {
             let response = HttpResponse::new(403_u16.try_into().expect("a status"), String::new().into());
             let error =
                 aws_smithy_types::error::ErrorMetadata::builder().code("SignatureDoesNotMatch").message(message);
-            ReadError::of(&rds::CODES, "DescribeDBInstances", &Failure::service_error(error.build(), response))
+            ReadError::of(&Codes::NONE, "DescribeDBInstances", &Failure::service_error(error.build(), response))
         };
         assert!(matches!(read("Signature expired: 1 is now earlier than 2"), ReadError::Unreadable(_)));
         assert!(matches!(read("Check your AWS Secret Access Key"), ReadError::Denied(_)));

@@ -3,8 +3,8 @@
 
 use std::sync::LazyLock;
 
-use aws_smithy_http_client::tls::{TlsContext, TrustStore};
-use aws_smithy_http_client::{Builder, ConnectorBuilder, proxy, tls};
+use aws_smithy_http_client::tls::{self, TlsContext, TrustStore};
+use aws_smithy_http_client::{Builder, ConnectorBuilder, proxy};
 use aws_smithy_runtime_api::client::connector_metadata::ConnectorMetadata;
 use aws_smithy_runtime_api::client::http::{
     HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpClient, SharedHttpConnector,
@@ -12,10 +12,9 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
+use mesh_provider_api::permit::{self, PermissionEnded};
 use rustls::RootCertStore;
 use tracing::{Instrument, Span};
-
-use crate::permit::{self, PermissionEnded};
 
 /// Whether the host has CA certificates. The SDK reads them once, too.
 static HAS_AUTHORITIES: LazyLock<bool> = LazyLock::new(|| {

@@ -1,9 +1,5 @@
 //! Lists the resources in a region, for a survey. Each list is bounded; `more` is set if it was truncated.
 
-pub(crate) mod dynamodb;
-pub(crate) mod ecs;
-pub(crate) mod eks;
-pub(crate) mod rds;
 pub(crate) mod sns;
 
 use mesh_core::diagnostics::Finding;
@@ -13,10 +9,10 @@ use super::error::ReadError;
 /// Maximum number of pages of one list. More items would not fit into an answer anyway.
 const PAGES_MAX: usize = 16;
 /// Things described at the same time.
-const AT_ONCE: usize = 8;
+pub const AT_ONCE: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed<T> {
+pub struct Listed<T> {
     pub items: Vec<T>,
     pub more: bool,
 }
@@ -28,7 +24,7 @@ impl<T> Listed<T> {
 
     /// Reads up to `max` items of a paginated call. `page` takes a pagination token, and returns the items and the
     /// token of the next page.
-    pub(crate) async fn read<F>(max: usize, page: impl Fn(Option<String>) -> F) -> Result<Self, ReadError>
+    pub async fn read<F>(max: usize, page: impl Fn(Option<String>) -> F) -> Result<Self, ReadError>
     where
         F: Future<Output = Result<(Option<Vec<T>>, Option<String>), ReadError>>,
     {
@@ -44,7 +40,7 @@ impl<T> Listed<T> {
         Ok(listed)
     }
 
-    pub(crate) fn try_map<U>(self, convert: impl Fn(T) -> Result<U, ReadError>) -> Result<Listed<U>, ReadError> {
+    pub fn try_map<U>(self, convert: impl Fn(T) -> Result<U, ReadError>) -> Result<Listed<U>, ReadError> {
         Ok(Listed { items: self.items.into_iter().map(convert).collect::<Result<_, _>>()?, more: self.more })
     }
 
@@ -58,7 +54,7 @@ impl<T> Listed<T> {
 }
 
 /// The warning for a truncated list.
-pub(crate) fn cut(subject: &str, shown: usize) -> Finding {
+pub fn cut(subject: &str, shown: usize) -> Finding {
     let text = format!("there are more than the {shown} that were read");
     Finding::warning(subject, text, "write what is missing into the manifest by hand")
 }

@@ -11,22 +11,22 @@ use mesh_core::plan::job::CallResult;
 
 use super::error::{Codes, ReadError, call_failure};
 
-pub(crate) fn required<T>(value: Option<T>, operation: &str, field: &str) -> Result<T, ReadError> {
+pub fn required<T>(value: Option<T>, operation: &str, field: &str) -> Result<T, ReadError> {
     value.ok_or_else(|| ReadError::Unreadable(format!("{operation}: the reply has no valid {field}")))
 }
 
 /// A required number that cannot be negative.
-pub(crate) fn count(value: impl Into<Option<i32>>, operation: &str, field: &str) -> Result<u32, ReadError> {
+pub fn count(value: impl Into<Option<i32>>, operation: &str, field: &str) -> Result<u32, ReadError> {
     required(value.into().and_then(|value| u32::try_from(value).ok()), operation, field)
 }
 
 /// The SDKs take signed numbers. A larger one is above every limit of AWS, and so is the largest.
-pub(crate) fn signed(number: impl TryInto<i32>) -> i32 {
+pub fn signed(number: impl TryInto<i32>) -> i32 {
     number.try_into().unwrap_or(i32::MAX)
 }
 
 /// The result of a mutating call that returns no change id. Its reference is the request id, as in CloudTrail.
-pub(crate) fn call_result<E>(
+pub fn call_result<E>(
     codes: &Codes,
     operation: &str,
     sent: Result<impl RequestId, SdkError<E, HttpResponse>>,

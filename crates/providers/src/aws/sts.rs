@@ -9,7 +9,7 @@ use super::error::{Codes, ReadError};
 use super::reply::required;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Sts(Client);
+pub struct Sts(Client);
 
 /// The account and the principal that the AWS credentials belong to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,16 +19,16 @@ pub struct Caller {
 }
 
 impl Sts {
-    pub(crate) fn new(config: &SdkConfig) -> Self {
+    pub fn new(config: &SdkConfig) -> Self {
         Self(Client::new(config))
     }
 
-    pub(crate) async fn caller(&self) -> Result<Caller, ReadError> {
+    pub async fn caller(&self) -> Result<Caller, ReadError> {
         self.caller_and_time().await.map(|(caller, _)| caller)
     }
 
     /// The caller's identity, and AWS's current time in whole seconds.
-    pub(crate) async fn caller_and_time(&self) -> Result<(Caller, Option<Timestamp>), ReadError> {
+    pub async fn caller_and_time(&self) -> Result<(Caller, Option<Timestamp>), ReadError> {
         let operation = "sts:GetCallerIdentity";
         let date = ResponseDate::default();
         let sent = self.0.get_caller_identity().customize().interceptor(date.clone()).send().await;

@@ -86,6 +86,6 @@ pub fn alias(response: &Message) -> Option<Name> {
         .find_map(|record| if let RData::CNAME(target) = &record.data { Some(target.0.clone()) } else { None })
 }
 
-pub(crate) fn joined(parts: &[Box<[u8]>]) -> String {
+pub fn joined(parts: &[Box<[u8]>]) -> String {
     parts.iter().map(|part| String::from_utf8_lossy(part)).collect()
 }

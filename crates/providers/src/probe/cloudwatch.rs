@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::manifest::{Metric, Missing, Threshold};
+use mesh_core::manifest::{Metric, Missing};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::time::{Timestamp, duration_millis};
+use mesh_provider_api::probe::MetricQuestion;
 
 use super::deadline::Deadline;
 use super::elsewhere::{Elsewhere, unread};
@@ -15,16 +16,6 @@ use crate::trouble::Trouble;
 
 /// Publishers are late: a load balancer by one to three minutes (AWS, "CloudWatch metrics for your load balancer").
 const LATE: Duration = Duration::from_secs(180);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MetricQuestion {
-    pub metric: Metric,
-    pub statistic: String,
-    pub period: Duration,
-    pub datapoints: u32,
-    pub threshold: Threshold,
-    pub missing: Missing,
-}
 
 impl Elsewhere {
     pub(crate) async fn metric(
@@ -36,18 +27,18 @@ impl Elsewhere {
     ) -> Result<Duration, Trouble> {
         let deadline = Deadline::after(timeout);
         let place = question.metric.published_in.as_ref().unwrap_or(about);
-        let clients = self.clients_of(place);
-        let (series, (from, until)) = (question.series(), question.range(now));
-        let asked = async { clients.cloudwatch.points(&series, from, until).await.map_err(unread) };
+        let cloudwatch = self.cloudwatch(place);
+        let (series, (from, until)) = (queries(question), range(question, now));
+        let asked = async { cloudwatch.points(&series, from, until).await.map_err(unread) };
         let found = deadline.of_another(&format!("CloudWatch in {place} gave no answer"), asked).await?;
-        question.judge(&found)?;
+        judge(question, &found)?;
         Ok(deadline.elapsed())
     }
 
     pub(crate) async fn alarm(&self, alarm: &str, place: &RegionId, timeout: Duration) -> Result<Duration, Trouble> {
         let deadline = Deadline::after(timeout);
-        let clients = self.clients_of(place);
-        let asked = async { clients.cloudwatch.alarm(alarm).await.map_err(unread) };
+        let cloudwatch = self.cloudwatch(place);
+        let asked = async { cloudwatch.alarm(alarm).await.map_err(unread) };
         let found = deadline.of_another(&format!("CloudWatch in {place} gave no answer"), asked).await?;
         match found.state.as_str() {
             "OK" => Ok(deadline.elapsed()),
@@ -57,65 +48,63 @@ impl Elsewhere {
     }
 }
 
-impl MetricQuestion {
-    fn series(&self) -> Vec<Series<'_>> {
-        let Metric { namespace, metric, dimensions, divided_by, published_in: _ } = &self.metric;
-        let one = |metric| Series {
-            namespace,
-            metric,
-            dimensions: dimensions.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect(),
-            statistic: &self.statistic,
-            period: self.period,
-        };
-        std::iter::once(metric.as_str()).chain(divided_by.as_deref()).map(one).collect()
-    }
+fn queries(question: &MetricQuestion) -> Vec<Series<'_>> {
+    let Metric { namespace, metric, dimensions, divided_by, published_in: _ } = &question.metric;
+    let one = |metric| Series {
+        namespace,
+        metric,
+        dimensions: dimensions.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect(),
+        statistic: &question.statistic,
+        period: question.period,
+    };
+    std::iter::once(metric.as_str()).chain(divided_by.as_deref()).map(one).collect()
+}
 
-    /// Whole periods that have ended: a sum over half a minute would look like half the load.
-    fn range(&self, now: Timestamp) -> (Timestamp, Timestamp) {
-        let period = duration_millis(self.period).max(1);
-        let until = now.as_millis() / period * period;
-        let long =
-            period.saturating_mul(u64::from(self.datapoints)).saturating_add(duration_millis(LATE)).max(2 * period);
-        (Timestamp::from_millis(until.saturating_sub(long.div_ceil(period) * period)), Timestamp::from_millis(until))
-    }
+/// Whole periods that have ended: a sum over half a minute would look like half the load.
+fn range(question: &MetricQuestion, now: Timestamp) -> (Timestamp, Timestamp) {
+    let period = duration_millis(question.period).max(1);
+    let until = now.as_millis() / period * period;
+    let long =
+        period.saturating_mul(u64::from(question.datapoints)).saturating_add(duration_millis(LATE)).max(2 * period);
+    (Timestamp::from_millis(until.saturating_sub(long.div_ceil(period) * period)), Timestamp::from_millis(until))
+}
 
-    /// `found`: the metric's points and the divisor's, newest first.
-    fn judge(&self, found: &[Vec<Point>]) -> Result<(), Trouble> {
-        let points = match (&self.metric.divided_by, found) {
-            (None, [points, ..]) => points.clone(),
-            (Some(_), [points, divisors, ..]) => quotients(points, divisors),
-            _ => Vec::new(),
+/// `found`: the metric's points and the divisor's, newest first.
+fn judge(question: &MetricQuestion, found: &[Vec<Point>]) -> Result<(), Trouble> {
+    let points = match (&question.metric.divided_by, found) {
+        (None, [points, ..]) => points.clone(),
+        (Some(_), [points, divisors, ..]) => quotients(points, divisors),
+        _ => Vec::new(),
+    };
+    let name = name(question);
+    let wanted = usize::try_from(question.datapoints.max(1)).unwrap_or(usize::MAX);
+    let newest: Vec<f64> =
+        points.iter().map(|point| point.value).filter(|value| value.is_finite()).take(wanted).collect();
+    let Some(last) = newest.first() else {
+        return match question.missing {
+            Missing::Passing => Ok(()),
+            Missing::Unknown => Err(Trouble::Own(format!("{name}: nothing was published recently"))),
         };
-        let name = self.name();
-        let wanted = usize::try_from(self.datapoints.max(1)).unwrap_or(usize::MAX);
-        let newest: Vec<f64> =
-            points.iter().map(|point| point.value).filter(|value| value.is_finite()).take(wanted).collect();
-        let Some(last) = newest.first() else {
-            return match self.missing {
-                Missing::Passing => Ok(()),
-                Missing::Unknown => Err(Trouble::Own(format!("{name}: nothing was published recently"))),
-            };
-        };
-        let broken: Vec<String> = newest.iter().map_while(|value| self.threshold.broken_by(*value)).collect();
-        match broken.first() {
-            Some(words) if broken.len() >= wanted => {
-                let so_many = if wanted > 1 { format!(", as in {wanted} periods in a row") } else { String::new() };
-                Err(Trouble::Target(format!("{name} {words}{so_many}")))
-            }
-            // All known points are beyond the threshold, but there are too few of them to decide.
-            Some(_) if broken.len() == newest.len() && self.missing == Missing::Unknown => Err(Trouble::Own(format!(
-                "{name}: only {} of {wanted} periods are known, the last is {last}",
-                newest.len()
-            ))),
-            Some(_) | None => Ok(()),
+    };
+    let broken: Vec<String> = newest.iter().map_while(|value| question.threshold.broken_by(*value)).collect();
+    match broken.first() {
+        Some(words) if broken.len() >= wanted => {
+            let so_many = if wanted > 1 { format!(", as in {wanted} periods in a row") } else { String::new() };
+            Err(Trouble::Target(format!("{name} {words}{so_many}")))
         }
+        // All known points are beyond the threshold, but there are too few of them to decide.
+        Some(_) if broken.len() == newest.len() && question.missing == Missing::Unknown => Err(Trouble::Own(format!(
+            "{name}: only {} of {wanted} periods are known, the last is {last}",
+            newest.len()
+        ))),
+        Some(_) | None => Ok(()),
     }
+}
 
-    fn name(&self) -> String {
-        let Metric { namespace, metric, divided_by, .. } = &self.metric;
-        let by = divided_by.as_ref().map(|divisor| format!(" / {divisor}")).unwrap_or_default();
-        format!("{namespace} {metric}{by} ({})", self.statistic)
-    }
+fn name(question: &MetricQuestion) -> String {
+    let Metric { namespace, metric, divided_by, .. } = &question.metric;
+    let by = divided_by.as_ref().map(|divisor| format!(" / {divisor}")).unwrap_or_default();
+    format!("{namespace} {metric}{by} ({})", question.statistic)
 }
 
 /// Divides a metric by its divisor. Some counts are published only when they are not zero, so a missing point counts as
@@ -133,6 +122,8 @@ fn quotients(points: &[Point], divisors: &[Point]) -> Vec<Point> {
 
 #[cfg(test)]
 mod tests {
+    use mesh_core::manifest::Threshold;
+
     use super::*;
 
     fn question(datapoints: u32, missing: Missing, divided_by: Option<&str>) -> MetricQuestion {
@@ -159,7 +150,7 @@ mod tests {
     }
 
     fn judged(question: &MetricQuestion, found: &[Vec<Point>]) -> &'static str {
-        match question.judge(found) {
+        match judge(question, found) {
             Ok(()) => "passed",
             Err(Trouble::Target(_) | Trouble::Answered(_)) => "failed",
             Err(Trouble::Own(_)) => "unknown",
@@ -203,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_period_that_has_not_ended_is_not_asked_for() {
-        let (from, until) = question(3, Missing::Unknown, None).range(Timestamp::from_millis(1_000_059_999));
+        let (from, until) = range(&question(3, Missing::Unknown, None), Timestamp::from_millis(1_000_059_999));
         assert_eq!(until.as_millis() % 60_000, 0);
         assert!(until.as_millis() <= 1_000_059_999 && from.as_millis() % 60_000 == 0);
         assert_eq!(

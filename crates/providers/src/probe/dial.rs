@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use lettre::transport::smtp::client::AsyncTokioStream;
+use mesh_provider_api::config::ProvidersConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -17,7 +18,6 @@ use super::deadline::Deadline;
 use super::files::Files;
 use super::tls::{Alpn, Trust};
 use super::verdict;
-use crate::config::ProvidersConfig;
 use crate::dns::Resolver;
 use crate::trouble::{Trouble, cause};
 

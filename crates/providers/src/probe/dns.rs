@@ -5,22 +5,13 @@ use std::time::Duration;
 
 use hickory_proto::rr::RecordType;
 use mesh_core::manifest::DnsRecord;
+use mesh_provider_api::probe::DnsQuestion;
 
 use super::deadline::Deadline;
 use super::dial::Dialer;
 use super::tcp::split;
 use crate::dns;
 use crate::trouble::Trouble;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DnsQuestion {
-    pub name: String,
-    /// `host:port` of the server to probe. With `None` the agent's resolvers are used, and their silence is not
-    /// evidence.
-    pub server: Option<String>,
-    pub record: DnsRecord,
-    pub answer: Option<String>,
-}
 
 impl Dialer {
     pub(crate) async fn dns(&self, question: &DnsQuestion, timeout: Duration) -> Result<Duration, Trouble> {

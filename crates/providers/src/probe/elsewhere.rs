@@ -1,19 +1,14 @@
-//! AWS clients of every region that a probe asks about, with short deadlines: any of them may be the dead one.
+//! CloudWatch clients of every region that a probe asks about, with short deadlines: any of them may be the dead one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aws_config::SdkConfig;
 use mesh_core::model::ids::RegionId;
 
-use crate::aws;
 use crate::aws::cloudwatch::CloudWatch;
-use crate::aws::ecs::Ecs;
-use crate::aws::eks::Eks;
 use crate::aws::error::ReadError;
-use crate::aws::kafka::Kafka;
-use crate::aws::rds::Rds;
 use crate::trouble::Trouble;
 
 /// Clients of this many regions are kept.
@@ -24,16 +19,7 @@ pub(crate) struct Elsewhere {
     config: SdkConfig,
     period_s: u32,
     call_timeout: Duration,
-    clients: Mutex<BTreeMap<RegionId, Arc<Clients>>>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Clients {
-    pub rds: Rds,
-    pub eks: Eks,
-    pub ecs: Ecs,
-    pub kafka: Kafka,
-    pub cloudwatch: CloudWatch,
+    clients: Mutex<BTreeMap<RegionId, CloudWatch>>,
 }
 
 impl Elsewhere {
@@ -41,22 +27,15 @@ impl Elsewhere {
         Self { config, period_s, call_timeout, clients: Mutex::default() }
     }
 
-    pub(crate) fn clients_of(&self, region: &RegionId) -> Arc<Clients> {
+    pub(crate) fn cloudwatch(&self, region: &RegionId) -> CloudWatch {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if clients.len() >= REGIONS_MAX && !clients.contains_key(region) {
             clients.clear();
         }
-        let made = clients.entry(region.clone()).or_insert_with(|| {
-            let config = aws::config::elsewhere(&self.config, region, self.call_timeout);
-            Arc::new(Clients {
-                rds: Rds::new(&config),
-                eks: Eks::new(&config),
-                ecs: Ecs::new(&config),
-                kafka: Kafka::new(&config),
-                cloudwatch: CloudWatch::new(&config, self.period_s),
-            })
-        });
-        Arc::clone(made)
+        let made = clients
+            .entry(region.clone())
+            .or_insert_with(|| CloudWatch::elsewhere(&self.config, region, self.period_s, self.call_timeout));
+        made.clone()
     }
 }
 

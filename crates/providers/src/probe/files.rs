@@ -10,7 +10,7 @@ use crate::trouble::Trouble;
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Files {
+pub struct Files {
     pub dir: Option<PathBuf>,
 }
 
@@ -20,7 +20,7 @@ fn is_file_name(name: &str) -> bool {
 }
 
 impl Files {
-    pub(crate) async fn read(&self, name: &str) -> Result<Vec<u8>, Trouble> {
+    pub async fn read(&self, name: &str) -> Result<Vec<u8>, Trouble> {
         let Some(dir) = &self.dir else {
             return Err(Trouble::Own(format!("{name} cannot be read: this agent has no `credentials_dir`")));
         };

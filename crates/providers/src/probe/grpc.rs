@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use mesh_provider_api::probe::GrpcQuestion;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tonic_health::pb::HealthCheckRequest;
@@ -20,15 +21,6 @@ use crate::trouble::{Trouble, chain};
 /// An answer has ten bytes.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 const SHOWN_MAX: usize = 200;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GrpcQuestion {
-    pub target: String,
-    pub service: String,
-    pub latency_max: Option<Duration>,
-    pub ca_file: Option<String>,
-    pub server_name: Option<String>,
-}
 
 impl Dialer {
     pub(crate) async fn grpc(&self, question: &GrpcQuestion, timeout: Duration) -> Result<Duration, Trouble> {

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use mesh_provider_api::probe::HttpQuestion;
 use tokio::task::JoinSet;
 
 use super::deadline::Deadline;
@@ -23,19 +24,6 @@ const SHOWN_MAX: usize = 120;
 /// Maximum size of the headers. No health endpoint sends more.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 const TOO_MANY_REQUESTS: u16 = 429;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpQuestion {
-    pub url: String,
-    pub expect_status: u16,
-    pub body_contains: Option<String>,
-    pub latency_max: Option<Duration>,
-    pub ca_file: Option<String>,
-    /// The `Host` header; without one, the URL's host.
-    pub host: Option<String>,
-    /// The name in the certificate; without one, `host`, or the URL's.
-    pub server_name: Option<String>,
-}
 
 /// The options of a request besides its URL.
 #[derive(Clone, Copy, Debug, Default)]

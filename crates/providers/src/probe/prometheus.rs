@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::{Missing, Threshold};
+use mesh_core::manifest::Missing;
 use mesh_core::model::ids::RegionId;
+use mesh_provider_api::probe::PrometheusQuestion;
 use serde::Deserialize;
 
 use super::deadline::Deadline;
@@ -16,16 +17,6 @@ use crate::trouble::Trouble;
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
 const SHOWN_MAX: usize = 120;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PrometheusQuestion {
-    pub url: String,
-    pub query: String,
-    pub threshold: Threshold,
-    pub missing: Missing,
-    pub ca_file: Option<String>,
-    pub token_file: Option<String>,
-}
-
 impl Dialer {
     pub(crate) async fn prometheus(
         &self,
@@ -35,7 +26,7 @@ impl Dialer {
     ) -> Result<Duration, Trouble> {
         let deadline = Deadline::after(timeout);
         let answer = self.query(question, about, deadline).await.map_err(Trouble::of_another)?;
-        question.judge(&answer)?;
+        judge(question, &answer)?;
         Ok(deadline.elapsed())
     }
 
@@ -104,37 +95,34 @@ struct Instant {
     value: Sample,
 }
 
-impl PrometheusQuestion {
-    /// Judges a reply. If it has several series, each must pass.
-    pub fn judge(&self, body: &[u8]) -> Result<(), Trouble> {
-        let own = |text: String| Trouble::Own(format!("Prometheus: {text}"));
-        let reply: Reply =
-            serde_json::from_slice(body).map_err(|error| own(format!("no answer of its API: {error}")))?;
-        if reply.status != "success" {
-            return Err(own(reply.error.unwrap_or_else(|| format!("status {}", reply.status))));
+/// Judges a reply. If it has several series, each must pass.
+pub(crate) fn judge(question: &PrometheusQuestion, body: &[u8]) -> Result<(), Trouble> {
+    let own = |text: String| Trouble::Own(format!("Prometheus: {text}"));
+    let reply: Reply = serde_json::from_slice(body).map_err(|error| own(format!("no answer of its API: {error}")))?;
+    if reply.status != "success" {
+        return Err(own(reply.error.unwrap_or_else(|| format!("status {}", reply.status))));
+    }
+    let series: Vec<(String, f64)> = match reply.data {
+        Some(Data::Scalar(sample)) => vec![(String::new(), sample.number())],
+        Some(Data::Vector(found)) => found.iter().map(|one| (one.labels(), one.value.number())).collect(),
+        Some(Data::Matrix(_) | Data::String(_)) => {
+            return Err(own("the query gives a range or a text, not a number".to_owned()));
         }
-        let series: Vec<(String, f64)> = match reply.data {
-            Some(Data::Scalar(sample)) => vec![(String::new(), sample.number())],
-            Some(Data::Vector(found)) => found.iter().map(|one| (one.labels(), one.value.number())).collect(),
-            Some(Data::Matrix(_) | Data::String(_)) => {
-                return Err(own("the query gives a range or a text, not a number".to_owned()));
-            }
-            None => return Err(own("an answer without data".to_owned())),
+        None => return Err(own("an answer without data".to_owned())),
+    };
+    let mut known = series.iter().filter(|(_, value)| !value.is_nan()).peekable();
+    if known.peek().is_none() {
+        return match question.missing {
+            Missing::Passing => Ok(()),
+            Missing::Unknown => Err(own("the query has no value now".to_owned())),
         };
-        let mut known = series.iter().filter(|(_, value)| !value.is_nan()).peekable();
-        if known.peek().is_none() {
-            return match self.missing {
-                Missing::Passing => Ok(()),
-                Missing::Unknown => Err(own("the query has no value now".to_owned())),
-            };
+    }
+    match known.find_map(|(labels, value)| Some((labels, question.threshold.broken_by(*value)?))) {
+        Some((labels, words)) => {
+            let query: String = question.query.chars().take(SHOWN_MAX).collect();
+            Err(Trouble::Target(format!("{query}{labels}: {words}")))
         }
-        match known.find_map(|(labels, value)| Some((labels, self.threshold.broken_by(*value)?))) {
-            Some((labels, words)) => {
-                let query: String = self.query.chars().take(SHOWN_MAX).collect();
-                Err(Trouble::Target(format!("{query}{labels}: {words}")))
-            }
-            None => Ok(()),
-        }
+        None => Ok(()),
     }
 }
 
@@ -154,6 +142,8 @@ impl Instant {
 
 #[cfg(test)]
 mod tests {
+    use mesh_core::manifest::Threshold;
+
     use super::*;
 
     fn judged(missing: Missing, body: &str) -> Result<(), Trouble> {
@@ -165,7 +155,7 @@ mod tests {
             ca_file: None,
             token_file: None,
         };
-        question.judge(body.as_bytes())
+        judge(&question, body.as_bytes())
     }
 
     fn vector(values: &[&str]) -> String {

@@ -2,9 +2,9 @@ use mesh_core::manifest::steps::OnFailure;
 use mesh_core::model::ids::StepId;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
+use mesh_provider_api::config::{ProgramRisk, validate};
 
 use super::*;
-use crate::test_jobs::job;
 
 /// A directory in which commands leave their traces.
 struct Host {
@@ -312,7 +312,8 @@ async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step
 
 #[test]
 fn a_wildcard_is_refused_unless_its_risk_is_accepted() {
-    let fault_of = |table: Value| fault(&serde_json::from_value(json!({ "echo": table })).expect("a table"));
+    let fault_of =
+        |table: Value| validate::programs(&serde_json::from_value(json!({ "echo": table })).expect("a table"));
     for pattern in ["--name *", "-n a-*", "a/*"] {
         let reason = fault_of(json!({ "allow": ["a", pattern] })).expect("it is refused");
         assert!(reason.contains(WILDCARD_RISK), "{pattern}: {reason}");
@@ -332,7 +333,10 @@ fn a_hint_that_suggests_a_wildcard_names_its_risk() {
 
 #[test]
 fn a_table_that_could_not_be_used_is_refused() {
-    assert_eq!(fault(&serde_json::from_value(json!({ "aws": { "allow": ["s3 ls"] } })).expect("a table")), None);
+    assert_eq!(
+        validate::programs(&serde_json::from_value(json!({ "aws": { "allow": ["s3 ls"] } })).expect("a table")),
+        None
+    );
     for (table, says) in [
         (json!({ "allow": ["s3 ls"], "path": "aws" }), "absolute path"),
         (json!({ "allow": ["s3 ls"], "environment": { "MESH_KEY": "" } }), "MESH_KEY"),
@@ -340,7 +344,7 @@ fn a_table_that_could_not_be_used_is_refused() {
         (json!({ "allow": [] }), "set either"),
         (json!({ "allow": ["s3 ls"], "allow_any_arguments": true }), "set either"),
     ] {
-        let found = fault(&serde_json::from_value(json!({ "aws": table })).expect("a table"));
+        let found = validate::programs(&serde_json::from_value(json!({ "aws": table })).expect("a table"));
         assert!(found.is_some_and(|why| why.contains(says)), "{table}");
     }
 }

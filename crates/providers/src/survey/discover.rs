@@ -1,59 +1,55 @@
 //! Discovers the resources in this region.
 
-use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use futures::future::join_all;
-use mesh_core::diagnostics::alike::kinship;
-use mesh_core::diagnostics::{Cluster, Finding, Inventory, Level, Sight, Zone, ZoneName};
+use mesh_core::diagnostics::{Finding, Inventory, Sight, Thing};
 use mesh_core::model::ids::RegionId;
-use tokio::time::Instant;
 
-use super::{PART_MAX, Scene, bounded, failed};
-use crate::aws::config::for_route53;
+use super::{Scene, bounded, failed};
 use crate::aws::error::ReadError;
 use crate::aws::lists::{self, Listed, cut};
-use crate::aws::route53::Route53;
 use crate::aws::sts::Sts;
-use crate::kinds::{self, eks::pods::Api};
+
+/// One request to list a region's resources. The kinds add to its inventory concurrently, so that a slow service does not
+/// delay the others.
+pub struct Discovery<'a> {
+    pub scene: &'a Scene<'a>,
+    /// Whether this agent lists the DNS zones, which are the same for all regions.
+    pub names: bool,
+    pub service: &'a str,
+    inventory: Mutex<Inventory>,
+}
+
+impl Discovery<'_> {
+    pub fn inventory(&self) -> MutexGuard<'_, Inventory> {
+        self.inventory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads a list under the time limit of one part.
+    pub async fn list<T>(&self, what: &str, read: impl Future<Output = Result<Listed<T>, ReadError>>) -> Sight<Vec<T>> {
+        sight(self.scene.region, what, bounded(what, read).await)
+    }
+
+    /// Adds the resources of the kind with this key.
+    pub async fn add(&self, key: &str, read: impl Future<Output = Result<Listed<Thing>, ReadError>>) {
+        let things = self.list(key, read).await;
+        self.inventory().declared.insert(key.to_owned(), things);
+    }
+}
 
 pub(super) async fn discover(scene: &Scene<'_>, names: bool, service: &str) -> Inventory {
-    let aws = &scene.config.aws;
-    let kinds = kinds::Aws::new(&scene.aws, scene.region, aws.call_timeout, aws.cloudwatch_period_s);
-    // List concurrently, so that a slow service does not delay the others.
-    let mut lists = Vec::new();
-    for (kind, list) in kinds.discover() {
-        lists.push(async move { (kind, bounded(kind, list).await) });
-    }
+    let discovery = Discovery { scene, names, service, inventory: Mutex::default() };
     let sts = Sts::new(&scene.aws);
-    let (caller, databases, clusters, topics, zones, declared) = tokio::join!(
+    let (caller, topics, ()) = tokio::join!(
         sts.caller(),
-        bounded("rds", lists::rds::databases(&scene.aws)),
-        bounded("eks", lists::eks::clusters(&scene.aws)),
-        bounded("sns", lists::sns::topics(&scene.aws)),
-        zones(scene, names, service),
-        join_all(lists),
+        discovery.list("sns", lists::sns::topics(&scene.aws)),
+        scene.kinds.discover(&discovery)
     );
-    let mut gaps = Vec::new();
-    let account = match caller {
-        Ok(caller) => caller.account,
-        Err(error) => {
-            gaps.push(failed("aws credentials", error));
-            String::new()
-        }
-    };
-    let region = scene.region;
-    let declared = declared.into_iter().map(|(kind, listed)| (kind.to_owned(), sight(region, kind, listed)));
-    let mut inventory = Inventory {
-        account,
-        databases: sight(region, "rds", databases),
-        clusters: sight(region, "eks", clusters),
-        topics: sight(region, "sns", topics),
-        zones,
-        declared: declared.collect(),
-        gaps,
-    };
-    let clusters = inventory.clusters.seen_mut().iter_mut();
-    join_all(clusters.map(|cluster| with_namespaces(region, &kinds.kubernetes, cluster))).await;
+    let mut inventory = Inventory { topics, ..std::mem::take(&mut *discovery.inventory()) };
+    match caller {
+        Ok(caller) => inventory.account = caller.account,
+        Err(error) => inventory.gaps.push(failed("aws credentials", error)),
+    }
     inventory
 }
 
@@ -67,105 +63,5 @@ fn sight<T>(region: &RegionId, what: &str, listed: Result<Result<Listed<T>, Read
         }
         Ok(Err(error)) => Sight::partial(Vec::new(), failed(&subject, error)),
         Err(finding) => Sight::partial(Vec::new(), Finding { subject, ..finding }),
-    }
-}
-
-/// Adds a cluster's namespaces. An unreachable cluster is still listed.
-async fn with_namespaces(region: &RegionId, api: &Api, cluster: &mut Cluster) {
-    let subject = format!("{region} eks {}", cluster.name);
-    cluster.namespaces = match bounded(&subject, api.all_deployments(&cluster.name)).await {
-        Ok(Ok((namespaces, whole))) => {
-            let gap = (!whole).then(|| cut(&format!("{subject} namespaces"), namespaces.len()));
-            Sight::new(namespaces, gap)
-        }
-        Ok(Err(error)) => Sight::partial(BTreeMap::new(), Finding { level: Level::Unknown, ..failed(&subject, error) }),
-        Err(finding) => Sight::partial(BTreeMap::new(), finding),
-    };
-}
-
-async fn zones(scene: &Scene<'_>, wanted: bool, service: &str) -> Sight<Vec<Zone>> {
-    if !wanted {
-        return Sight::partial(
-            Vec::new(),
-            Finding::ok("route53", "is the same for all regions, and one agent reads it"),
-        );
-    }
-    let deadline = Instant::now() + PART_MAX;
-    let route53 = Route53::new(&for_route53(&scene.aws, scene.region, &scene.config.aws).await);
-    let Listed { items: mut zones, more } = match bounded("route53", route53.zones()).await {
-        Ok(Ok(listed)) => listed,
-        Ok(Err(error)) => return Sight::partial(Vec::new(), failed("route53", error)),
-        Err(finding) => return Sight::partial(Vec::new(), finding),
-    };
-    likest_first(&mut zones, service);
-    let mut read = zones.len();
-    for (at, zone) in zones.iter_mut().enumerate() {
-        if Instant::now() >= deadline {
-            read = at;
-            break;
-        }
-        if zone.names.gap().is_some() {
-            zone.names = names(&route53, zone, deadline).await;
-        }
-    }
-    let gap = late(&zones, read).or_else(|| more.then(|| cut("route53", zones.len())));
-    zones.truncate(read);
-    Sight::new(zones, gap)
-}
-
-/// Sorts the zones most like the service's name first, because there may not be time to read them all.
-fn likest_first(zones: &mut [Zone], service: &str) {
-    let likeness = |zone: &Zone| zone.name.split('.').map(|label| kinship(service, label)).max();
-    zones.sort_by_key(|zone| std::cmp::Reverse(likeness(zone)));
-}
-
-fn late(zones: &[Zone], read: usize) -> Option<Finding> {
-    const SHOWN: usize = 3;
-    let rest = zones.get(read..).filter(|rest| !rest.is_empty())?;
-    let shown: Vec<&str> = rest.iter().take(SHOWN).map(|zone| zone.name.as_str()).collect();
-    let more = if rest.len() > SHOWN { format!(" and {} more", rest.len() - SHOWN) } else { String::new() };
-    let text = format!(
-        "the records of {} of {} hosted zones were not read in time ({}{more}): Route 53 answers an account five times a second",
-        rest.len(),
-        zones.len(),
-        shown.join(", ")
-    );
-    Some(Finding::unknown("route53", text, "write records of those zones by hand"))
-}
-
-async fn names(route53: &Route53, zone: &Zone, deadline: Instant) -> Sight<Vec<ZoneName>> {
-    let subject = format!("route53 {}", zone.name);
-    match route53.names(&zone.id, deadline).await {
-        Ok(Listed { items, more }) => {
-            let gap = more.then(|| cut(&subject, items.len()));
-            Sight::new(items, gap)
-        }
-        Err(error) => Sight::partial(Vec::new(), failed(&subject, error)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn zones(names: &[&str]) -> Vec<Zone> {
-        names.iter().map(|name| Zone { name: (*name).to_owned(), ..Zone::default() }).collect()
-    }
-
-    #[test]
-    fn the_zone_that_is_named_like_the_service_is_read_before_all_others() {
-        let mut all = zones(&["a1.example", "a2.example", "shop.example.com"]);
-        likest_first(&mut all, "shop");
-        assert_eq!(all.first().map(|zone| zone.name.as_str()), Some("shop.example.com"));
-    }
-
-    #[test]
-    fn zones_that_were_not_read_in_time_are_named_and_never_taken_for_empty() {
-        let all = zones(&["shop.example.com", "a1.example"]);
-        assert!(
-            late(&all, 1)
-                .is_some_and(|gap| gap.text.contains("1 of 2 hosted zones") && gap.text.contains("a1.example"))
-        );
-        assert_eq!(late(&all, 2), None);
     }
 }

@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 
 use mesh_core::diagnostics::{Depth, Examination, Finding};
-use mesh_core::kinds::api_gateway::ApiStage;
-use mesh_core::manifest::{Resource, ResourceKind};
-use mesh_core::model::ids::RegionId;
+use mesh_provider_api::config::HookConfig;
 
-use super::{Scene, agent_itself, bounded, channels, databases, looks, names, probes, programs, topics, unlisted};
-use crate::hook::HookConfig;
+use super::{Scene, agent_itself, bounded, channels, probes, programs, topics};
 
 pub(super) async fn examine(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
     let mut findings = match bounded(&subject_of_agent(scene), agent_itself::look(scene)).await {
@@ -24,25 +21,18 @@ pub(super) async fn examine(scene: &Scene<'_>, examination: &Examination) -> Vec
         findings.extend(programs::refused(scene, examination));
         return findings;
     }
-    let manifest = &examination.manifest;
-    let of_service = manifest.regions.contains_key(scene.region);
-    let resources: Vec<&Resource> = if of_service { manifest.resources.iter().collect() } else { Vec::new() };
-    let resources =
-        futures::future::join_all(resources.into_iter().map(|resource| of_resource(scene, examination, resource)));
-    let (resources, unlisted, stages, records, topics, channels, probes, programs) = tokio::join!(
+    let resources = async { if is_of_service { scene.kinds.diagnose(scene, examination).await } else { Vec::new() } };
+    let (resources, topics, channels, probes, programs) = tokio::join!(
         resources,
-        unlisted::look(scene, examination),
-        of_stages(scene, examination),
-        names::look(scene, examination),
         topics::look(scene, examination),
         channels::look(scene, examination),
         probes::look(scene, examination),
         programs::look(scene, examination),
     );
-    findings.extend(resources.into_iter().flatten());
-    findings.extend(unlisted);
-    findings.extend(stages);
-    findings.extend(records);
+    findings.extend(resources);
+    if is_of_service && examination.names && examination.manifest.traffic.is_empty() {
+        findings.push(without_names(examination));
+    }
     findings.extend(topics);
     findings.extend(channels);
     findings.extend(probes);
@@ -62,28 +52,14 @@ fn missing_hook(subject: &str, known: &BTreeMap<String, HookConfig>, hook: &str)
     })
 }
 
-async fn of_stages(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-    let here = |(_, stages): (_, &BTreeMap<RegionId, ApiStage>)| stages.get(scene.region).cloned();
-    let stages: Vec<ApiStage> = examination.manifest.fence.throttled().filter_map(here).collect();
-    let looks = stages.iter().map(|stage| async move {
-        let subject = format!("{} api-gateway {}/{}", scene.region, stage.api, stage.stage);
-        bounded(&subject.clone(), looks::stage(scene, examination, subject, stage))
-            .await
-            .unwrap_or_else(|finding| finding)
-    });
-    futures::future::join_all(looks).await
-}
-
-async fn of_resource(scene: &Scene<'_>, examination: &Examination, resource: &Resource) -> Vec<Finding> {
-    let part = async {
-        match &resource.kind {
-            ResourceKind::Rds { instances, .. } => databases::look(scene, examination, instances).await,
-            ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => {
-                looks::look(scene, examination, &resource.kind).await
-            }
-        }
-    };
-    bounded(&format!("{} {}", scene.region, resource.name), part).await.unwrap_or_else(|finding| vec![finding])
+fn without_names(examination: &Examination) -> Finding {
+    let service = &examination.manifest.service;
+    Finding::warning(
+        format!("{service} traffic"),
+        "the manifest names no DNS record: after a failover clients go on to the closed region, unless they find the new one \
+         by other means",
+        "name its records under `traffic` (docs/manifest.md); if a proxy or a queue leads the clients, nothing has to be done",
+    )
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@ use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::decisive;
 use mesh_core::manifest::Check;
 use mesh_core::model::ids::RegionId;
+use mesh_provider_api::probe::{Answer, Question};
 
 use super::Scene;
-use crate::probe::{Answer, Question};
 
 pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
     let checks = &examination.manifest.checks;
@@ -32,7 +32,7 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
     let subject = format!("{} check {} of {region}", scene.region, check.name);
     let (place, remedy) =
         (question.place(), "make it answer, open the way from the agents to it, or correct the manifest");
-    Some(match scene.asks.ask(&question, region, check.timeout).await {
+    Some(match scene.kinds.ask(&question, region, check.timeout).await {
         Answer::Passed { latency } => {
             Finding::ok(subject, format!("{place} passes within {} ms", latency.as_millis().max(1)))
         }

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use mesh_core::diagnostics::{Examination, Finding, Level};
 use mesh_core::plan::{Action, Step};
 use mesh_core::planner;
+use mesh_provider_api::config::ProgramConfig;
 
 use super::examine::subject_of_agent;
-use super::{Scene, bounded, looks, not_probed};
-use crate::program::{ProgramConfig, refusal};
+use super::{Scene, bounded, not_probed, preflight};
+use crate::program::refusal;
 
 /// After this time the remaining steps are checked only against the allowed commands, because the caller is waiting.
 const CHECKS_MAX: Duration = Duration::from_secs(15);
@@ -62,10 +63,10 @@ async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step
     if let Some(missing) = missing(subject.clone(), &scene.config.programs, &step) {
         return missing;
     }
-    let Some(job) = looks::job(scene, examination, step.action).filter(|_| asks) else {
+    let Some(job) = preflight::job(scene, examination, step.action).filter(|_| asks) else {
         return Finding::ok(subject, "is allowed by this agent");
     };
-    let finding = looks::judge(subject.clone(), scene.provider.observe(&job, None).await).0;
+    let finding = preflight::judge(subject.clone(), scene.kinds.observe(&job, None).await).0;
     // The condition that a step waits for need not hold today.
     if finding.level == Level::Warning { Finding::ok(subject, finding.text) } else { finding }
 }

@@ -7,8 +7,8 @@ use hickory_proto::op::{Message as Dns, MessageType, Query};
 use hickory_proto::rr::rdata::{A, AAAA, CNAME, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use mesh_core::manifest::{Missing, Threshold};
+use mesh_provider_api::probe::PrometheusQuestion;
 use mesh_providers::dns::answer;
-use mesh_providers::probe::PrometheusQuestion;
 use mesh_providers::readers;
 use mesh_runtime::identity::subject_of;
 use mesh_runtime::pki::{Authority, approval};
@@ -130,9 +130,9 @@ fn answers_check(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
     match choice % 5 {
         0 => prometheus(bytes),
-        1 => readers::timeline_switch(&text).is_some(),
+        1 => mesh_kinds::last_switch(&text).is_some(),
         2 => {
-            let normal = readers::route53_name(&text);
+            let normal = mesh_provider_api::records::normal_name(&text);
             assert!(normal.len() <= text.len(), "a name grew");
             true
         }
@@ -154,7 +154,7 @@ fn prometheus(bytes: &[u8]) -> bool {
             ca_file: None,
             token_file: None,
         };
-        question.judge(bytes).is_ok()
+        readers::prometheus_passes(&question, bytes)
     };
     let (lax, strict) = (judged(Missing::Passing), judged(Missing::Unknown));
     assert!(lax || !strict, "what passes where values are needed passes where they may be missing");

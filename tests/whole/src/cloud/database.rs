@@ -110,8 +110,8 @@ impl Databases {
     }
 
     /// While it streams.
-    pub fn lag(&self, host: &str, now: Duration) -> Option<Duration> {
-        let server = &self.0[&region_of(host)];
+    pub fn lag(&self, region: &RegionId, now: Duration) -> Option<Duration> {
+        let server = &self.0[region];
         (!server.primary).then(|| now.saturating_sub(server.written).min(LAG))
     }
 

@@ -21,7 +21,7 @@ const LIST_PAGES_MAX: usize = 20;
 
 /// One metric, and what is wanted of it.
 #[derive(Clone, Debug)]
-pub(crate) struct Series<'a> {
+pub struct Series<'a> {
     pub namespace: &'a str,
     pub metric: &'a str,
     pub dimensions: Vec<(&'a str, &'a str)>,
@@ -31,14 +31,14 @@ pub(crate) struct Series<'a> {
 
 /// One period's value.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Point {
+pub struct Point {
     /// The period's beginning.
     pub at: Timestamp,
     pub value: f64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AlarmState {
+pub struct AlarmState {
     /// `OK`, `ALARM` or `INSUFFICIENT_DATA`.
     pub state: String,
     pub reason: String,
@@ -46,7 +46,7 @@ pub(crate) struct AlarmState {
 
 impl CloudWatch {
     /// For each series its points from `from` until `until`, newest first.
-    pub(crate) async fn points(
+    pub async fn points(
         &self,
         series: &[Series<'_>],
         from: Timestamp,
@@ -73,7 +73,7 @@ impl CloudWatch {
     }
 
     /// The values that a metric has of this dimension, in series that have no other dimension.
-    pub(crate) async fn values_of(
+    pub async fn values_of(
         &self,
         namespace: &str,
         metric: &str,
@@ -107,7 +107,7 @@ impl CloudWatch {
     }
 
     /// A metric alarm or a composite one.
-    pub(crate) async fn alarm(&self, name: &str) -> Result<AlarmState, ReadError> {
+    pub async fn alarm(&self, name: &str) -> Result<AlarmState, ReadError> {
         let operation = "cloudwatch:DescribeAlarms";
         let call = self.client.describe_alarms().alarm_names(name);
         let sent = call.alarm_types(AlarmType::MetricAlarm).alarm_types(AlarmType::CompositeAlarm).send().await;

@@ -1,0 +1,43 @@
+//! The health of a service, for checks of kind `aws-status`.
+
+use mesh_providers::trouble::Trouble;
+
+use super::client::Service;
+
+/// A rolling deployment may stop half of the tasks; the probe fails if fewer than half run. A standby may have a
+/// desired count of zero.
+pub(super) fn judge(service: &Service) -> Result<(), Trouble> {
+    if service.status != "ACTIVE" {
+        return Err(Trouble::Target(format!("the service is {}", service.status)));
+    }
+    if service.running.saturating_mul(2) < service.desired {
+        let said = service.newest_event.as_deref().unwrap_or("it does not say why");
+        let Service { running, desired, .. } = service;
+        return Err(Trouble::Target(format!("{running} of {desired} tasks run; {said}")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_of_the_tasks_are_enough_and_a_standby_may_want_none() {
+        let service = |running, desired| Service {
+            status: "ACTIVE".to_owned(),
+            desired,
+            running,
+            pending: 0,
+            daemon: false,
+            deployments: Vec::new(),
+            newest_event: Some("unable to place a task".to_owned()),
+            task_definition: String::new(),
+        };
+        for (running, desired, passes) in [(4, 4, true), (2, 4, true), (1, 4, false), (0, 1, false), (0, 0, true)] {
+            assert_eq!(judge(&service(running, desired)).is_ok(), passes, "{running} of {desired}");
+        }
+        let inactive = Service { status: "DRAINING".to_owned(), ..service(4, 4) };
+        assert!(judge(&inactive).is_err());
+    }
+}

@@ -1,0 +1,157 @@
+//! Rules of the ECS actions, as tables over plain values.
+
+use std::time::Duration;
+
+use mesh_core::kinds::Act;
+use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::model::ids::StepId;
+use mesh_core::plan::Action;
+use mesh_core::plan::job::{Job, Observation};
+use mesh_providers::aws::error::ReadError;
+
+use super::client::{Deployment, Service};
+use crate::tests::test_jobs;
+
+fn service(desired: u32, running: u32, pending: u32, rollout: &str) -> Service {
+    Service {
+        status: "ACTIVE".to_owned(),
+        desired,
+        running,
+        pending,
+        daemon: false,
+        deployments: vec![deployment("PRIMARY", rollout)],
+        newest_event: None,
+        task_definition: String::new(),
+    }
+}
+
+fn deployment(status: &str, rollout: &str) -> Deployment {
+    Deployment {
+        status: status.to_owned(),
+        rollout: (!rollout.is_empty()).then(|| rollout.to_owned()),
+        rollout_reason: Some("the circuit breaker".to_owned()),
+        failed_tasks: 0,
+    }
+}
+
+fn job(step: &str, does: Does, tasks: u32) -> Job {
+    let service = EcsService { cluster: "dr".to_owned(), service: "web".to_owned(), tasks };
+    let deed = test_jobs::deed(Ecs { services: [(test_jobs::here(), service)].into() }, does);
+    let act = Act::Ecs(deed).with(StepId::new("ecs-check-web").ok(), Duration::ZERO);
+    test_jobs::job(step, Action::Kind { act })
+}
+
+fn decide(job: &Job, found: &Service, accepted: bool) -> Observation {
+    let Action::Kind { act: Act::Ecs(deed) } = &job.action else { panic!("no step of ECS") };
+    super::decide(job, deed, deed.resource.services[&deed.to].tasks, found, accepted)
+}
+
+fn scale(tasks: u32) -> Job {
+    job("ecs-scale-web", Does::Scale, tasks)
+}
+
+fn check() -> Job {
+    job("ecs-check-web", Does::Check, 6)
+}
+
+fn restore(before: u32, left: Option<u32>) -> Job {
+    let as_of = StepId::new("ecs-check-web").expect("a name");
+    let mut job = job("ecs-scale-web", Does::Restore, 6);
+    let read_back = |desired: u32| format!(r#"{{"desired":{desired},"running":0,"status":"ACTIVE"}}"#);
+    job.evidence.insert(as_of, read_back(before));
+    if let Some(left) = left {
+        job.evidence.insert(job.step.clone(), read_back(left));
+    }
+    job
+}
+
+#[test]
+fn a_service_is_scaled_when_it_is_steady_with_at_least_the_plans_tasks() {
+    let two = Service {
+        deployments: vec![deployment("PRIMARY", "COMPLETED"), deployment("ACTIVE", "COMPLETED")],
+        ..service(6, 6, 0, "")
+    };
+    for (found, expected) in [
+        (service(1, 1, 0, "COMPLETED"), "ready"),
+        (service(6, 6, 0, "COMPLETED"), "satisfied"),
+        (service(9, 9, 0, "COMPLETED"), "satisfied"),
+        // Where another controller rolls out, ECS names no state.
+        (service(6, 6, 0, ""), "satisfied"),
+        (service(6, 4, 2, "COMPLETED"), "pending"),
+        (service(6, 6, 0, "IN_PROGRESS"), "pending"),
+        (service(6, 7, 0, "COMPLETED"), "pending"),
+        (two, "pending"),
+        (service(6, 2, 0, "FAILED"), "blocked"),
+        (Service { status: "DRAINING".to_owned(), ..service(0, 0, 0, "") }, "blocked"),
+        (Service { daemon: true, ..service(6, 6, 0, "COMPLETED") }, "blocked"),
+    ] {
+        assert_eq!(test_jobs::kind(&decide(&scale(6), &found, false)), expected, "{found:?}");
+    }
+}
+
+#[test]
+fn an_accepted_count_that_is_not_readable_yet_is_waited_for() {
+    assert_eq!(test_jobs::kind(&decide(&scale(6), &service(1, 1, 0, "COMPLETED"), true)), "pending");
+}
+
+#[test]
+fn why_tasks_do_not_run_is_told_in_the_services_own_words() {
+    let found = Service {
+        newest_event: Some(
+            "was unable to place a task because no container instance met all of its requirements".to_owned(),
+        ),
+        ..service(6, 2, 0, "IN_PROGRESS")
+    };
+    let Observation::Pending { note } = decide(&scale(6), &found, true) else {
+        panic!("not yet");
+    };
+    assert!(note.contains("2 of 6 tasks run") && note.contains("unable to place a task"), "{note}");
+}
+
+#[test]
+fn a_look_records_the_count() {
+    let Observation::Satisfied { read_back } = decide(&check(), &service(1, 0, 1, "IN_PROGRESS"), false) else {
+        panic!("it is there");
+    };
+    assert_eq!(read_back, r#"{"desired":1,"running":0,"status":"ACTIVE"}"#);
+}
+
+#[test]
+fn a_failed_deployment_is_found_before_anything_is_closed() {
+    let found = service(1, 0, 0, "FAILED");
+    let seen = decide(&check(), &found, false);
+    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("the circuit breaker")), "{seen:?}");
+    assert_eq!(test_jobs::kind(&decide(&restore(0, Some(1)), &found, false)), "ready", "an undo needs no tasks");
+}
+
+#[test]
+fn an_undo_restores_what_the_run_left_and_never_what_someone_set_since() {
+    for (now, left, expected) in [
+        (1, Some(6), "satisfied"),
+        (6, Some(6), "ready"),
+        (7, Some(6), "blocked"),
+        // The scaling changed nothing, and an autoscaler has added tasks since.
+        (3, Some(1), "satisfied"),
+        (6, None, "blocked"),
+        (0, None, "blocked"),
+    ] {
+        let seen = decide(&restore(1, left), &service(now, now, 0, "COMPLETED"), false);
+        assert_eq!(test_jobs::kind(&seen), expected, "{now} left {left:?}: {seen:?}");
+    }
+    let mut unknown = restore(1, None);
+    unknown.evidence.clear();
+    assert_eq!(test_jobs::kind(&decide(&unknown, &service(6, 6, 0, "COMPLETED"), false)), "blocked");
+    let mut retried = restore(1, Some(6));
+    retried.retried_by_person = true;
+    assert_eq!(test_jobs::kind(&decide(&retried, &service(7, 7, 0, "COMPLETED"), false)), "satisfied");
+}
+
+#[test]
+fn a_service_whose_images_are_in_another_region_is_named_and_one_that_nobody_could_read_too() {
+    let warned = |images| super::checked(&check(), &service(1, 1, 0, "COMPLETED"), images).to_string();
+    let image = |region: &str| Ok(vec![format!("123456789012.dkr.ecr.{region}.amazonaws.com/web:1")]);
+    assert!(warned(image("eu-south-1")).contains("come from the registry of eu-south-1"));
+    assert!(!warned(image(check().region.as_str())).contains("warnings"));
+    let denied = ReadError::Denied("ecs:DescribeTaskDefinition: AccessDenied".to_owned());
+    assert!(warned(Err(denied)).contains("allow ecs:DescribeTaskDefinition"));
+}

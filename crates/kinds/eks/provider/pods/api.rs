@@ -1,0 +1,223 @@
+//! Requests to the Kubernetes API of EKS clusters.
+//!
+//! `kube` builds and sends them. Its typed `Api` is not used, because that reads replies of any length, and each request
+//! needs a fresh token and a check of the permission to send it.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use http::HeaderValue;
+use http::header::AUTHORIZATION;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::Bytes;
+use kube::api::{ListParams, ObjectList, Patch, PatchParams};
+use kube::config::Kubeconfig;
+use kube::core::Request;
+use kube::{Client, Config, Resource};
+use mesh_core::plan::job::CallResult;
+use mesh_providers::aws::error::ReadError;
+use mesh_providers::trouble::chain;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::failure::Failure;
+use crate::eks::provider::bearer::Bearer;
+use crate::eks::provider::client::{Eks, Endpoint};
+
+/// Clusters whose connection is kept.
+const CLUSTERS_MAX: usize = 16;
+/// A cluster's endpoint hardly ever changes; after this long EKS is asked again.
+const ENDPOINT_KEPT: Duration = Duration::from_secs(60);
+const CONNECT_MAX: Duration = Duration::from_secs(2);
+const PAGE: u32 = 100;
+const PAGES_MAX: usize = 5;
+/// A page of a hundred objects with managed fields stays well below this.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+
+const FIELD_MANAGER: &str = "failover-mesh";
+
+pub(crate) struct Api {
+    eks: Eks,
+    bearer: Bearer,
+    call_timeout: Duration,
+    kept: Mutex<BTreeMap<String, Kept>>,
+}
+
+#[derive(Clone)]
+struct Kept {
+    client: Client,
+    endpoint: Endpoint,
+    since: Instant,
+}
+
+impl Api {
+    pub(crate) fn new(eks: Eks, bearer: Bearer, call_timeout: Duration) -> Self {
+        Self { eks, bearer, call_timeout, kept: Mutex::default() }
+    }
+
+    /// The selected objects of a kind in a namespace, from up to [`PAGES_MAX`] pages.
+    pub(super) async fn list<K: Resource<DynamicType = ()> + Clone + DeserializeOwned>(
+        &self,
+        cluster: &str,
+        namespace: &str,
+        selectors: ListParams,
+    ) -> Result<Vec<K>, ReadError> {
+        let what = format!("kubernetes: list {} of {cluster}/{namespace}", K::plural(&()));
+        let (mut found, mut params) = (Vec::new(), selectors.limit(PAGE));
+        for _ in 0..PAGES_MAX {
+            let page = self.page(cluster, Some(namespace), &params, &what).await?;
+            found.extend(page.items);
+            params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+            if params.continue_token.is_none() {
+                return Ok(found);
+            }
+        }
+        Err(ReadError::Unreadable(format!("{what}: more than {}", found.len())))
+    }
+
+    /// One page, of one namespace or of all. `what` begins the message of an error.
+    pub(super) async fn page<K: Resource<DynamicType = ()> + Clone + DeserializeOwned>(
+        &self,
+        cluster: &str,
+        namespace: Option<&str>,
+        params: &ListParams,
+        what: &str,
+    ) -> Result<ObjectList<K>, ReadError> {
+        let request = Request::new(K::url_path(&(), namespace)).list(params);
+        let request = request.map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))?;
+        let answer = self.send(cluster, request).await?.map_err(|failure| failure.read_error(what))?;
+        serde_json::from_slice(&answer).map_err(|error| ReadError::Unreadable(format!("{what}: {error}")))
+    }
+
+    /// Sends one merge patch.
+    pub(super) async fn patch<K: Resource<DynamicType = ()>>(
+        &self,
+        cluster: &str,
+        namespace: &str,
+        name: &str,
+        patch: &Value,
+        what: &str,
+    ) -> Result<(), CallResult> {
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let request = Request::new(K::url_path(&(), Some(namespace))).patch(name, &params, &Patch::Merge(patch));
+        let request = request.map_err(|error| CallResult::Rejected { reason: format!("{what}: {error}") })?;
+        match self.send(cluster, request).await {
+            Ok(answer) => answer.map(drop).map_err(|failure| failure.call_result(what)),
+            Err(error) => Err(CallResult::NotApplied { reason: format!("{what}: {}", error.reason()) }),
+        }
+    }
+
+    /// The outer error means that the request could not be attempted; the inner error, that the attempt failed.
+    async fn send(
+        &self,
+        cluster: &str,
+        mut request: http::Request<Vec<u8>>,
+    ) -> Result<Result<Bytes, Failure>, ReadError> {
+        let client = self.client(cluster).await?;
+        let token = self.bearer.token(cluster, SystemTime::now()).await?;
+        let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
+            .map_err(|error| ReadError::Unreadable(format!("the token for {cluster}: {error}")))?;
+        value.set_sensitive(true);
+        request.headers_mut().insert(AUTHORIZATION, value);
+        if !mesh_provider_api::permit::holds() {
+            return Ok(Err(Failure::NeverSent(mesh_provider_api::permit::PermissionEnded.to_string())));
+        }
+        let exchange = tokio::time::timeout(self.call_timeout, exchange(&client, request));
+        let answer =
+            exchange.await.unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {:?}", self.call_timeout))));
+        if matches!(answer, Err(Failure::NeverSent(_))) {
+            // The endpoint may have changed.
+            self.kept().remove(cluster);
+        }
+        Ok(answer)
+    }
+
+    async fn client(&self, cluster: &str) -> Result<Client, ReadError> {
+        let known = self.kept().get(cluster).cloned();
+        if let Some(kept) = known.as_ref().filter(|kept| kept.since.elapsed() < ENDPOINT_KEPT) {
+            return Ok(kept.client.clone());
+        }
+        let endpoint = match (self.eks.endpoint(cluster).await, &known) {
+            (Ok(endpoint), _) => endpoint,
+            // EKS being down does not make its clusters unreachable.
+            (Err(ReadError::Unreadable(_)), Some(kept)) => return Ok(kept.client.clone()),
+            (Err(error), _) => return Err(error),
+        };
+        let client = match known.filter(|kept| kept.endpoint == endpoint) {
+            Some(kept) => kept.client,
+            None => {
+                let connected = connect(&endpoint, (self.call_timeout / 2).min(CONNECT_MAX));
+                connected.map_err(|reason| ReadError::Unreadable(format!("kubernetes: {cluster}: {reason}")))?
+            }
+        };
+        let mut kept = self.kept();
+        if kept.len() >= CLUSTERS_MAX && !kept.contains_key(cluster) {
+            kept.clear();
+        }
+        kept.insert(cluster.to_owned(), Kept { client: client.clone(), endpoint, since: Instant::now() });
+        Ok(client)
+    }
+
+    fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Kept>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A client that trusts only the cluster's own authority, and follows `HTTPS_PROXY` and `NO_PROXY`.
+fn connect(endpoint: &Endpoint, connect_timeout: Duration) -> Result<Client, String> {
+    let cluster = json!({ "server": endpoint.url, "certificate-authority-data": endpoint.authority });
+    let kubeconfig = json!({
+        "clusters": [{ "name": "eks", "cluster": cluster }],
+        "contexts": [{ "name": "eks", "context": { "cluster": "eks" } }],
+        "current-context": "eks",
+    });
+    let kubeconfig: Kubeconfig = serde_json::from_value(kubeconfig).map_err(|error| chain(&error))?;
+    let mut config = Config::try_from(kubeconfig).map_err(|error| chain(&error))?;
+    // Otherwise `kube` would send the token without TLS, or trust the system's authorities.
+    if config.cluster_url.scheme_str() != Some("https") || config.root_cert.as_ref().is_none_or(Vec::is_empty) {
+        return Err("EKS reports no HTTPS endpoint with a certificate authority".to_owned());
+    }
+    // `kube` would check an HTTPS proxy against the cluster's authority, and its errors quote the URL with its password.
+    if config.proxy_url.as_ref().is_some_and(|url| url.scheme_str() != Some("http")) {
+        return Err("HTTPS_PROXY must begin with http:// for calls to Kubernetes".to_owned());
+    }
+    // Only the executor may repeat a request, after an observation.
+    config.default_retry = false;
+    // The limit covers the TLS handshake too, so a server that hangs in it certainly got no request.
+    config.connect_timeout = Some(connect_timeout);
+    Client::try_from(config).map_err(|error| chain(&error))
+}
+
+async fn exchange(client: &Client, request: http::Request<Vec<u8>>) -> Result<Bytes, Failure> {
+    let response = client.send(request.map(Into::into)).await.map_err(|error| Failure::unanswered(&error))?;
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map(|body| body.to_bytes());
+    if !head.status.is_success() {
+        return Err(Failure::answered(head.status.as_u16(), &body.unwrap_or_default()));
+    }
+    body.map_err(|error| match error.is::<LengthLimitError>() {
+        true => Failure::Lost(format!("the answer is longer than {ANSWER_BYTES_MAX} bytes")),
+        false => Failure::Lost(chain(error.as_ref())),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_token_is_sent_only_over_tls_with_the_authority_of_the_cluster() {
+        let certificate = rcgen::generate_simple_self_signed(["eks".to_owned()]).expect("a certificate");
+        let authority = STANDARD.encode(certificate.cert.pem());
+        let connects = |url: &str, authority: &str| {
+            connect(&Endpoint { url: url.to_owned(), authority: authority.to_owned() }, CONNECT_MAX).is_ok()
+        };
+        assert!(connects("https://eks", &authority));
+        assert!(!connects("http://eks", &authority));
+        assert!(!connects("https://eks", ""));
+    }
+}

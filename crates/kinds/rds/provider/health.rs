@@ -1,0 +1,59 @@
+//! The health of an instance, for checks of kind `aws-status`.
+
+use mesh_core::model::aws::rds::DbStatus;
+use mesh_providers::trouble::Trouble;
+
+use super::client::Instance;
+
+/// Checks that an instance can serve in its status. Stopped replication does not count: replication also stops when the
+/// primary dies, which is when the replica is needed.
+pub(super) fn judge(found: &Instance) -> Result<(), Trouble> {
+    let text = format!("the instance is {}", found.status);
+    match DbStatus::of(&found.status) {
+        DbStatus::Available | DbStatus::Busy | DbStatus::Changing => Ok(()),
+        DbStatus::Down | DbStatus::Stuck => Err(Trouble::Target(text)),
+        DbStatus::Unknown => Err(Trouble::Own(format!("{text}, and this agent does not know that status"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use mesh_core::model::resource_id::ResourceId;
+    use mesh_core::model::time::Timestamp;
+
+    use super::*;
+    use crate::rds::provider::client::Replication;
+
+    fn instance(status: &str, normal: bool) -> Instance {
+        let replication = Replication { status: "error".to_owned(), normal, message: "slot is gone".to_owned() };
+        Instance {
+            id: ResourceId::of_arn("arn:aws:rds:us-east-1:111122223333:db:orders").expect("an ARN"),
+            resource_id: "db-REPLICA".to_owned(),
+            engine: "postgres".to_owned(),
+            db_cluster: None,
+            status: status.to_owned(),
+            security_groups: BTreeMap::new(),
+            source: None,
+            replication: vec![replication],
+            backup_retention_days: 7,
+            backup_retention_pending: false,
+            seen_at: Timestamp::default(),
+        }
+    }
+
+    #[test]
+    fn an_instance_that_is_changed_still_answers_and_one_that_reboots_does_not() {
+        for (status, passes) in
+            [("available", true), ("modifying", true), ("backing-up", true), ("rebooting", false), ("failed", false)]
+        {
+            assert_eq!(judge(&instance(status, true)).is_ok(), passes, "{status}");
+        }
+    }
+
+    #[test]
+    fn a_replica_whose_primary_died_is_well() {
+        assert!(judge(&instance("available", false)).is_ok());
+    }
+}

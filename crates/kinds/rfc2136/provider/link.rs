@@ -1,0 +1,138 @@
+//! One connection to a zone's server. Queries are signed like updates, so that a server with views uses the same view
+//! for both.
+
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use hickory_proto::op::{Message, Query, ResponseCode};
+use hickory_proto::rr::rdata::tsig::TsigError;
+use hickory_proto::rr::{Record, RecordType, TSigVerifier, TSigner};
+use mesh_providers::dns::{ASK_TIMEOUT, answer, parsed};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::Fault;
+
+pub(super) struct Link {
+    pub server: SocketAddr,
+    stream: TcpStream,
+    signer: TSigner,
+    timeout: Duration,
+}
+
+/// How a message ended. The text names server and reason; the remedy follows the semicolon.
+pub(super) enum Sent {
+    Answered(ResponseCode, String),
+    Unsent(String),
+    /// It may have arrived.
+    Lost(String),
+}
+
+impl Link {
+    pub(super) async fn to(
+        servers: impl Iterator<Item = SocketAddr>,
+        signer: TSigner,
+        limit: Duration,
+    ) -> Result<Self, String> {
+        let mut silent = Vec::new();
+        for server in servers {
+            match timeout(ASK_TIMEOUT.min(limit), TcpStream::connect(server)).await {
+                Ok(Ok(stream)) => return Ok(Self { server, stream, signer, timeout: limit }),
+                Ok(Err(error)) => silent.push(format!("{server}: {error}")),
+                Err(_) => silent.push(format!("{server} did not accept a connection in time")),
+            }
+        }
+        Err(silent.join("; "))
+    }
+
+    /// The records of `name` itself that the server answers.
+    pub(super) async fn ask(&mut self, name: &str, kind: RecordType) -> Result<Vec<Record>, Fault> {
+        let owner = parsed(name).map_err(|trouble| Fault::Refused(trouble.into()))?;
+        let mut question = Message::query();
+        question.metadata.recursion_desired = false;
+        question.add_query(Query::query(owner.clone(), kind));
+        let response = match self.exchange(question).await {
+            Ok(response) => response,
+            Err(Sent::Answered(_, reason) | Sent::Unsent(reason) | Sent::Lost(reason)) => {
+                return Err(Fault::Silent(reason));
+            }
+        };
+        #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
+        match response.metadata.response_code {
+            ResponseCode::NoError | ResponseCode::NXDomain => {
+                Ok(response.answers.into_iter().filter(|record| record.name == owner).collect())
+            }
+            ResponseCode::ServFail => Err(Fault::Silent(self.explain(&response))),
+            _ => Err(Fault::Refused(self.explain(&response))),
+        }
+    }
+
+    pub(super) async fn send(&mut self, update: Message) -> Sent {
+        match self.exchange(update).await {
+            Ok(response) => Sent::Answered(response.metadata.response_code, self.explain(&response)),
+            Err(sent) => sent,
+        }
+    }
+
+    async fn exchange(&mut self, mut message: Message) -> Result<Message, Sent> {
+        let server = self.server;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let unsent = |error: String| Sent::Unsent(format!("the message to {server} could not be written: {error}"));
+        let verifier = message.finalize(&self.signer, now).map_err(|error| unsent(error.to_string()))?;
+        let bytes = message.to_vec().map_err(|error| unsent(error.to_string()))?;
+        let length = u16::try_from(bytes.len()).map_err(|_| unsent("it is too long".to_owned()))?;
+        let bytes = [length.to_be_bytes().as_slice(), &bytes].concat();
+        let lost = |error: std::io::Error| Sent::Lost(format!("{server}: {error}"));
+        let exchanged = timeout(self.timeout, async {
+            self.stream.write_all(&bytes).await.map_err(lost)?;
+            let mut response = vec![0u8; usize::from(self.stream.read_u16().await.map_err(lost)?)];
+            self.stream.read_exact(&mut response).await.map_err(lost)?;
+            Ok::<_, Sent>(response)
+        });
+        let bytes = exchanged.await.map_err(|_| Sent::Lost(format!("{server} did not answer in time")))??;
+        let response = answer::read(&message, &bytes)
+            .ok_or_else(|| Sent::Lost(format!("{server} sent an answer that does not match the question")))?;
+        if is_believed(&response, &bytes, verifier) {
+            return Ok(response);
+        }
+        Err(Sent::Lost(format!("{server} answered {} without a valid signature", response.metadata.response_code)))
+    }
+
+    fn explain(&self, response: &Message) -> String {
+        let (server, code) = (self.server, response.metadata.response_code);
+        let key = self.signer.signer_name().to_ascii();
+        let key = key.trim_end_matches('.');
+        match response.signature().and_then(|signature| signature.data.error) {
+            Some(TsigError::BadTime) => {
+                format!("{server}: the clocks of this agent and of the server are too far apart; set both by NTP")
+            }
+            Some(TsigError::BadKey) => {
+                format!("{server} does not know the key {key}; add it to the server's configuration")
+            }
+            Some(TsigError::BadSig) => format!("{server} has another secret for the key {key}; copy it from there"),
+            _ => format!("{server} answered {code}{}", hint(code, key)),
+        }
+    }
+}
+
+/// A remedy for a response code. PowerDNS reports a wrong clock as a lack of permission.
+fn hint(code: ResponseCode, key: &str) -> String {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
+    match code {
+        ResponseCode::Refused => format!("; let the key {key} update the zone, and check that both clocks are right"),
+        ResponseCode::NotAuth => format!("; name the zone's primary server, and check that it has the key {key}"),
+        ResponseCode::NotImp => "; allow dynamic updates at the server".to_owned(),
+        _ => String::new(),
+    }
+}
+
+/// Whether to trust a response. It must be signed, unless it is a refusal: a server cannot sign when it refuses the key
+/// itself.
+fn is_believed(response: &Message, bytes: &[u8], verifier: Option<TSigVerifier>) -> bool {
+    let is_refusal = matches!(
+        response.metadata.response_code,
+        ResponseCode::Refused | ResponseCode::NotAuth | ResponseCode::NotImp | ResponseCode::FormErr
+    );
+    is_refusal || verifier.is_some_and(|mut verifier| verifier.verify(bytes).is_ok())
+}

@@ -1,0 +1,130 @@
+//! Route 53's health checks that ask agents where traffic goes.
+
+use std::net::IpAddr;
+
+use aws_sdk_route53::types::{HealthCheck, HealthCheckConfig, HealthCheckType};
+use mesh_core::controller::routing::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
+use mesh_core::plan::job::CallResult;
+use mesh_providers::aws::error::{ReadError, call_failure};
+
+use super::{CODES, Route53};
+
+/// Route 53 lists 100 health checks per page, and allows an account 200 unless its quota was raised.
+const PAGES_MAX: usize = 50;
+
+/// The endpoint that a health check requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Asked {
+    host: String,
+    port: i32,
+    path: String,
+}
+
+impl Asked {
+    /// Returns `None` unless `url` has the form `http://host:port/path`.
+    pub(crate) fn parse(url: &str) -> Option<Self> {
+        let (endpoint, path) = url.strip_prefix("http://")?.split_once('/')?;
+        let (host, port) = endpoint.rsplit_once(':')?;
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        Some(Self { host, port: port.parse::<u16>().ok()?.into(), path: format!("/{path}") })
+    }
+
+    fn config(&self) -> Result<HealthCheckConfig, String> {
+        let config = HealthCheckConfig::builder()
+            .r#type(HealthCheckType::Http)
+            .port(self.port)
+            .resource_path(&self.path)
+            .request_interval(REQUEST_INTERVAL_S)
+            .failure_threshold(FAILURE_THRESHOLD);
+        let config = match self.host.parse::<IpAddr>() {
+            Ok(_) => config.ip_address(&self.host),
+            Err(_) => config.fully_qualified_domain_name(&self.host),
+        };
+        config.build().map_err(|error| error.to_string())
+    }
+
+    /// Whether `check` requests this endpoint with the mesh's settings. Someone may have changed it since its creation.
+    fn is_asked_by(&self, check: &HealthCheck) -> bool {
+        let Some(config) = check.health_check_config() else { return false };
+        let host = config.ip_address().or(config.fully_qualified_domain_name());
+        *config.r#type() == HealthCheckType::Http
+            && host.is_some_and(|host| host.trim_end_matches('.').eq_ignore_ascii_case(&self.host))
+            && config.port() == Some(self.port)
+            && config.resource_path() == Some(self.path.as_str())
+            && config.request_interval() == Some(REQUEST_INTERVAL_S)
+            && config.failure_threshold() == Some(FAILURE_THRESHOLD)
+            && config.inverted() != Some(true)
+            && config.disabled() != Some(true)
+    }
+}
+
+impl Route53 {
+    /// The id of the first health check that matches `asked` exactly.
+    pub(crate) async fn health_check(&self, asked: &Asked) -> Result<Option<String>, ReadError> {
+        let mut marker = None;
+        for _ in 0..PAGES_MAX {
+            let request = self.client.list_health_checks().set_marker(marker);
+            let output = self.read("route53:ListHealthChecks", || request.clone().send()).await?;
+            if let Some(check) = output.health_checks().iter().find(|check| asked.is_asked_by(check)) {
+                return Ok(Some(check.id().to_owned()));
+            }
+            marker = output.next_marker().filter(|_| output.is_truncated()).map(str::to_owned);
+            if marker.is_none() {
+                return Ok(None);
+            }
+        }
+        Err(ReadError::Unreadable(format!("the account has more health checks than {PAGES_MAX} pages hold")))
+    }
+
+    /// Whether the health check `id` matches `asked` exactly.
+    pub(crate) async fn asks(&self, id: &str, asked: &Asked) -> Result<bool, ReadError> {
+        let ask = || self.client.get_health_check().health_check_id(id).send();
+        let output = self.read("route53:GetHealthCheck", ask).await?;
+        Ok(output.health_check().is_some_and(|check| asked.is_asked_by(check)))
+    }
+
+    /// What each health checker found last, in Route 53's words.
+    pub(crate) async fn health_status(&self, id: &str) -> Result<Vec<String>, ReadError> {
+        let ask = || self.client.get_health_check_status().health_check_id(id).send();
+        let output = self.read("route53:GetHealthCheckStatus", ask).await?;
+        let reports = output.health_check_observations().iter().filter_map(|seen| seen.status_report()?.status());
+        Ok(reports.map(str::to_owned).collect())
+    }
+
+    /// Creates a health check; repeating the request with the same `reference` does not create a second one. The
+    /// result's reference is the health check's id.
+    pub(crate) async fn create_health_check(&self, reference: &str, asked: &Asked) -> CallResult {
+        let config = match asked.config() {
+            Ok(config) => config,
+            Err(error) => {
+                return CallResult::Rejected { reason: format!("the health check cannot be written: {error}") };
+            }
+        };
+        let sent = self.client.create_health_check().caller_reference(reference).health_check_config(config).send();
+        match sent.await {
+            Ok(output) => match output.health_check() {
+                Some(check) => CallResult::Accepted { reference: check.id().to_owned() },
+                None => CallResult::Unknown { reason: "route53:CreateHealthCheck: the answer names none".to_owned() },
+            },
+            Err(error) => call_failure(&CODES, "route53:CreateHealthCheck", &error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_and_a_name_are_asked_as_route_53_wants_them() {
+        let asked = |url: &str| Asked::parse(url).and_then(|asked| asked.config().ok()).expect("a health check");
+        let by_name = asked("http://agents.example.com:9184/v1/traffic/maip/us-east-1");
+        assert_eq!(by_name.fully_qualified_domain_name(), Some("agents.example.com"));
+        assert_eq!((by_name.ip_address(), by_name.port()), (None, Some(9184)));
+        assert_eq!(by_name.resource_path(), Some("/v1/traffic/maip/us-east-1"));
+        assert_eq!(asked("http://192.0.2.7:1/x").ip_address(), Some("192.0.2.7"));
+        assert_eq!(asked("http://[2001:db8::1]:1/x").ip_address(), Some("2001:db8::1"));
+        assert_eq!(Asked::parse("https://agents.example.com:1/x"), None);
+        assert_eq!(Asked::parse("http://agents.example.com/x"), None);
+    }
+}

@@ -1,0 +1,47 @@
+//! Jobs for the unit tests of the kinds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
+use mesh_core::kinds::{Act, Deed};
+use mesh_core::manifest::{RdsInstance, ResourceKind};
+use mesh_core::model::ids::RegionId;
+use mesh_core::plan::Action;
+use mesh_core::plan::job::Observation;
+
+pub use mesh_providers::test_jobs::{here, job, kind};
+
+/// Of a move to [`here`].
+pub fn deed<R, D>(resource: R, does: D) -> Deed<R, D> {
+    Deed::new(resource, does, &RegionId::new("us-east-1").expect("a name"), &here())
+}
+
+pub fn of_cluster(does: eks::Does) -> Action {
+    let cluster = EksCluster {
+        cluster: "maip".to_owned(),
+        node_group: Some("nodes".to_owned()),
+        nodes: Some(Nodes { min: 4, max: 20, desired: 8 }),
+        namespace: "maip-services".to_owned(),
+        replicas: 4,
+        deployments: BTreeMap::new(),
+    };
+    Action::Kind { act: Act::Eks(deed(Eks { clusters: [(here(), cluster)].into() }, does)) }
+}
+
+/// Do the coordinators learn from it that the database has no primary?
+pub fn shows_standalone(observation: &Observation) -> bool {
+    matches!(observation, Observation::WritesAlone { .. })
+        || matches!(observation, Observation::Satisfied { read_back } if mesh_core::model::step_output::Findings::read(read_back).standalone)
+}
+
+/// An RDS instance that has this name in both regions.
+pub fn database(name: &str) -> ResourceKind {
+    let instance = RdsInstance {
+        instance: name.to_owned(),
+        security_groups: BTreeSet::new(),
+        closed_security_group: "sg-closed".to_owned(),
+        placement: Default::default(),
+    };
+    let instances = [(RegionId::new("us-east-1").expect("a name"), instance.clone()), (here(), instance)].into();
+    ResourceKind::Rds { instances, backup_retention_days: 7 }
+}

@@ -1,0 +1,267 @@
+//! Webhooks of each service as it wants them, and what is made of each way to answer.
+//!
+//! Published formats: Slack "Sending messages using incoming webhooks", Microsoft "Create incoming webhooks with Workflows",
+//! PagerDuty "Events API v2", Opsgenie "Alert API". Their limits are below, each with its page.
+
+use std::sync::Arc;
+
+use mesh_core::manifest::{Outlet, Payload};
+use mesh_core::model::ids::ServiceId;
+use mesh_core::model::time::Timestamp;
+use mesh_core::plan::job::{CallResult, Job, Observation};
+use mesh_core::plan::{Action, Alert};
+use mesh_provider_api::Provider;
+use serde_json::{Value, json};
+
+use super::jobs;
+use super::stub::{Reply, Request, Stub, providers_with};
+use crate::Providers;
+
+const SECRET: &str = "hunter2";
+
+struct Rig {
+    stub: Stub,
+    providers: Arc<Providers>,
+    _files: tempfile::TempDir,
+}
+
+/// `{url}` in the file's text stands for the receiver's.
+async fn rig(file: &str, answer: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Rig {
+    let stub = Stub::start(answer).await;
+    let files = tempfile::tempdir().expect("a directory");
+    std::fs::write(files.path().join("chat"), file.replace("{url}", &stub.endpoint())).expect("written");
+    let providers = providers_with(&stub.endpoint(), Vec::new(), Some(files.path().to_owned())).await;
+    Rig { stub, providers, _files: files }
+}
+
+fn notice(payload: Payload, closes: bool) -> Job {
+    let alert = Alert {
+        service: ServiceId::new("maip").expect("a name"),
+        subject: "maip is down & not moved".to_owned(),
+        message: "a <freeze>\nEvery rule:\n  meshctl why-not maip".to_owned(),
+        key: "maip/blocked/1700000000000".to_owned(),
+        closes,
+        pages: true,
+    };
+    let outlet = Outlet::Webhook { payload, secret: "chat".to_owned() };
+    jobs::job("notify-chat", Action::Notify { outlet, alert })
+}
+
+async fn sent(payload: Payload, closes: bool, file: &str, status: u16) -> (String, Value) {
+    send(notice(payload, closes), file, status).await
+}
+
+async fn send(job: Job, file: &str, status: u16) -> (String, Value) {
+    let rig = rig(file, move |_| Reply::Text(status, "ok".to_owned())).await;
+    assert!(matches!(rig.providers.observe(&job, None).await, Observation::Ready { .. }));
+    let result = rig.providers.call(&job, "{}").await;
+    assert!(matches!(result, CallResult::Accepted { .. }), "{result:?}");
+    let [request] = <[Request; 1]>::try_from(rig.stub.seen()).expect("one request");
+    (request.head, serde_json::from_str(&request.body).expect("JSON"))
+}
+
+#[tokio::test]
+async fn slack_gets_a_text_for_phones_and_blocks_without_orders() {
+    let (head, body) = sent(Payload::Slack, false, "{url}/services/T0/B0/hunter2", 200).await;
+    assert!(head.starts_with("POST /services/T0/B0/hunter2 HTTP/1.1"), "{head}");
+    assert_eq!(body["text"], "maip is down &amp; not moved");
+    assert_eq!(body["blocks"][0]["type"], "header");
+    assert_eq!(body["blocks"][0]["text"]["type"], "plain_text");
+    assert_eq!(body["blocks"][1]["text"]["type"], "mrkdwn");
+    let text = body["blocks"][1]["text"]["text"].as_str().expect("a text");
+    assert!(text.starts_with("a &lt;freeze&gt;\n") && text.contains("meshctl why-not maip"), "{text}");
+}
+
+#[tokio::test]
+async fn teams_gets_an_adaptive_card() {
+    let (_, body) = sent(Payload::Teams, false, "{url}/workflows/1?sig=hunter2", 202).await;
+    assert_eq!(body["type"], "message");
+    let attachment = &body["attachments"][0];
+    assert_eq!(attachment["contentType"], "application/vnd.microsoft.card.adaptive");
+    assert_eq!(attachment["content"]["type"], "AdaptiveCard");
+    assert_eq!(attachment["content"]["body"][0]["text"], "maip is down & not moved");
+}
+
+#[tokio::test]
+async fn pagerduty_gets_a_trigger_and_a_resolve_with_one_key() {
+    let (head, opened) = sent(Payload::Pagerduty, false, "hunter2\n{url}", 202).await;
+    assert!(head.starts_with("POST /v2/enqueue "), "{head}");
+    assert_eq!((&opened["event_action"], &opened["routing_key"]), (&json!("trigger"), &json!(SECRET)));
+    let payload = &opened["payload"];
+    assert_eq!((&payload["source"], &payload["severity"]), (&json!("maip"), &json!("critical")));
+    assert_eq!(payload["summary"], "maip is down & not moved");
+    let (_, closed) = sent(Payload::Pagerduty, true, "hunter2\n{url}", 202).await;
+    assert_eq!(closed, json!({ "event_action": "resolve", "routing_key": SECRET, "dedup_key": opened["dedup_key"] }));
+}
+
+#[tokio::test]
+async fn opsgenie_gets_an_alias_and_is_closed_by_it() {
+    let (head, opened) = sent(Payload::Opsgenie, false, "hunter2\n{url}", 202).await;
+    assert!(head.starts_with("POST /v2/alerts HTTP") && head.contains("authorization: GenieKey hunter2"), "{head}");
+    assert_eq!((&opened["alias"], &opened["priority"]), (&json!("maip/blocked/1700000000000"), &json!("P1")));
+    let (head, _) = sent(Payload::Opsgenie, true, "hunter2\n{url}", 202).await;
+    let path = "POST /v2/alerts/maip%2Fblocked%2F1700000000000/close?identifierType=alias HTTP";
+    assert!(head.starts_with(path), "{head}");
+}
+
+/// What a service wants to find in a body: texts that must be there and not be empty, each with its most characters, and the
+/// most bytes of the whole.
+struct Published {
+    payload: Payload,
+    closes: bool,
+    texts: &'static [(&'static str, usize)],
+    bytes_max: usize,
+}
+
+const PUBLISHED: [Published; 6] = [
+    // https://docs.slack.dev/reference/block-kit/blocks/header-block and .../section-block; `text` as of `chat.postMessage`.
+    Published {
+        payload: Payload::Slack,
+        closes: false,
+        texts: &[("/text", 40_000), ("/blocks/0/text/text", 150), ("/blocks/1/text/text", 3_000)],
+        bytes_max: usize::MAX,
+    },
+    // https://learn.microsoft.com/microsoftteams/platform/webhooks-and-connectors/how-to/add-incoming-webhook: 28 KB. What a card
+    // needs is in http://adaptivecards.io/schemas/adaptive-card.json.
+    Published {
+        payload: Payload::Teams,
+        closes: false,
+        texts: &[
+            ("/attachments/0/contentType", usize::MAX),
+            ("/attachments/0/content/type", usize::MAX),
+            ("/attachments/0/content/version", usize::MAX),
+            ("/attachments/0/content/body/0/text", usize::MAX),
+            ("/attachments/0/content/body/1/text", usize::MAX),
+        ],
+        bytes_max: 28 * 1024,
+    },
+    // https://developer.pagerduty.com/api-reference/reference/events-v2/openapiv3.json/paths/~1enqueue/post, and "Events API v2
+    // Overview" for the size of an event.
+    Published {
+        payload: Payload::Pagerduty,
+        closes: false,
+        texts: &[
+            ("/routing_key", 32),
+            ("/event_action", usize::MAX),
+            ("/dedup_key", 255),
+            ("/payload/summary", 1_024),
+            ("/payload/source", usize::MAX),
+            ("/payload/severity", usize::MAX),
+        ],
+        bytes_max: 512 * 1024,
+    },
+    Published {
+        payload: Payload::Pagerduty,
+        closes: true,
+        texts: &[("/routing_key", 32), ("/event_action", usize::MAX), ("/dedup_key", 255)],
+        bytes_max: 512 * 1024,
+    },
+    // https://docs.opsgenie.com/docs/alert-api, "Create Alert" and "Close Alert".
+    Published {
+        payload: Payload::Opsgenie,
+        closes: false,
+        texts: &[
+            ("/message", 130),
+            ("/alias", 512),
+            ("/description", 15_000),
+            ("/entity", 512),
+            ("/source", 100),
+            ("/priority", 2),
+        ],
+        bytes_max: usize::MAX,
+    },
+    Published {
+        payload: Payload::Opsgenie,
+        closes: true,
+        texts: &[("/source", 100), ("/note", 25_000)],
+        bytes_max: usize::MAX,
+    },
+];
+
+#[tokio::test]
+async fn the_longest_notice_keeps_to_the_published_limits_of_each_service() {
+    for Published { payload, closes, texts, bytes_max } in PUBLISHED {
+        let mut job = notice(payload, closes);
+        let Action::Notify { alert, .. } = &mut job.action else { panic!("a notice") };
+        // Four bytes, two in JSON, and what Slack wants to be escaped.
+        (alert.subject, alert.message) = ("🔥\"&\n".repeat(2_000), "🔥\"&\n".repeat(20_000));
+        alert.key = "ü".repeat(1_000);
+        let file = if matches!(payload, Payload::Slack | Payload::Teams) { "{url}/x" } else { "hunter2\n{url}" };
+        let (_, body) = send(job, file, 202).await;
+        for (path, chars_max) in texts {
+            let text = body.pointer(path).and_then(Value::as_str).unwrap_or_else(|| panic!("{payload:?}: no {path}"));
+            let length = text.chars().count();
+            assert!((1..=*chars_max).contains(&length), "{payload:?} {path} has {length} characters");
+        }
+        let bytes = body.to_string().len();
+        assert!(bytes <= bytes_max, "{payload:?} has {bytes} bytes");
+    }
+}
+
+#[tokio::test]
+async fn a_receiver_of_ones_own_gets_plain_fields_and_a_key() {
+    let (head, body) = sent(Payload::Json, false, "{url}/mesh", 204).await;
+    assert!(head.contains("idempotency-key: maip-g7/notify-chat"), "{head}");
+    assert_eq!((&body["service"], &body["severity"]), (&json!("maip"), &json!("page")));
+}
+
+#[tokio::test]
+async fn each_answer_says_whether_the_notice_may_be_sent_again() {
+    for (status, wanted) in [
+        (500, "not applied"),
+        (503, "not applied"),
+        (429, "not applied"),
+        (502, "unknown"),
+        (504, "unknown"),
+        (404, "rejected"),
+        (400, "rejected"),
+        (302, "rejected"),
+    ] {
+        let rig = rig("{url}/x/hunter2", move |_| Reply::Text(status, "no".to_owned())).await;
+        let result = rig.providers.call(&notice(Payload::Slack, false), "{}").await;
+        let (seen, reason) = match &result {
+            CallResult::NotApplied { reason } => ("not applied", reason),
+            CallResult::Unknown { reason } => ("unknown", reason),
+            CallResult::Rejected { reason } => ("rejected", reason),
+            CallResult::Accepted { .. } => panic!("{status} is no success"),
+        };
+        assert_eq!(seen, wanted, "{status}: {reason}");
+        assert!(reason.contains(&status.to_string()) && !reason.contains(SECRET), "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn a_receiver_that_hangs_or_hangs_up_may_have_it() {
+    for silent in [true, false] {
+        let rig = rig("{url}/x", move |_| if silent { Reply::Silence } else { Reply::Close }).await;
+        let result = rig.providers.call(&notice(Payload::Slack, false), "{}").await;
+        assert!(matches!(result, CallResult::Unknown { .. }), "{result:?}");
+        let doubtful = |payload| Job { maybe_sent_since: Some(Timestamp::from_millis(1)), ..notice(payload, false) };
+        let again = rig.providers.observe(&doubtful(Payload::Slack), None).await;
+        assert!(matches!(again, Observation::Ambiguous { .. }), "{again:?}");
+    }
+    let keyed = rig("key\n{url}", |_| Reply::Silence).await;
+    let job = Job { maybe_sent_since: Some(Timestamp::from_millis(1)), ..notice(Payload::Pagerduty, false) };
+    assert!(matches!(keyed.providers.observe(&job, None).await, Observation::Ready { .. }));
+}
+
+#[tokio::test]
+async fn a_receiver_that_asks_for_a_pause_gets_it() {
+    let rig = rig("{url}/x", |_| Reply::Told(429, "retry-after: 20", String::new())).await;
+    let job = notice(Payload::Slack, false);
+    let result = rig.providers.call(&job, "{}").await;
+    assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");
+    let observed = rig.providers.observe(&job, None).await;
+    assert!(matches!(&observed, Observation::Pending { note } if note.contains("20 s")), "{observed:?}");
+}
+
+#[tokio::test]
+async fn without_its_secret_nothing_is_sent_and_another_agent_may_try() {
+    let rig = rig("{url}", |_| Reply::Text(200, String::new())).await;
+    let outlet = Outlet::Webhook { payload: Payload::Slack, secret: "missing".to_owned() };
+    let Action::Notify { alert, .. } = notice(Payload::Slack, false).action else { panic!("a notice") };
+    let job = jobs::job("notify-chat", Action::Notify { outlet, alert });
+    let observed = rig.providers.observe(&job, None).await;
+    assert!(matches!(&observed, Observation::Blocked { reason } if reason.contains("missing")), "{observed:?}");
+    assert!(rig.stub.seen().is_empty());
+}

@@ -1,0 +1,106 @@
+//! The rules of the configuration that its types cannot express.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use super::{HookConfig, ProgramConfig, ProgramRisk, ZoneConfig};
+use crate::allow;
+
+/// Hooks of one agent, and words of one command.
+const HOOKS_MAX: usize = 32;
+const WORDS_MAX: usize = 64;
+const TIMEOUT_MS: std::ops::RangeInclusive<u64> = 100..=50_000;
+/// Programs of one agent, patterns of one program, and its variables.
+const PROGRAMS_MAX: usize = 32;
+const PATTERNS_MAX: usize = 64;
+/// The line of a program's table that permits wildcards.
+pub const WILDCARD_RISK: &str = r#"accepted_risks = ["wildcard-can-select-server-or-program"]"#;
+/// Servers of one zone that are tried.
+pub const UPDATE_SERVERS_MAX: usize = 8;
+/// Name servers of one zone.
+pub const NAME_SERVERS_MAX: usize = 16;
+
+/// Validates the hooks' configuration, and returns the first problem.
+pub fn hooks(hooks: &BTreeMap<String, HookConfig>) -> Option<String> {
+    if hooks.len() > HOOKS_MAX {
+        return Some(format!("at most {HOOKS_MAX} hooks"));
+    }
+    hooks.iter().find_map(|(name, hook)| {
+        if !TIMEOUT_MS.contains(&hook.timeout) {
+            let (least, most) = (TIMEOUT_MS.start(), TIMEOUT_MS.end());
+            return Some(format!("{name}: timeout must be {least} to {most} milliseconds"));
+        }
+        let commands = [("fence", &hook.fence), ("unfence", &hook.unfence), ("check", &hook.check)];
+        let wrong = |words: &Vec<String>| {
+            !words.first().is_some_and(|program| Path::new(program).is_absolute()) || words.len() > WORDS_MAX
+        };
+        let (what, _) = commands.into_iter().find(|(_, words)| wrong(words))?;
+        Some(format!(
+            "{name}: {what} must be a program, by its absolute path, and its arguments: at most {WORDS_MAX} words"
+        ))
+    })
+}
+
+/// Validates the programs' configuration, and returns the first problem.
+pub fn programs(programs: &BTreeMap<String, ProgramConfig>) -> Option<String> {
+    if programs.len() > PROGRAMS_MAX {
+        return Some(format!("at most {PROGRAMS_MAX} programs"));
+    }
+    programs.iter().find_map(|(name, program)| {
+        if program.path.as_ref().is_some_and(|path| !path.is_absolute()) {
+            return Some(format!("{name}: path must be the absolute path of a program"));
+        }
+        if program.allow.len() > PATTERNS_MAX || program.environment.len() > PATTERNS_MAX {
+            return Some(format!("{name}: at most {PATTERNS_MAX} patterns and variables"));
+        }
+        if program.allow.is_empty() != program.allow_any_arguments {
+            return Some(format!("{name}: set either `allow` or `allow_any_arguments = true` (docs/steps.md)"));
+        }
+        if program.allow.iter().any(allow::Pattern::has_wildcard)
+            && !program.accepted_risks.contains(&ProgramRisk::WildcardCanSelectServerOrProgram)
+        {
+            return Some(format!(
+                "{name}: a `*` in `allow` could let a manifest select a server, a file or a program. Write each value in \
+                 full, or check every `*` and add `{WILDCARD_RISK}` (docs/steps.md#allow-a-program)"
+            ));
+        }
+        let own = program.environment.keys().find(|name| name.starts_with("MESH_") || name.contains('='));
+        own.map(|variable| format!("{name}: {variable} cannot be set here"))
+    })
+}
+
+/// Validates the configured zones, and returns the first problem.
+pub fn zones(zones: &BTreeMap<String, ZoneConfig>) -> Option<String> {
+    let wrong = |config: &ZoneConfig| !(1..=UPDATE_SERVERS_MAX).contains(&config.servers.len());
+    let (zone, _) = zones.iter().find(|(_, config)| wrong(config))?;
+    Some(format!("zone {zone} must name 1 to {UPDATE_SERVERS_MAX} `servers`"))
+}
+
+/// Validates the configured zones, and returns the first problem.
+pub fn name_servers(zones: &BTreeMap<String, BTreeMap<String, SocketAddr>>) -> Option<String> {
+    let (zone, _) = zones.iter().find(|(_, servers)| !(1..=NAME_SERVERS_MAX).contains(&servers.len()))?;
+    Some(format!("zone {zone} must name 1 to {NAME_SERVERS_MAX} name servers"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_could_not_be_run_is_refused() {
+        let command = vec!["/bin/true".to_owned()];
+        let hook = HookConfig { fence: command.clone(), unfence: command.clone(), check: command, timeout: 5_000 };
+        let good = BTreeMap::from([("gate".to_owned(), hook)]);
+        assert_eq!(super::hooks(&good), None);
+        let change = |change: &dyn Fn(&mut HookConfig)| {
+            let mut hooks = good.clone();
+            hooks.values_mut().for_each(change);
+            super::hooks(&hooks)
+        };
+        assert!(change(&|hook| hook.fence.clear()).is_some_and(|why| why.contains("fence")));
+        assert!(change(&|hook| hook.check = vec!["true".to_owned()]).is_some_and(|why| why.contains("check")));
+        assert!(change(&|hook| hook.timeout = 0).is_some_and(|why| why.contains("timeout")));
+        assert!(change(&|hook| hook.unfence = vec!["/x".to_owned(); WORDS_MAX + 1]).is_some());
+    }
+}
