@@ -87,7 +87,7 @@ const RECOUNT_WITHIN: Duration = Duration::from_secs(5);
 impl Provider for Providers {
     async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
         match self.common.misplaced(job) {
-            Some(reason) => Observation::Blocked { reason },
+            Some(reason) => Observation::blocked(reason),
             None => self.route_observe(job, accepted).await.unwrap_or_else(Observation::from),
         }
     }

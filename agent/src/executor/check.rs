@@ -33,8 +33,10 @@ fn verdict(observation: Observation) -> (CheckVerdict, String) {
         Observation::Ready { before } => (CheckVerdict::Ready, before),
         // The step would wait for that change to finish.
         Observation::Pending { note } => (CheckVerdict::Ready, format!("a change is under way: {note}")),
-        Observation::Blocked { reason } | Observation::WritesAlone { reason } => (CheckVerdict::Blocked, reason),
-        Observation::Denied { reason } => (CheckVerdict::Denied, reason),
+        Observation::Blocked { reason } | Observation::WritesAlone { reason } => {
+            (CheckVerdict::Blocked, reason.to_string())
+        }
+        Observation::Denied { reason } => (CheckVerdict::Denied, reason.to_string()),
         Observation::Superseded { found } => (CheckVerdict::Blocked, format!("a newer change was found: {found}")),
         Observation::Ambiguous { reason } | Observation::Unreadable { reason } => (CheckVerdict::Unknown, reason),
     }

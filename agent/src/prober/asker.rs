@@ -105,7 +105,7 @@ impl Asker {
                 let asking = self.probes.ask(&question, &self.signal.region, self.question.timeout);
                 let answer = match self.bounded(asking).await {
                     Some(answer) => self.trusted(answer, began),
-                    None => Answer::Unknown { reason: "the probe did not end".to_owned() },
+                    None => Answer::Unknown { reason: "the probe did not end".into() },
                 };
                 Some(self.health(answer, hysteresis))
             }
@@ -202,7 +202,7 @@ impl Asker {
         match answer {
             Answer::Failed { reason, .. } if took > self.question.timeout.saturating_add(HELD_UP) => {
                 let reason = format!("this agent was held up for {} ms; {reason}", took.as_millis());
-                Answer::Unknown { reason }
+                Answer::Unknown { reason: reason.into() }
             }
             other @ (Answer::Passed { .. } | Answer::Failed { .. } | Answer::Unknown { .. }) => other,
         }
@@ -213,7 +213,7 @@ impl Asker {
         let (reading, answered) = match answer {
             Answer::Passed { latency } => (hysteresis.record(Ok(latency), now), true),
             Answer::Failed { reason, answered } => (hysteresis.record(Err(reason), now), answered),
-            Answer::Unknown { reason } => (hysteresis.record_unknown(reason, now), false),
+            Answer::Unknown { reason } => (hysteresis.record_unknown(reason.to_string(), now), false),
         };
         self.signal.answered = answered && matches!(reading, Reading::Failing { .. });
         (reading, now.unix(), hysteresis.seen(now))

@@ -3,6 +3,7 @@
 pub mod aws;
 pub mod command_line;
 pub mod ids;
+pub mod problem;
 pub mod resource_id;
 pub mod role;
 pub mod step_output;

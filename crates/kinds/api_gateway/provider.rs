@@ -12,6 +12,7 @@ use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, StageStep};
 use mesh_providers::aws::error::ReadError;
@@ -43,12 +44,11 @@ impl Kind for Stages {
         let (api, stage) = step.target();
         Ok(match self.0.stage(api, stage).await {
             Ok(found) => decide(job, &found),
-            Err(ReadError::NotFound(reason)) => Observation::Blocked {
-                reason: format!(
-                    "{reason}; correct the manifest if it is an HTTP API, and close any other kind (REST, WebSocket) by \
-                 a `hook`"
-                ),
-            },
+            Err(ReadError::NotFound(reason)) => Observation::blocked(Problem::new(
+                reason,
+                "correct the manifest if it is an HTTP API, and close any other kind (REST, WebSocket) by a \
+                 `hook`",
+            )),
             Err(error) => error.into(),
         })
     }
@@ -113,16 +113,14 @@ struct Before {
 
 fn decide(job: &Job, found: &Stage) -> Observation {
     if found.protocol != "HTTP" {
-        return Observation::Blocked {
-            reason: format!(
-                "it is a {} API, whose connections outlast a throttle; close it by a `hook`",
-                found.protocol
-            ),
-        };
+        return Observation::blocked(Problem::new(
+            format!("it is a {} API, whose connections outlast a throttle", found.protocol),
+            "close it by a `hook`",
+        ));
     }
     let note = match found.variables.get(NOTE).map(|text| Note::read(text)).transpose() {
         Ok(note) => note,
-        Err(reason) => return Observation::Blocked { reason },
+        Err(reason) => return Observation::blocked(reason),
     };
     let generation = job.token.generation.0;
     if let Some(newer) = note.as_ref().filter(|note| note.generation > generation) {
@@ -153,7 +151,7 @@ fn closed(found: &Stage, note: Option<Note>, generation: u64) -> Observation {
     let routes = found.routes.iter().map(|(key, limits)| (key.clone(), shut(limits))).collect();
     match noted.write() {
         Ok(text) => ready(found, shut(&found.default), routes, Some(text)),
-        Err(reason) => Observation::Blocked { reason },
+        Err(reason) => Observation::blocked(reason),
     }
 }
 
@@ -186,7 +184,7 @@ fn ready(found: &Stage, default: Limits, routes: BTreeMap<String, Limits>, note:
     let to = Change { default, routes, variable: note.map(|text| (NOTE.to_owned(), text)) };
     match serde_json::to_string(&Before { default: found.default, routes: found.routes.clone(), to }) {
         Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::Blocked { reason: format!("the limits cannot be written down: {error}") },
+        Err(error) => Observation::blocked(format!("the limits cannot be written down: {error}")),
     }
 }
 

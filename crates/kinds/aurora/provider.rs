@@ -11,6 +11,7 @@ use mesh_core::kinds::aurora::{Aurora, Does};
 use mesh_core::kinds::{Declares, Deed};
 use mesh_core::model::aws::rds::DbStatus;
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::Findings;
 use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
@@ -214,10 +215,9 @@ impl<'a> Clusters<'a> {
 fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
     let Some(target) = clusters.target else { return no_member(clusters.global) };
     if db.instances == 0 {
-        return blocked(format!(
-            "{} has no DB instance, so it cannot become the writer; add one: aws rds create-db-instance \
-             --db-cluster-identifier {}",
-            target.id.name, target.id.name
+        return blocked(Problem::new(
+            format!("{} has no DB instance, so it cannot become the writer", target.id.name),
+            format!("add one: aws rds create-db-instance --db-cluster-identifier {}", target.id.name),
         ));
     }
     match DbStatus::of(&db.status) {
@@ -225,14 +225,17 @@ fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
         DbStatus::Changing | DbStatus::Down | DbStatus::Unknown => {
             return pending(format!("the cluster is {}", db.status));
         }
-        DbStatus::Stuck => return blocked(format!("the cluster is {}; make it available", db.status)),
+        DbStatus::Stuck => return blocked(Problem::new(format!("the cluster is {}", db.status), "make it available")),
     }
     let is_expected = clusters.is_writer(clusters.source) || clusters.is_writer(clusters.target);
     if !is_expected {
-        return blocked(format!(
-            "{} is the writer of {}, but is not in the active region; switch the global cluster over, or correct the manifest",
-            clusters.writer_name(),
-            clusters.global.name
+        return blocked(Problem::new(
+            format!(
+                "{} is the writer of {}, but is not in the active region",
+                clusters.writer_name(),
+                clusters.global.name
+            ),
+            "switch the global cluster over, or correct the manifest",
         ));
     }
     let mut read_back = json!({ "status": db.status, "writer": clusters.writer_name() });
@@ -242,9 +245,12 @@ fn check(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
     let findings =
         Findings { replication_broken: broken.filter(|_| !clusters.stays).map(str::to_owned), ..Findings::default() };
     if db.engine_version != clusters.global.engine_version {
-        let text = format!(
-            "it runs {}, and the global cluster {}: AWS refuses to move the writer between minor versions; upgrade the older one",
-            db.engine_version, clusters.global.engine_version
+        let text = Problem::new(
+            format!(
+                "it runs {}, and the global cluster {}: AWS refuses to move the writer between minor versions",
+                db.engine_version, clusters.global.engine_version
+            ),
+            "upgrade the older one",
         );
         fields.insert(WARNINGS.to_owned(), json!([text]));
     }
@@ -266,10 +272,11 @@ fn near(lag: Option<(Duration, Timestamp)>) -> Observation {
 /// because AWS may have refused it on account of a failover.
 fn handed_over(clusters: &Clusters<'_>, accepted: bool) -> Observation {
     let Some(source) = clusters.source else {
-        return blocked(
-            "the old region's cluster is no longer a member of the global cluster: it may accept its own writes; stop it, or \
-             add it again",
-        );
+        return blocked(Problem::new(
+            "the old region's cluster is no longer a member of the global cluster: it may accept its own \
+             writes",
+            "stop it, or add it again",
+        ));
     };
     match (&clusters.global.moving, clusters.target) {
         (Some(moving), _) => pending(format!("AWS is moving the writer: {moving}")),
@@ -294,10 +301,10 @@ fn arrived(clusters: &Clusters<'_>) -> Observation {
 
 /// This run had switched over, and then its target changed, or somebody moved the writer.
 fn elsewhere(clusters: &Clusters<'_>) -> Observation {
-    blocked(format!(
-        "{} is the writer, and not the target of this run; switch the global cluster over to the target, or fail it over if the \
-         writer's region is lost, then retry",
-        clusters.writer_name()
+    blocked(Problem::new(
+        format!("{} is the writer, and not the target of this run", clusters.writer_name()),
+        "switch the global cluster over to the target, or fail it over if the writer's region is lost, \
+         then retry",
     ))
 }
 
@@ -319,7 +326,7 @@ fn serving(clusters: &Clusters<'_>, db: &DbCluster) -> Observation {
         // For example a backup, during which the cluster accepts writes.
         DbStatus::Changing if clusters.global.moving.is_none() => serves(),
         DbStatus::Changing | DbStatus::Down | DbStatus::Unknown => pending(format!("the cluster is {}", db.status)),
-        DbStatus::Stuck => blocked(format!("the cluster is {}; make it available", db.status)),
+        DbStatus::Stuck => blocked(Problem::new(format!("the cluster is {}", db.status), "make it available")),
     }
 }
 
@@ -335,15 +342,17 @@ fn follows(clusters: &Clusters<'_>) -> Observation {
 }
 
 fn no_member(global: &GlobalCluster) -> Observation {
-    blocked(format!(
-        "the manifest's cluster is not a member of the global cluster {}; correct the name, or add the region: aws rds \
-         create-db-cluster --global-cluster-identifier {}",
-        global.name, global.name
+    blocked(Problem::new(
+        format!("the manifest's cluster is not a member of the global cluster {}", global.name),
+        format!(
+            "correct the name, or add the region: aws rds create-db-cluster --global-cluster-identifier {}",
+            global.name
+        ),
     ))
 }
 
 fn not_here(region: &RegionId) -> Observation {
-    blocked(format!("the manifest names no cluster in {region}; add it"))
+    blocked(Problem::new(format!("the manifest names no cluster in {region}"), "add it"))
 }
 
 /// The newest lag of this region's cluster.

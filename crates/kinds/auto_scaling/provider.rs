@@ -11,6 +11,7 @@ use mesh_core::kinds::auto_scaling::{AutoScaling, Does};
 use mesh_core::kinds::{Declares, Deed};
 use mesh_core::manifest::Percent;
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::cloudwatch::Series;
@@ -121,14 +122,17 @@ impl Kind for AutoScalingProvider {
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let Some(name) = deed.resource.groups.get(&deed.to) else {
-            return Ok(blocked(format!("the manifest names no group in {}; add it", deed.to)));
+            return Ok(blocked(Problem::new(format!("the manifest names no group in {}", deed.to), "add it")));
         };
         let group = group(&self.aws, &deed.to, name).await?;
         let launches = deed.does != Does::Restore;
         if launches && group.suspended_processes.iter().any(|process| process == "Launch") {
-            return Ok(blocked(format!(
-                "the group launches no instances, since that process is suspended; resume it: aws autoscaling resume-processes \
-             --auto-scaling-group-name {name} --scaling-processes Launch"
+            return Ok(blocked(Problem::new(
+                "the group launches no instances, since that process is suspended",
+                format!(
+                    "resume it: aws autoscaling resume-processes --auto-scaling-group-name {name} --scaling-processes \
+                     Launch"
+                ),
             )));
         }
         let scaled = Does::Scale.facts().name;
@@ -236,10 +240,13 @@ fn check(resource: &AutoScaling, group: &Group, had: Option<u32>, from: &RegionI
     let needed = share.max(resource.at_least).max(group.desired_capacity);
     let mut seen = json!({ "desired": group.desired_capacity, "max": group.max_size, "needed": needed });
     if let (true, Some(fields)) = (share > resource.at_least, seen.as_object_mut()) {
-        let text = format!(
-            "`at-least` is {}, and {from} needed {share} within 24 hours: if that region is lost, its size cannot be read; raise `at-least` in \
-             the manifest",
-            resource.at_least
+        let text = Problem::new(
+            format!(
+                "`at-least` is {}, and {from} needed {share} within 24 hours: if that region is lost, its size \
+                 cannot be read",
+                resource.at_least
+            ),
+            "raise `at-least` in the manifest",
         );
         fields.insert(WARNINGS.to_owned(), json!([text]));
     }

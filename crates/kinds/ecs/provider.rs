@@ -8,6 +8,7 @@ use mesh_core::diagnostics::{Examination, Finding, Thing};
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
 use mesh_core::kinds::{Declares, Deed};
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use mesh_provider_api::probe::ResourceQuestion;
 use mesh_providers::aws::Aws;
@@ -118,15 +119,15 @@ async fn things(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
 
 fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accepted: bool) -> Observation {
     if found.status != "ACTIVE" {
-        return Observation::Blocked {
-            reason: format!("the service is {}, and will not recover automatically: create it again", found.status),
-        };
+        return Observation::blocked(format!(
+            "the service is {}, and will not recover automatically: create it again",
+            found.status
+        ));
     }
     if found.daemon {
-        return Observation::Blocked {
-            reason: "the service runs one task on each instance (DAEMON): it has no count, scale its instances"
-                .to_owned(),
-        };
+        return Observation::blocked(
+            "the service runs one task on each instance (DAEMON): it has no count, scale its instances",
+        );
     }
     match deed.does {
         Does::Scale => scale(found, tasks, accepted),
@@ -161,7 +162,7 @@ fn primary(found: &Service) -> Option<&Deployment> {
 fn failed(found: &Service) -> Option<Observation> {
     let failed = primary(found).filter(|primary| primary.rollout.as_deref() == Some("FAILED"))?;
     let reason = failed.rollout_reason.as_deref().unwrap_or("without a reason");
-    Some(blocked(format!("the deployment failed: {reason}; deploy the service again, then retry")))
+    Some(blocked(Problem::new(format!("the deployment failed: {reason}"), "deploy the service again, then retry")))
 }
 
 fn why(found: &Service, primary: Option<&Deployment>) -> String {
@@ -184,9 +185,10 @@ fn why(found: &Service, primary: Option<&Deployment>) -> String {
 /// scaling was not observed, that count is unknown, and a person decides.
 fn restore(job: &Job, deed: &Deed<Ecs, Does>, found: &Service, accepted: bool) -> Observation {
     let Some(before) = recorded::<Counted>(job, deed.as_of.as_ref()) else {
-        return Observation::Blocked {
-            reason: format!("there is no read-back of {}, so the count before is not known", as_of(deed)),
-        };
+        return Observation::blocked(format!(
+            "there is no read-back of {}, so the count before is not known",
+            as_of(deed)
+        ));
     };
     let left = recorded::<Counted>(job, Some(&job.step));
     // If the scaling left the count as it was, any other count is somebody else's.
@@ -207,16 +209,14 @@ fn restore(job: &Job, deed: &Deed<Ecs, Does>, found: &Service, accepted: bool) -
         }
         return Observation::Satisfied { read_back: read_back.to_string() };
     }
-    Observation::Blocked {
-        reason: format!(
-            "the service wants {} tasks, before this run it wanted {}{}: someone, or an autoscaler, changed it since. Set \
-             it to {}, or retry to leave it as it is",
-            found.desired,
-            before.desired,
-            left.map(|left| format!(", and it left {}", left.desired)).unwrap_or_default(),
-            before.desired
-        ),
-    }
+    Observation::blocked(format!(
+        "the service wants {} tasks, before this run it wanted {}{}: someone, or an autoscaler, changed it since. Set \
+         it to {}, or retry to leave it as it is",
+        found.desired,
+        before.desired,
+        left.map(|left| format!(", and it left {}", left.desired)).unwrap_or_default(),
+        before.desired
+    ))
 }
 
 fn change(found: &Service, to: u32, accepted: bool) -> Observation {
@@ -233,12 +233,15 @@ fn checked(job: &Job, found: &Service, images: Result<Vec<String>, ReadError>) -
         }
         Err(error) => {
             let remedy = match &error {
-                ReadError::Denied(_) => {
+                ReadError::Denied { .. } => {
                     "allow ecs:DescribeTaskDefinition to the agents' role (deploy/iam has the policy)"
                 }
                 ReadError::NotFound(_) | ReadError::Unreadable(_) => "check its task definition",
             };
-            vec![format!("it is not known from which region its images come ({}); {remedy}", error.reason())]
+            vec![Problem::new(
+                format!("it is not known from which region its images come ({})", error.reason()),
+                remedy,
+            )]
         }
     };
     let mut read_back = read_back(found);

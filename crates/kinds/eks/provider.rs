@@ -238,15 +238,13 @@ fn stuck(found: &NodeGroup) -> Observation {
         true => String::new(),
         false => format!(" ({})", issues(found)),
     };
-    Observation::Blocked {
-        reason: format!("the node group is {}{issues}, and will not recover automatically", found.status),
-    }
+    Observation::blocked(format!("the node group is {}{issues}, and will not recover automatically", found.status))
 }
 
 fn ready(found: &NodeGroup, to: Sizes) -> Observation {
     match serde_json::to_string(&Before { sizes: found.sizes, to }) {
         Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::Blocked { reason: format!("the sizes cannot be encoded: {error}") },
+        Err(error) => Observation::blocked(format!("the sizes cannot be encoded: {error}")),
     }
 }
 

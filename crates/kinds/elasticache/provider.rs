@@ -10,6 +10,7 @@ use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
 use mesh_core::kinds::elasticache::{Does, Elasticache};
 use mesh_core::kinds::{Declares, Deed};
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::error::{Codes, ReadError};
@@ -160,10 +161,16 @@ fn seen(deed: &Deed<Elasticache, Does>, found: &Datastore, accepted: bool) -> Ob
         found.members.iter().find(is_it)
     });
     let Some(member) = member else {
-        return blocked(format!(
-            "the manifest's replication group in {wanted} is not a member of {}; correct the name, or add it: aws elasticache \
-             create-replication-group --global-replication-group-id {}",
-            found.global_replication_group_id, found.global_replication_group_id
+        return blocked(Problem::new(
+            format!(
+                "the manifest's replication group in {wanted} is not a member of {}",
+                found.global_replication_group_id
+            ),
+            format!(
+                "correct the name, or add it: aws elasticache create-replication-group \
+                 --global-replication-group-id {}",
+                found.global_replication_group_id
+            ),
         ));
     };
     let read_back = json!({ "status": found.status, "role": member.role });
@@ -172,7 +179,7 @@ fn seen(deed: &Deed<Elasticache, Does>, found: &Datastore, accepted: bool) -> Ob
         // Only a warning, because a lost region must be left anyway: its cache follows later, or is skipped.
         Does::Check => {
             let text = format!("the datastore is {}: AWS moves its writes only when it is {AVAILABLE}", found.status);
-            satisfied(&json!({ "status": found.status, "role": member.role, WARNINGS: [text] }))
+            satisfied(&json!({ "status": found.status, "role": member.role, WARNINGS: [Problem::from(text)] }))
         }
         Does::Open | Does::GiveBack if found.status != AVAILABLE => {
             pending(format!("the datastore is {}", found.status))

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
 use mesh_core::kinds::lambda::{Does, LambdaEventSource};
 use mesh_core::kinds::{Declares, Deed};
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use mesh_providers::aws::Aws;
 use mesh_providers::aws::error::{Codes, ReadError};
@@ -128,7 +129,7 @@ fn switched(found: &[Mapping], wanted: bool, accepted: bool) -> Observation {
     let states: BTreeMap<&str, &str> =
         found.iter().map(|mapping| (mapping.uuid.as_str(), mapping.state.as_str())).collect();
     if let Some((uuid, _)) = states.iter().find(|(_, state)| **state == "Deleting") {
-        return blocked(format!("the mapping {uuid} is being deleted; name the one that replaces it"));
+        return blocked(Problem::new(format!("the mapping {uuid} is being deleted"), "name the one that replaces it"));
     }
     match states.values().find(|state| **state != wanted) {
         None => satisfied(&json!(states)),
@@ -148,13 +149,12 @@ fn check(found: &[Mapping], serves: bool) -> Observation {
     let warning = |mapping: &Mapping| {
         let (is, meant, word) =
             if serves { ("disabled", "serves", "--enabled") } else { ("enabled", "does not serve", "--no-enabled") };
-        format!(
-            "the mapping {} is {is} in a region that {meant}; if that is not intended: aws lambda update-event-source-mapping \
-             --uuid {} {word}",
-            mapping.uuid, mapping.uuid
+        Problem::new(
+            format!("the mapping {} is {is} in a region that {meant}", mapping.uuid),
+            format!("if that is not intended: aws lambda update-event-source-mapping --uuid {} {word}", mapping.uuid),
         )
     };
-    let warnings: Vec<String> = found.iter().filter(odd).map(warning).collect();
+    let warnings: Vec<Problem> = found.iter().filter(odd).map(warning).collect();
     let states: BTreeSet<&str> = found.iter().map(|mapping| mapping.state.as_str()).collect();
     match warnings.is_empty() {
         true => satisfied(&json!({ "states": states })),

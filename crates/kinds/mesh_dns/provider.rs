@@ -12,6 +12,7 @@ use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{Steer, TrafficRecord};
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{Job, Observation, WARNINGS};
 use mesh_core::plan::{Action, DnsStep};
 use mesh_provider_api::config::validate::NAME_SERVERS_MAX;
@@ -70,12 +71,12 @@ impl NameServers {
         let Action::Dns(DnsStep::MeshDnsCheck { zone, record, sets } | DnsStep::MeshDnsAnswer { zone, record, sets }) =
             &job.action
         else {
-            return Observation::Blocked { reason: format!("{} answers no name", job.action.name()) };
+            return Observation::blocked(format!("{} answers no name", job.action.name()));
         };
         let wanted = job.action.mutates().then(|| mark(sets));
         let Shown { marks, silent } = match self.ask(zone, record).await {
             Ok(shown) => shown,
-            Err(reason) => return Observation::Blocked { reason },
+            Err(reason) => return Observation::blocked(reason),
         };
         if marks.is_empty() {
             return Observation::Unreadable { reason: silent.join("; ") };
@@ -96,7 +97,7 @@ impl NameServers {
             Some(_) => "if clients still reach it, it may lead them to the old region: close its port 53",
             None => "clients wait for it before they ask another one",
         };
-        let warnings = silent.iter().map(|why| format!("name server {why}; {harm}"));
+        let warnings = silent.iter().map(|why| Problem::new(format!("name server {why}"), harm));
         let answered_by: Vec<&String> = marks.keys().collect();
         let read_back = json!({ "answered_by": answered_by, WARNINGS: warnings.collect::<Vec<_>>() });
         Observation::Satisfied { read_back: read_back.to_string() }
@@ -104,7 +105,8 @@ impl NameServers {
 
     pub(crate) async fn astray(&self, traffic: &TrafficRecord, active: &RegionId) -> Result<Option<NameDrift>, String> {
         let wanted = traffic.active.get(active).map(|sets| mark(sets));
-        let Shown { marks, silent } = self.ask(&traffic.zone_id, &traffic.record).await?;
+        let Shown { marks, silent } =
+            self.ask(&traffic.zone_id, &traffic.record).await.map_err(|problem| problem.to_string())?;
         if marks.is_empty() {
             return Err(silent.join("; "));
         }
@@ -113,10 +115,11 @@ impl NameServers {
             .map(|(server, _)| format!("{server} does not answer {} as committed for {active}", traffic.record).into()))
     }
 
-    async fn ask(&self, zone: &str, record: &str) -> Result<Shown, String> {
+    async fn ask(&self, zone: &str, record: &str) -> Result<Shown, Problem> {
         let Some(servers) = self.0.get(zone) else {
-            return Err(format!(
-                "this agent's configuration has no name servers for zone {zone}; add [name_server.zones.\"{zone}\"], and restart it"
+            return Err(Problem::new(
+                format!("this agent's configuration has no name servers for zone {zone}"),
+                format!("add [name_server.zones.\"{zone}\"], and restart it"),
             ));
         };
         let name = &token_name(record);

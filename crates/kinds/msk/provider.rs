@@ -64,7 +64,7 @@ impl Kind for MskProvider {
             Ok(match of_msk_cluster(&found.state) {
                 Some(State::Serving) => Ok(()),
                 Some(State::Passing | State::Stuck) => Err(Trouble::Target(text)),
-                None => Err(Trouble::Own(format!("{text}, and this agent does not know that state"))),
+                None => Err(Trouble::own(format!("{text}, and this agent does not know that state"))),
             })
         };
         aws_status::probe(region, timeout, read).await

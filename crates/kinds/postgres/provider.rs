@@ -124,7 +124,7 @@ impl Kind for Servers {
         region: &RegionId,
         timeout: Duration,
     ) -> Result<Duration, Trouble> {
-        let instance = server(resource, region).map_err(|error| Trouble::Own(error.reason()))?;
+        let instance = server(resource, region).map_err(|error| Trouble::own(error.reason()))?;
         let &ResourceQuestion { is_primary, lag_max, lag_bytes_max, .. } = question;
         let question = health::PostgresqlQuestion { instance: instance.clone(), is_primary, lag_max, lag_bytes_max };
         question.answer(self.seen(instance, timeout).await)
@@ -198,14 +198,16 @@ impl Servers {
                 let behind = self.behind(instance, Some(source), LOOK_WITHIN).await;
                 // Only a switchover has this step, and it promises that nothing is lost.
                 let refusal = self.positions.origin(instance).and_then(|origin| origin.unfenced.subscriptions());
-                Ok(refusal.map_or_else(|| near(behind, *lag_max), |reason| Observation::Blocked { reason }))
+                Ok(refusal.map_or_else(|| near(behind, *lag_max), Observation::blocked))
             }
             PostgresStep::Promote { instance } => {
                 let session = self.sessions.open(instance).await?;
                 let state = State::read(&session).await?;
                 let prospect = if state.in_recovery { None } else { Some(Prospect::read(&session).await?) };
                 let seen = promote::Seen {
-                    commits_hang: prospect.and_then(|prospect| prospect.commits_would_hang()),
+                    commits_hang: prospect
+                        .and_then(|prospect| prospect.commits_would_hang())
+                        .map(|problem| problem.to_string()),
                     notes: notes::read(&session, &state).await?,
                     left: state::left_timeline_at(&session, &state).await?,
                     looked: evidence(job, PostgresStep::CHECK_REPLICA),

@@ -11,6 +11,7 @@ use mesh_core::health::signal::FenceState;
 use mesh_core::manifest::RdsInstance;
 use mesh_core::model::aws::rds::DbStatus;
 use mesh_core::model::ids::{RegionId, StepId};
+use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Direction, FormerInstance, RdsStep, SecurityGroupPurpose};
@@ -399,9 +400,10 @@ fn readiness(instance: &Instance) -> Readiness {
 }
 
 fn stuck(instance: &Instance) -> Observation {
-    Observation::Blocked {
-        reason: format!("the instance is {}, and will not recover automatically; make it available", instance.status),
-    }
+    Observation::blocked(Problem::new(
+        format!("the instance is {}, and will not recover automatically", instance.status),
+        "make it available",
+    ))
 }
 
 fn passing(instance: &Instance) -> Observation {

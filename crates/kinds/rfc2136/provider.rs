@@ -14,6 +14,7 @@ use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::NameDrift;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord};
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
 use mesh_provider_api::config::ZoneConfig;
@@ -44,15 +45,16 @@ const OTHERS: [RecordType; 4] = [RecordType::HTTPS, RecordType::SVCB, RecordType
 /// Why a zone could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A person has to change the configuration, here or at the server. The remedy follows the semicolon.
-    Refused(String),
+    /// A person has to change the configuration, here or at the server.
+    Refused(Problem),
     Silent(String),
 }
 
 impl Fault {
     pub(crate) fn reason(self) -> String {
         match self {
-            Self::Refused(reason) | Self::Silent(reason) => reason,
+            Self::Refused(problem) => problem.to_string(),
+            Self::Silent(reason) => reason,
         }
     }
 }
@@ -113,7 +115,7 @@ impl Kind for Zones {
         };
         let mut link = match self.link(zone).await {
             Ok(link) => link,
-            Err(Fault::Refused(reason)) => return CallResult::Rejected { reason },
+            Err(Fault::Refused(problem)) => return CallResult::Rejected { reason: problem.to_string() },
             Err(Fault::Silent(reason)) => return CallResult::NotApplied { reason },
         };
         if !permit::holds() {
@@ -126,8 +128,9 @@ impl Kind for Zones {
             Sent::Answered(code, reason) if is_prerequisite(code) => {
                 CallResult::NotApplied { reason: format!("{reason}: {record} has changed since it was read") }
             }
-            Sent::Answered(ResponseCode::ServFail, reason) | Sent::Lost(reason) => CallResult::Unknown { reason },
-            Sent::Answered(_, reason) => CallResult::Rejected { reason },
+            Sent::Answered(ResponseCode::ServFail, reason) => CallResult::Unknown { reason: reason.to_string() },
+            Sent::Lost(reason) => CallResult::Unknown { reason },
+            Sent::Answered(_, reason) => CallResult::Rejected { reason: reason.to_string() },
             Sent::Unsent(reason) => CallResult::NotApplied { reason },
         }
     }
@@ -149,7 +152,7 @@ impl Kind for Zones {
 
 impl Zones {
     async fn look(&self, job: &Job) -> Result<Observation, Fault> {
-        let (zone, record) = place(job).map_err(Fault::Refused)?;
+        let (zone, record) = place(job).map_err(|reason| Fault::Refused(reason.into()))?;
         let mut link = self.link(zone).await?;
         let mut listing = listing(&mut link, record).await?;
         if let Action::Dns(DnsStep::DnsCheck { sets, .. }) = &job.action {
@@ -194,13 +197,14 @@ impl Zones {
 
     async fn link(&self, zone: &str) -> Result<Link, Fault> {
         let Some(config) = self.zones.get(zone) else {
-            return Err(Fault::Refused(format!(
-                "this agent's configuration has no server for zone {zone}; add [dns.zones.\"{zone}\"] with `servers` and \
-                 `key_file`, and restart it"
+            return Err(Fault::Refused(Problem::new(
+                format!("this agent's configuration has no server for zone {zone}"),
+                format!("add [dns.zones.\"{zone}\"] with `servers` and `key_file`, and restart it"),
             )));
         };
-        let bytes = self.files.read(&config.key_file).await.map_err(|trouble| Fault::Refused(trouble.into()))?;
-        let signer = key::read(&bytes).map_err(|why| Fault::Refused(format!("{}: {why}", config.key_file)))?;
+        let bytes =
+            self.files.read(&config.key_file).await.map_err(|trouble| Fault::Refused(trouble.to_string().into()))?;
+        let signer = key::read(&bytes).map_err(|why| Fault::Refused(why.context(&config.key_file)))?;
         let servers = config.servers.iter().copied().take(UPDATE_SERVERS_MAX);
         Link::to(servers, signer, self.timeout).await.map_err(|why| Fault::Silent(format!("zone {zone}: {why}")))
     }
@@ -239,11 +243,11 @@ fn judge(job: &Job, zone: &str, record: &str, wanted: &[RecordSet], listing: &Li
 /// Sends an update that adds the existing records again. It changes nothing, but is refused whenever a real update
 /// would be.
 async fn try_update(link: &mut Link, zone: &str, record: &str, listing: &Listing) -> Result<(), Fault> {
-    let message = update::repeating(zone, record, listing).map_err(Fault::Refused)?;
+    let message = update::repeating(zone, record, listing).map_err(|reason| Fault::Refused(reason.into()))?;
     match link.send(message).await {
         Sent::Answered(ResponseCode::NoError, _) => Ok(()),
         Sent::Answered(code, reason) if is_prerequisite(code) || code == ResponseCode::ServFail => {
-            Err(Fault::Silent(reason))
+            Err(Fault::Silent(reason.to_string()))
         }
         Sent::Answered(_, reason) => Err(Fault::Refused(reason)),
         Sent::Unsent(reason) | Sent::Lost(reason) => Err(Fault::Silent(reason)),

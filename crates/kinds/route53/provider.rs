@@ -93,7 +93,7 @@ impl Kind for Records {
             | DnsStep::DnsCreateToken { .. }
             | DnsStep::MeshDnsCheck { .. }
             | DnsStep::MeshDnsAnswer { .. } => {
-                Observation::Blocked { reason: format!("{} is not a Route 53 action", job.action.name()) }
+                Observation::blocked(format!("{} is not a Route 53 action", job.action.name()))
             }
         })
     }
@@ -138,7 +138,7 @@ impl Records {
 
     pub(crate) async fn check(&self, job: &Job) -> Observation {
         let Action::Dns(DnsStep::Route53Check { zone_id, record, sets }) = &job.action else {
-            return Observation::Blocked { reason: format!("{} is not a check of a name", job.action.name()) };
+            return Observation::blocked(format!("{} is not a check of a name", job.action.name()));
         };
         let read = async {
             let (zone, listing) = tokio::join!(self.route53.zone(zone_id), self.route53.list(zone_id, record));
@@ -185,7 +185,7 @@ impl Records {
     async fn look(&self, job: &Job, accepted: Option<&str>) -> Result<Observation, ReadError> {
         let (zone_id, record) = match place(job) {
             Ok(place) => place,
-            Err(reason) => return Ok(Observation::Blocked { reason }),
+            Err(reason) => return Ok(Observation::blocked(reason)),
         };
         let listing = match accepted {
             Some(id) => self.list_once_in_sync(zone_id, record, job.token, id).await?,
@@ -218,7 +218,7 @@ impl Records {
                 Observation::Satisfied { read_back: read_back.to_string() }
             }
             InSync::NotYet { note } => Observation::Pending { note },
-            InSync::CannotKnow { reason } => Observation::Blocked { reason },
+            InSync::CannotKnow { reason } => Observation::blocked(reason),
         })
     }
 

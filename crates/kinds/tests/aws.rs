@@ -65,7 +65,7 @@ async fn a_missing_resource_a_missing_permission_and_a_missing_field_are_differe
         Eks::new(&config(Some(&server)).await).node_group("shop", "nodes").await
     };
     assert!(matches!(read(404, r#"{"__type":"ResourceNotFoundException"}"#).await, Err(ReadError::NotFound(_))));
-    assert!(matches!(read(403, r#"{"__type":"AccessDeniedException"}"#).await, Err(ReadError::Denied(_))));
+    assert!(matches!(read(403, r#"{"__type":"AccessDeniedException"}"#).await, Err(ReadError::Denied { .. })));
     let group = |sizes| format!(r#"{{"nodegroup":{{"status":"ACTIVE","scalingConfig":{{{sizes}}}}}}}"#);
     assert!(read(200, &group(r#""minSize":0,"maxSize":4,"desiredSize":2"#)).await.is_ok());
     assert!(matches!(read(200, &group(r#""minSize":0,"maxSize":4"#)).await, Err(ReadError::Unreadable(_))));

@@ -6,6 +6,7 @@ use mesh_core::manifest::{
     Check, DnsRecord, Manifest, Metric, Missing, PostgresqlRole, Probe, ResourceKind, Threshold,
 };
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 
 /// A probe of one region.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +98,7 @@ pub enum Answer {
     },
     /// The probe could not determine the target's health.
     Unknown {
-        reason: String,
+        reason: Problem,
     },
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn observe(
         let until = whole_minute(now);
         match read(cloudwatch, metrics, published, until.minus(BEFORE), until).await {
             Ok(points) => all.push((published.noun, left(&points, now))),
-            Err(denied @ ReadError::Denied(_)) => return denied.into(),
+            Err(denied @ ReadError::Denied { .. }) => return denied.into(),
             Err(error) => {
                 let note =
                     format!("cannot tell which clients still reach {from}: its CloudWatch says {}", error.reason());

@@ -96,10 +96,10 @@ impl Common {
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.observe(job).await,
             Action::RunProgram { program } => self.programs.observe(job, program, accepted).await,
             Action::Rds(_) | Action::Postgres(_) | Action::Dns(_) | Action::ApiGateway(_) | Action::Kind { .. } => {
-                Observation::Blocked { reason: format!("no provider is registered for {}", job.action.name()) }
+                Observation::blocked(format!("no provider is registered for {}", job.action.name()))
             }
             Action::Grant | Action::Wait { .. } | Action::Approve { .. } | Action::OtherRun { .. } => {
-                Observation::Blocked { reason: format!("a {} is committed, not carried out", job.action.name()) }
+                Observation::blocked(format!("a {} is committed, not carried out", job.action.name()))
             }
         }
     }

@@ -70,7 +70,7 @@ impl Resolver {
             Trouble::Target(reason) | Trouble::Answered(reason) => {
                 Trouble::Target(format!("{host} does not resolve: {reason}"))
             }
-            Trouble::Own(reason) => Trouble::Own(format!("no resolver answered for {host}: {reason}")),
+            Trouble::Own(reason) => Trouble::own(format!("no resolver answered for {host}: {reason}")),
         })
     }
 
@@ -115,15 +115,15 @@ impl Resolver {
                 async move {
                     tokio::time::sleep(STAGGER * place).await;
                     asked.await.map_err(|trouble| match trouble {
-                        Trouble::Own(reason) if !reason.contains(&server.to_string()) => {
-                            Trouble::Own(format!("{server}: {reason}"))
+                        Trouble::Own(reason) if !reason.to_string().contains(&server.to_string()) => {
+                            Trouble::own(format!("{server}: {reason}"))
                         }
                         not_to_extend @ (Trouble::Own(_) | Trouble::Target(_) | Trouble::Answered(_)) => not_to_extend,
                     })
                 }
             })
             .collect();
-        let mut last = Trouble::Own("none is configured".to_owned());
+        let mut last = Trouble::own("none is configured");
         while let Some(answer) = asking.next().await {
             match answer {
                 Err(trouble @ Trouble::Own(_)) => last = trouble,
@@ -187,7 +187,7 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType, recurse: bool) -
 /// Parses a name that a person wrote. A name from a server is queried as received, because its text may not parse.
 pub fn parsed(name: &str) -> Result<Name, Trouble> {
     let mut parsed =
-        Name::from_ascii(name).map_err(|error| Trouble::Own(format!("{name} is not a DNS name: {error}")))?;
+        Name::from_ascii(name).map_err(|error| Trouble::own(format!("{name} is not a DNS name: {error}")))?;
     parsed.set_fqdn(true);
     Ok(parsed)
 }

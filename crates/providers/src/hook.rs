@@ -25,7 +25,7 @@ pub(crate) struct Hooks(pub BTreeMap<String, HookConfig>);
 impl Hooks {
     pub(crate) async fn observe(&self, job: &Job) -> Observation {
         let Some((name, hook, closing)) = self.for_job(job) else {
-            return Observation::Blocked { reason: self.unknown(job) };
+            return Observation::blocked(self.unknown(job));
         };
         let ended = run(&hook.check, job, name, hook.timeout).await;
         match ended.map(|ended| (ended.code(), ended.said)) {
@@ -206,7 +206,7 @@ mod tests {
         let other = Job { region: RegionId::new("us-east-1").expect("a region"), ..fence() };
         let other = Job { action: Action::HookFence { hook: "other".to_owned() }, ..other };
         let Observation::Blocked { reason } = gate.hooks.observe(&other).await else { panic!("blocked") };
-        assert!(reason.contains("no hook/us-east-1/other; its hooks: gate"), "{reason}");
+        assert!(reason.to_string().contains("no hook/us-east-1/other; its hooks: gate"), "{reason}");
         assert!(matches!(gate.hooks.call(&other).await, CallResult::Rejected { .. }));
     }
 }

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::model::aws::ecr;
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 
 /// Regions whose registries these images come from.
 pub fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     images.filter_map(ecr::region_of).map(str::to_owned).collect()
 }
 
-/// Warns about images from other regions. `of` lists the workloads in `here`, each with the regions of its images. The
-/// remedy follows the semicolon.
-pub fn from_elsewhere<'a>(of: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>, here: &RegionId) -> Vec<String> {
+/// Warns about images from other regions. `of` lists the workloads in `here`, each with the regions of its images.
+pub fn from_elsewhere<'a>(of: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>, here: &RegionId) -> Vec<Problem> {
     let mut elsewhere: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, regions) in of {
         for region in regions.iter().filter(|region| *region != here.as_str()) {
@@ -20,10 +20,13 @@ pub fn from_elsewhere<'a>(of: impl Iterator<Item = (&'a str, &'a BTreeSet<String
         }
     }
     let warning = |(region, names): (&str, Vec<&str>)| {
-        format!(
-            "the images of {} come from the registry of {region}: if that region is lost, nothing new starts here; replicate \
-             them (aws ecr put-replication-configuration), and name the registry of {here} here",
-            names.join(", ")
+        Problem::new(
+            format!(
+                "the images of {} come from the registry of {region}: if that region is lost, nothing new starts \
+                 here",
+                names.join(", ")
+            ),
+            format!("replicate them (aws ecr put-replication-configuration), and name the registry of {here} here"),
         )
     };
     elsewhere.into_iter().map(warning).collect()
@@ -41,7 +44,7 @@ mod tests {
         let all = [("api", &far), ("worker", &near), ("proxy", &public)];
         let found = from_elsewhere(all.into_iter(), &here);
         assert!(
-            matches!(found.as_slice(), [one] if one.contains("of api come from the registry of us-east-1")),
+            matches!(found.as_slice(), [one] if one.message.contains("of api come from the registry of us-east-1")),
             "{found:?}"
         );
     }

@@ -8,6 +8,7 @@ use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::{FenceState, NameDrift};
 use mesh_core::kinds::Deed;
 use mesh_core::model::ids::{RegionId, StepId};
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_provider_api::config::ProvidersConfig;
 use mesh_provider_api::probe::ResourceQuestion;
@@ -59,7 +60,7 @@ pub trait Kind: Sized + Sync {
         _: &RegionId,
         _timeout: Duration,
     ) -> Result<Duration, Trouble> {
-        Err(Trouble::Own(format!("{} has no status that can be probed", question.name)))
+        Err(Trouble::own(format!("{} has no status that can be probed", question.name)))
     }
 
     /// The replication lag; `None` if there is no recent measurement.
@@ -125,6 +126,6 @@ pub fn pending(note: impl Into<String>) -> Observation {
     Observation::Pending { note: note.into() }
 }
 
-pub fn blocked(reason: impl Into<String>) -> Observation {
-    Observation::Blocked { reason: reason.into() }
+pub fn blocked(reason: impl Into<Problem>) -> Observation {
+    Observation::blocked(reason)
 }

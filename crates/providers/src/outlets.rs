@@ -56,7 +56,7 @@ impl Outlets {
 
     pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>) -> Observation {
         let Action::Notify { outlet, .. } = &job.action else {
-            return Observation::Blocked { reason: format!("{} is not a notice", job.action.name()) };
+            return Observation::blocked(format!("{} is not a notice", job.action.name()));
         };
         if let Some(answer) = accepted {
             let read_back = match outlet {
@@ -70,7 +70,7 @@ impl Outlets {
             return Observation::Ambiguous { reason };
         }
         if let Err(reason) = self.target(outlet).await {
-            return Observation::Blocked { reason };
+            return Observation::blocked(reason);
         }
         match self.pause_left(outlet) {
             Some(left) => Observation::Pending { note: format!("asked to wait for {} s more", left.as_secs() + 1) },

@@ -75,7 +75,7 @@ impl Asker {
             Question::Grpc(grpc) => self.dialer.grpc(grpc, timeout).await,
             Question::Dns(dns) => self.dialer.dns(dns, timeout).await,
             Question::Resource(question) => {
-                Err(Trouble::Own(format!("no provider is registered for {}", question.name)))
+                Err(Trouble::own(format!("no provider is registered for {}", question.name)))
             }
             Question::Cloudwatch(metric) => self.elsewhere.metric(metric, about, timeout, now).await,
             Question::Alarm { alarm, published_in } => self.elsewhere.alarm(alarm, published_in, timeout).await,

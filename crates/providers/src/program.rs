@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fmt;
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -14,6 +13,7 @@ use std::time::Duration;
 
 use mesh_core::model::command_line;
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{PROGRAM_LIFETIME, Program};
 use mesh_provider_api::allow;
@@ -49,18 +49,6 @@ pub(crate) struct Programs {
     turns: Semaphore,
 }
 
-/// Why this agent does not run a command.
-pub(crate) struct Refusal {
-    pub problem: String,
-    pub hint: String,
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}", self.problem, self.hint)
-    }
-}
-
 /// The result of a check command.
 enum Answer {
     Done(String),
@@ -89,7 +77,7 @@ impl Programs {
 
     pub(crate) async fn observe(&self, job: &Job, program: &Program, accepted: Option<&str>) -> Observation {
         if let Some(reason) = [&program.run, &program.check].into_iter().find_map(|words| self.refusal(words)) {
-            return Observation::Blocked { reason };
+            return Observation::blocked(reason);
         }
         let check = match filled(&program.check, job, program) {
             Ok(check) => check,
@@ -101,7 +89,7 @@ impl Programs {
             return self.without_check(job, program, accepted);
         }
         if let Some(reason) = self.refusal_of_filled(&check) {
-            return Observation::Blocked { reason };
+            return Observation::blocked(reason);
         }
         // The checks of a run are not limited.
         let _turn = if job.mesh_time.is_none() { self.turns.acquire().await.ok() } else { None };
@@ -127,7 +115,7 @@ impl Programs {
             Err(reason) => return CallResult::Rejected { reason: format!("needs {reason}") },
         };
         if let Some(reason) = self.refusal_of_filled(&words) {
-            return CallResult::Rejected { reason };
+            return CallResult::Rejected { reason: reason.to_string() };
         }
         let keep = if program.saves { SAVED_MAX + 1 } else { 0 };
         // A failed command may have done part of its work. Only a repeatable command is retried without a person.
@@ -154,12 +142,12 @@ impl Programs {
         }
     }
 
-    fn refusal(&self, templates: &[String]) -> Option<String> {
-        refusal(&self.programs, templates).map(|refusal| refusal.to_string())
+    fn refusal(&self, templates: &[String]) -> Option<Problem> {
+        refusal(&self.programs, templates)
     }
 
     /// A saved output is input from outside, so the command is checked again as the program will get it.
-    fn refusal_of_filled(&self, words: &[String]) -> Option<String> {
+    fn refusal_of_filled(&self, words: &[String]) -> Option<Problem> {
         self.refusal(&words.iter().map(|word| allow::literal(word)).collect::<Vec<_>>())
     }
 
@@ -238,32 +226,28 @@ fn environment(own: impl Iterator<Item = (OsString, OsString)>, region: &RegionI
 }
 
 /// Why this agent does not run the command, whose words are templates of [`command_line`].
-pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[String]) -> Option<Refusal> {
+pub(crate) fn refusal(programs: &BTreeMap<String, ProgramConfig>, templates: &[String]) -> Option<Problem> {
     let (name, arguments) = templates.split_first()?;
     let has_output = arguments.iter().any(|template| command_line::fill(template, |_| None).is_err());
     let risk = if has_output { format!(". A `*` also needs `{WILDCARD_RISK}`") } else { String::new() };
     let Some(program) = programs.get(name) else {
         let pattern = allow::suggest(arguments);
-        return Some(Refusal {
-            problem: format!("this agent does not allow {name}"),
-            hint: format!(
-                "add `[programs.{name}]` with `allow = [{pattern:?}]` to its configuration and restart it{risk}"
-            ),
-        });
+        return Some(Problem::new(
+            format!("this agent does not allow {name}"),
+            format!("add `[programs.{name}]` with `allow = [{pattern:?}]` to its configuration and restart it{risk}"),
+        ));
     };
     if !program.allow_any_arguments && !program.allow.iter().any(|pattern| pattern.allows(arguments)) {
         let pattern = allow::suggest(arguments);
-        return Some(Refusal {
-            problem: format!("this agent does not allow `{}`", command_line::join(templates)),
-            hint: format!(
-                "add {pattern:?} to `allow` in `[programs.{name}]` of its configuration and restart it{risk}"
-            ),
-        });
+        return Some(Problem::new(
+            format!("this agent does not allow `{}`", command_line::join(templates)),
+            format!("add {pattern:?} to `allow` in `[programs.{name}]` of its configuration and restart it{risk}"),
+        ));
     }
     executable(name, program).err()
 }
 
-fn executable(name: &str, program: &ProgramConfig) -> Result<PathBuf, Refusal> {
+fn executable(name: &str, program: &ProgramConfig) -> Result<PathBuf, Problem> {
     let is_executable =
         |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
     let found = match &program.path {
@@ -272,10 +256,10 @@ fn executable(name: &str, program: &ProgramConfig) -> Result<PathBuf, Refusal> {
     };
     found.ok_or_else(|| {
         let place = program.path.as_ref().map_or_else(|| format!("in {PATH}"), |path| format!("at {}", path.display()));
-        Refusal {
-            problem: format!("{name} is not installed on this agent's host: there is no executable {place}"),
-            hint: format!("install it (docs/steps.md#install-the-programs), or set `path` in `[programs.{name}]`"),
-        }
+        Problem::new(
+            format!("{name} is not installed on this agent's host: there is no executable {place}"),
+            format!("install it (docs/steps.md#install-the-programs), or set `path` in `[programs.{name}]`"),
+        )
     })
 }
 

@@ -57,13 +57,13 @@ impl Notices {
 
     pub(crate) async fn observe(&self, job: &Job, accepted: Option<&str>, now: Timestamp) -> Observation {
         let Action::SnsNotify { topic_arn, possible_repeat, .. } = &job.action else {
-            return Observation::Blocked { reason: format!("{} is not a notice", job.action.name()) };
+            return Observation::blocked(format!("{} is not a notice", job.action.name()));
         };
         if let Some(message_id) = accepted {
             return Observation::Satisfied { read_back: json!({ "message_id": message_id }).to_string() };
         }
         if let Some(reason) = self.misplaced(topic_arn) {
-            return Observation::Blocked { reason };
+            return Observation::blocked(reason);
         }
         // A notice that is marked as a possible repeat is sent regardless of this process's earlier intents.
         let sent_ago = lock(&self.sent).age(&job.key).filter(|_| !possible_repeat);

@@ -127,11 +127,8 @@ pub fn failed(subject: &str, error: ReadError) -> Finding {
         ReadError::NotFound(reason) => {
             Finding::problem(subject, reason, "correct the manifest, or create what it names")
         }
-        ReadError::Denied(reason) => {
-            let remedy = match reason.split_once(": ") {
-                Some((operation, _)) => format!("allow {operation} to the agents' role (deploy/ has the policy)"),
-                None => "allow this operation to the agents' role (deploy/ has the policy)".to_owned(),
-            };
+        ReadError::Denied { operation, reason } => {
+            let remedy = format!("allow {operation} to the agents' role (deploy/ has the policy)");
             Finding::problem(subject, reason, remedy)
         }
         ReadError::Unreadable(reason) => {
@@ -146,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_missing_permission_names_the_operation_to_allow() {
-        let denied = ReadError::Denied("rds:DescribeDBInstances: AccessDenied: not authorized".to_owned());
+        let denied = ReadError::denied("rds:DescribeDBInstances", "AccessDenied: not authorized");
         let finding = failed("us-west-2 rds x", denied);
         assert_eq!(finding.level, Level::Problem);
         assert!(finding.mend.contains("allow rds:DescribeDBInstances"), "{}", finding.mend);

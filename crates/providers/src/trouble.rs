@@ -4,6 +4,7 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use mesh_core::model::problem::Problem;
 use mesh_provider_api::probe::Answer;
 use rustix::io::Errno;
 
@@ -18,7 +19,7 @@ pub enum Trouble {
     Answered(String),
     /// A problem of the prober, or of a service that it depends on. It is no evidence about the target.
     #[error("{0}")]
-    Own(String),
+    Own(Problem),
 }
 
 impl From<Trouble> for Answer {
@@ -38,9 +39,16 @@ impl From<Trouble> for String {
 }
 
 impl Trouble {
+    pub fn own(problem: impl Into<Problem>) -> Self {
+        Self::Own(problem.into())
+    }
+
     /// Reclassifies the trouble as that of a third party, such as a resolver or a metrics server.
     pub fn of_another(self) -> Self {
-        Self::Own(self.into())
+        match self {
+            Self::Target(reason) | Self::Answered(reason) => Self::own(reason),
+            Self::Own(_) => self,
+        }
     }
 
     /// Classifies the I/O error of an operation towards `peer`.
@@ -54,7 +62,7 @@ impl Trouble {
             ErrorKind::UnexpectedEof => format!("{what}: {peer} closed the connection"),
             _ => format!("{what}: {peer}: {error}"),
         };
-        if is_own(error, peer) { Self::Own(text) } else { Self::Target(text) }
+        if is_own(error, peer) { Self::own(text) } else { Self::Target(text) }
     }
 }
 

@@ -246,7 +246,7 @@ impl World {
             Action::Postgres(PostgresStep::CheckReplica { promoted_ok, .. })
                 if server.primary && !promoted_ok && !self.bug(Bug::ReplicaUnlooked) =>
             {
-                Observation::Blocked { reason: "it is a primary".to_owned() }
+                Observation::blocked("it is a primary")
             }
             Action::Postgres(PostgresStep::CheckReplica { .. }) => {
                 satisfied(format!("{{\"timeline\":{}}}", server.timeline))
@@ -309,7 +309,7 @@ impl World {
     fn observe_rejoin(&self, region: usize, source: &PostgresInstance) -> Observation {
         let (of, server) = (&self.cloud.servers[host(&source.host)], &self.cloud.servers[region]);
         if !of.primary || of.timeline < server.timeline {
-            return Observation::Blocked { reason: "the source is not a primary, or is an older one".to_owned() };
+            return Observation::blocked("the source is not a primary, or is an older one");
         }
         match !server.primary && server.timeline == of.timeline {
             true => Observation::Satisfied { read_back: "{}".to_owned() },

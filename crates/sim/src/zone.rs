@@ -117,7 +117,7 @@ impl World {
 
     /// What would keep the records from being changed is found before anything is closed.
     fn look_at_name(&self, job: &Job, record: &str) -> Observation {
-        let blocked = |reason: &str| Observation::Blocked { reason: reason.to_owned() };
+        let blocked = |reason: &str| Observation::blocked(reason);
         match self.zone.names[record].mark {
             _ if self.bug(Bug::NamesUnlooked) => Observation::Satisfied { read_back: "{}".to_owned() },
             Mark::Missing if job.retried_by_person => Observation::Satisfied { read_back: WITHOUT_TOKEN.to_owned() },
@@ -131,7 +131,7 @@ impl World {
     }
 
     fn observe_record(&mut self, job: &Job, record: &str, wanted: &[RecordSet], accepted: Option<&str>) -> Observation {
-        let blocked = |reason: &str| Observation::Blocked { reason: reason.to_owned() };
+        let blocked = |reason: &str| Observation::blocked(reason);
         let pending = || Observation::Pending { note: "PENDING".to_owned() };
         if wanted.is_empty() {
             return blocked("nothing would be published");

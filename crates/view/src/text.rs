@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::alerts::notification::{Episode, Episodes};
+use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PredictedLoss;
 use mesh_core::plan::job::{ENDED_CLIENTS, WARNINGS};
@@ -171,7 +172,10 @@ pub fn clip(text: &str, max: usize) -> String {
 pub fn warnings(evidence: &str) -> Vec<String> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
     let texts = found.get(WARNINGS).and_then(Value::as_array).into_iter().flatten();
-    texts.filter_map(Value::as_str).map(str::to_owned).collect()
+    texts
+        .filter_map(|text| serde_json::from_value::<Problem>(text.clone()).ok())
+        .map(|problem| problem.to_string())
+        .collect()
 }
 
 /// Whose sessions a fence ended: `312 sessions ended: jvm-app 300, reports 12`.

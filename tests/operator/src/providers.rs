@@ -132,7 +132,7 @@ fn found(findings: &Findings) -> Observation {
 }
 
 fn blocked(reason: &str) -> Observation {
-    Observation::Blocked { reason: reason.to_owned() }
+    Observation::blocked(reason)
 }
 
 fn pending(note: &str) -> Observation {
@@ -144,5 +144,5 @@ fn unreadable() -> Observation {
 }
 
 fn writes_alone() -> Observation {
-    Observation::WritesAlone { reason: "the target accepts writes of its own".to_owned() }
+    Observation::writes_alone("the target accepts writes of its own")
 }

@@ -114,10 +114,12 @@ pub fn next(job: &Job, progress: &Progress, observation: &Observation, permitted
         {
             Next::Wait(poll(progress))
         }
-        Observation::Blocked { reason } | Observation::Denied { reason } => not_done(job, progress, reason, false),
+        Observation::Blocked { reason } | Observation::Denied { reason } => {
+            not_done(job, progress, &reason.to_string(), false)
+        }
         Observation::WritesAlone { reason } => Next::Finish(Outcome {
             read_back: ONLY_STANDALONE.to_owned(),
-            ..outcome_not_done(job, progress, reason, false)
+            ..outcome_not_done(job, progress, &reason.to_string(), false)
         }),
         // If a call consists of several requests, some may have been applied before the newer change arrived.
         Observation::Superseded { found } if in_doubt(job, progress) && !job.action.provider_checked() => {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{RegionId, RunId, ServiceId, StepId, Token};
+use crate::model::problem::Problem;
 use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, Retry};
 
@@ -51,7 +52,7 @@ impl Job {
 }
 
 /// Key in the read-back of a check. Its value lists warnings that do not stop a failover but that a person should know
-/// beforehand. In each, the remedy follows the first semicolon.
+/// beforehand. Each is a [`Problem`].
 pub const WARNINGS: &str = "warnings";
 
 /// Key in the read-back of a PostgreSQL fence. Its value lists the clients whose sessions the fence ended, each with
@@ -68,17 +69,27 @@ pub enum Observation {
     /// A change is in progress, started by this agent or by someone else: observe again.
     Pending { note: String },
     /// The precondition does not hold, and waiting will not fix it.
-    Blocked { reason: String },
+    Blocked { reason: Problem },
     /// Blocked, because the provider refused to report the state of the resource.
-    Denied { reason: String },
+    Denied { reason: Problem },
     /// Blocked, because the target's database has no primary: somebody may have promoted it by hand, and clients may write there.
-    WritesAlone { reason: String },
+    WritesAlone { reason: Problem },
     /// A newer mutation has already been applied.
     Superseded { found: String },
     /// An earlier call may or may not have been applied, the provider cannot tell, and repeating is not safe.
     Ambiguous { reason: String },
     /// The provider did not answer.
     Unreadable { reason: String },
+}
+
+impl Observation {
+    pub fn blocked(reason: impl Into<Problem>) -> Self {
+        Self::Blocked { reason: reason.into() }
+    }
+
+    pub fn writes_alone(reason: impl Into<Problem>) -> Self {
+        Self::WritesAlone { reason: reason.into() }
+    }
 }
 
 /// How a mutating call ended. It answers two questions: may I try again, and did it happen.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use mesh_core::model::problem::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::client::Limits;
@@ -27,23 +28,29 @@ pub(super) struct Note {
 }
 
 impl Note {
-    pub(super) fn read(text: &str) -> Result<Self, String> {
+    pub(super) fn read(text: &str) -> Result<Self, Problem> {
         let wrong = || {
-            format!("the stage's variable {NOTE} is not what the mesh writes; find out whose it is, and take it away")
+            Problem::new(
+                format!("the stage's variable {NOTE} is not what the mesh writes"),
+                "find out whose it is, and take it away",
+            )
         };
         let json = URL_SAFE_NO_PAD.decode(text).map_err(|_| wrong())?;
         serde_json::from_slice(&json).map_err(|_| wrong())
     }
 
     /// Encodes the note using only the characters allowed in a variable's value.
-    pub(super) fn write(&self) -> Result<String, String> {
+    pub(super) fn write(&self) -> Result<String, Problem> {
         let json = serde_json::to_vec(self).map_err(|error| format!("the limits cannot be written down: {error}"))?;
         let text = URL_SAFE_NO_PAD.encode(json);
         match text.len() <= NOTE_MAX {
             true => Ok(text),
-            false => Err(format!(
-                "{} routes have settings of their own, more than a variable of the stage can note; close it by a `hook`",
-                self.routes.len()
+            false => Err(Problem::new(
+                format!(
+                    "{} routes have settings of their own, more than a variable of the stage can note",
+                    self.routes.len()
+                ),
+                "close it by a `hook`",
             )),
         }
     }

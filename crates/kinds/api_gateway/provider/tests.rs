@@ -164,7 +164,7 @@ fn a_note_is_written_in_the_letters_of_a_variable_and_has_a_bound() {
     let names: Vec<String> = (0..200).map(|number| format!("GET /{number}")).collect();
     let many: Vec<(&str, Limits)> = names.iter().map(|name| (name.as_str(), limits(1.0, 1))).collect();
     let Observation::Blocked { reason } = decide(&close(), &stage(UNSET, &many)) else { panic!("too many") };
-    assert!(reason.contains("200 routes") && reason.contains("hook"), "{reason}");
+    assert!(reason.to_string().contains("200 routes") && reason.to_string().contains("hook"), "{reason}");
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn nothing_is_closed_for_a_target_that_could_not_take_over() {
     without.members.remove(1);
     let seen = check(&Clusters::for_step(&deed(Does::Check), &without), &db("available", 1));
     assert!(
-        matches!(seen, Observation::Blocked { reason } if reason.contains("not a member of the global cluster shop"))
+        matches!(seen, Observation::Blocked { reason } if reason.to_string().contains("not a member of the global cluster shop"))
     );
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet};
 use mesh_core::model::aws::elb;
 use mesh_core::model::ids::Token;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::Observation;
 use mesh_provider_api::records::{is_same_name, normal_name, token_name};
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,7 @@ pub(super) struct Looked {
     not_looked_up: BTreeSet<String>,
     /// See [`mesh_core::plan::job::WARNINGS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
+    warnings: Vec<Problem>,
 }
 
 /// Each record that keeps pointing to the old region, with a remedy.
@@ -55,26 +56,31 @@ pub(crate) fn beside_the_address(listing: &Listing) -> impl Iterator<Item = (Str
 pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Seen, retried: bool) -> Observation {
     let Seen { zone_id, zone, listing, missing, other_zones } = seen;
     if let Some(note) = locked(zone) {
-        return Observation::Pending { note };
+        return Observation::Pending { note: note.to_string() };
     }
     let mut reasons = refusals(record, wanted, zone, listing, missing);
     reasons.extend(wanted.iter().filter_map(in_wrong_zone));
-    let mut warnings: Vec<String> =
-        beside_the_address(listing).map(|(text, remedy)| format!("{record} {text}; {remedy}")).collect();
+    let mut warnings: Vec<Problem> =
+        beside_the_address(listing).map(|(text, remedy)| Problem::new(format!("{record} {text}"), remedy)).collect();
     for remark in other_zones {
         let (text, remedy) = remark.words(zone_id);
         match remark {
-            Remark::AnsweredFrom { has_token: false, .. } => reasons.push(format!("{record} {text}; {remedy}")),
+            Remark::AnsweredFrom { has_token: false, .. } => {
+                reasons.push(Problem::new(format!("{record} {text}"), remedy))
+            }
             // A step does not see the manifest. A token there says that another entry under `traffic` may move the name.
             Remark::AnsweredFrom { has_token: true, .. } => {
-                warnings.push(format!("{record} {text}; unless another entry under `traffic` has that zone, {remedy}"));
+                warnings.push(Problem::new(
+                    format!("{record} {text}"),
+                    format!("unless another entry under `traffic` has that zone, {remedy}"),
+                ));
             }
             Remark::AlsoIn { has_token: true, .. } => {}
             Remark::AlsoIn { has_token: false, .. }
             | Remark::Undecided { .. }
             | Remark::NotShown
             | Remark::Cut(_)
-            | Remark::Unread(_) => warnings.push(format!("{record} {text}; {remedy}")),
+            | Remark::Unread(_) => warnings.push(Problem::new(format!("{record} {text}"), remedy)),
         }
     }
     let mut without_token = false;
@@ -84,20 +90,21 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
         }
         Ok(Some(_)) => {}
         Ok(None) if retried => without_token = true,
-        Ok(None) => reasons.push(format!(
-            "{record} has no fencing token, so late changes cannot be refused: before a run `meshctl traffic setup` creates it, in a held run \
-             `meshctl retry` does"
+        Ok(None) => reasons.push(Problem::new(
+            format!("{record} has no fencing token, so late changes cannot be refused"),
+            "before a run `meshctl traffic setup` creates it, in a held run `meshctl retry` does",
         )),
         Err(reason) => reasons.push(reason),
     }
     if !reasons.is_empty() {
-        return Observation::Blocked { reason: reasons.join("; ") };
+        return Observation::blocked(reasons.iter().map(Problem::to_string).collect::<Vec<_>>().join("; "));
     }
     let not_looked_up = missing.unknown().map(|(name, _)| name.to_owned()).collect();
     let unknown = missing.protected.is_none().then(|| {
-        format!(
-            "it is not known whether Route 53 protects {record} from changes; if this stays so, allow \
-             route53:ListResourceRecordSetProtections to the agents' role (deploy/iam has the policy)"
+        Problem::new(
+            format!("it is not known whether Route 53 protects {record} from changes"),
+            "if this stays so, allow route53:ListResourceRecordSetProtections to the agents' role (deploy/iam \
+             has the policy)",
         )
     });
     warnings.extend(unknown);
@@ -105,15 +112,15 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
     let looked = Looked { zone: zone.name.clone(), without_token, others, not_looked_up, warnings };
     match serde_json::to_string(&looked) {
         Ok(read_back) => Observation::Satisfied { read_back },
-        Err(error) => Observation::Blocked { reason: format!("the result of the check cannot be encoded: {error}") },
+        Err(error) => Observation::blocked(format!("the result of the check cannot be encoded: {error}")),
     }
 }
 
-fn locked(zone: &ZoneSeen) -> Option<String> {
+fn locked(zone: &ZoneSeen) -> Option<Problem> {
     zone.is_locked.then(|| {
-        format!(
-            "zone {} takes no changes while Route 53 switches its accelerated recovery on or off: wait until that is over",
-            zone.name
+        Problem::new(
+            format!("zone {} takes no changes while Route 53 switches its accelerated recovery on or off", zone.name),
+            "wait until that is over",
         )
     })
 }
@@ -125,30 +132,33 @@ pub(crate) fn refusals(
     zone: &ZoneSeen,
     listing: &Listing,
     missing: &Missing,
-) -> Vec<String> {
-    let mut reasons: Vec<String> = locked(zone).into_iter().collect();
+) -> Vec<Problem> {
+    let mut reasons: Vec<Problem> = locked(zone).into_iter().collect();
     if let Some(owner) = &zone.owner {
-        reasons.push(format!("zone {} was made by {owner}, and Route 53 lets nobody else change it", zone.name));
+        reasons.push(format!("zone {} was made by {owner}, and Route 53 lets nobody else change it", zone.name).into());
     }
     if !is_within(record, &zone.name) {
-        reasons.push(format!("{record} does not lie in zone {}: correct `zone-id`", zone.name));
+        reasons.push(Problem::new(format!("{record} does not lie in zone {}", zone.name), "correct `zone-id`"));
     }
     if !listing.foreign.is_empty() {
-        reasons.push(format!(
-            "{record} has record sets that no manifest can restore ({}): remove or convert them",
-            listing.foreign.join(", ")
+        reasons.push(Problem::new(
+            format!("{record} has record sets that no manifest can restore ({})", listing.foreign.join(", ")),
+            "remove or convert them",
         ));
     }
-    reasons.extend(refuse_empty(wanted).err());
+    reasons.extend(refuse_empty(wanted).err().map(Problem::from));
     if wanted.iter().any(|set| set.kind == RecordKind::Cname) {
         if is_same_name(record, &zone.name) {
-            reasons
-                .push(format!("{record} is the zone's own name, which can have no CNAME: use an alias, or addresses"));
+            reasons.push(Problem::new(
+                format!("{record} is the zone's own name, which can have no CNAME"),
+                "use an alias, or addresses",
+            ));
         }
         if !listing.others.is_empty() {
             let others = listing.others.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            reasons.push(format!(
-                "{record} has {others} records, beside which there can be no CNAME: use an alias, or addresses"
+            reasons.push(Problem::new(
+                format!("{record} has {others} records, beside which there can be no CNAME"),
+                "use an alias, or addresses",
             ));
         }
     }
@@ -159,37 +169,43 @@ pub(crate) fn refusals(
         false => is_same_name(name, &token_name(record)) && kind == "TXT",
     };
     reasons.extend(missing.protected.iter().flatten().filter(is_changed).map(|(name, kind)| {
-        format!(
-            "the {kind} records of {name} are protected, and Route 53 refuses every change of them: delete the protection (aws \
-             route53 delete-resource-record-set-protections)"
+        Problem::new(
+            format!("the {kind} records of {name} are protected, and Route 53 refuses every change of them"),
+            "delete the protection (aws route53 delete-resource-record-set-protections)",
         )
     }));
     reasons
 }
 
-fn refused_set(set: &RecordSet, missing: &Missing) -> Option<String> {
+fn refused_set(set: &RecordSet, missing: &Missing) -> Option<Problem> {
     if set.lacks_health_check() {
-        return Some(
-            "the primary failover set is no alias and has no health check: name its `health-check-id`".to_owned(),
-        );
+        return Some(Problem::new(
+            "the primary failover set is no alias and has no health check",
+            "name its `health-check-id`",
+        ));
     }
     if let Some(check) = set.health_check_id.as_ref().filter(|check| missing.health_checks.contains(*check)) {
-        return Some(format!("there is no health check {check}: correct `health-check-id`"));
+        return Some(Problem::new(format!("there is no health check {check}"), "correct `health-check-id`"));
     }
     if let Some(name) = load_balancer(set).filter(|name| missing.load_balancers.get(name) == Some(&Target::Gone)) {
-        return Some(format!("there is no load balancer {name}: create it, or correct the name"));
+        return Some(Problem::new(format!("there is no load balancer {name}"), "create it, or correct the name"));
     }
     let RecordData::Alias { dns_name, .. } = &set.data else { return None };
     if missing.alias_targets.contains(&normal_name(dns_name)) {
-        return Some(format!("the alias points at {dns_name}, which has no {} record in its zone", set.kind.as_str()));
+        return Some(
+            format!("the alias points at {dns_name}, which has no {} record in its zone", set.kind.as_str()).into(),
+        );
     }
     None
 }
 
-fn in_wrong_zone(set: &RecordSet) -> Option<String> {
+fn in_wrong_zone(set: &RecordSet) -> Option<Problem> {
     let RecordData::Alias { zone_id, dns_name, .. } = &set.data else { return None };
     let theirs = elb::zone_of(dns_name).filter(|zone| zone != zone_id)?;
-    Some(format!("the alias names zone {zone_id}, and {dns_name} is in zone {theirs}: correct `alias.zone-id`"))
+    Some(Problem::new(
+        format!("the alias names zone {zone_id}, and {dns_name} is in zone {theirs}"),
+        "correct `alias.zone-id`",
+    ))
 }
 
 pub(crate) fn is_within(record: &str, zone: &str) -> bool {
@@ -239,7 +255,7 @@ mod tests {
             protected: Some([("api.example.com".to_owned(), "AAAA".to_owned())].into()),
         };
         let reasons = refusals(record, &[wanted], zone, listing, &missing);
-        assert!(reasons.iter().any(|reason| reason.contains(words)), "{words:?} is not among {reasons:?}");
+        assert!(reasons.iter().any(|reason| reason.to_string().contains(words)), "{words:?} is not among {reasons:?}");
     }
 
     #[test]
@@ -258,7 +274,7 @@ mod tests {
         let gone = alias("Z1H1FL5HABSF5", "gone-1.us-west-2.elb.amazonaws.com.");
         refused("api.example.com", gone, &zone(), &plain, "there is no load balancer gone-1");
         let elsewhere = alias("Z35SXDOTRQ7X7K", "shop-1.us-west-2.elb.amazonaws.com");
-        assert!(in_wrong_zone(&elsewhere).is_some_and(|reason| reason.contains("correct `alias.zone-id`")));
+        assert!(in_wrong_zone(&elsewhere).is_some_and(|reason| reason.to_string().contains("correct `alias.zone-id`")));
         let protected = set(RecordKind::Aaaa, Routing::Simple, "2001:db8::1");
         refused("api.example.com", protected, &zone(), &plain, "are protected");
         let managed = ZoneSeen { owner: Some("servicediscovery.amazonaws.com".to_owned()), ..zone() };
@@ -290,7 +306,7 @@ mod tests {
         let name = "shop-1.us-west-2.elb.amazonaws.com".to_owned();
         let unknown = Missing { load_balancers: [(name, Target::Unknown(String::new()))].into(), ..Missing::default() };
         for missing in [Missing::default(), unknown] {
-            assert_eq!(refusals("*.example.com", &wanted, &zone(), &others, &missing), Vec::<String>::new());
+            assert_eq!(refusals("*.example.com", &wanted, &zone(), &others, &missing), Vec::<Problem>::new());
         }
     }
 }

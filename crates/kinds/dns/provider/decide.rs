@@ -2,6 +2,7 @@
 
 use mesh_core::manifest::RecordSet;
 use mesh_core::model::ids::Token;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::Observation;
 use mesh_provider_api::records::describe;
 use serde_json::json;
@@ -20,7 +21,6 @@ pub(crate) enum Decision {
 
 /// `retried` means that a person saw this step refused and retried it, which adopts the records as they are.
 pub(crate) fn replace(ours: Token, record: &str, wanted: &[RecordSet], listing: &Listing, retried: bool) -> Decision {
-    let blocked = |reason: String| Decision::Now(Observation::Blocked { reason });
     if let Err(reason) = refuse_empty(wanted) {
         return blocked(format!("{reason}: refused"));
     }
@@ -72,7 +72,6 @@ fn adopt(wanted: &[RecordSet], listing: &Listing) -> Decision {
 }
 
 pub(crate) fn create_token(record: &str, listing: &Listing) -> Decision {
-    let blocked = |reason: String| Decision::Now(Observation::Blocked { reason });
     match the_token(record, &listing.tokens) {
         Ok(Some((_, token))) => Decision::OnceInSync { token },
         Err(reason) => blocked(reason),
@@ -87,11 +86,11 @@ pub(crate) fn create_token(record: &str, listing: &Listing) -> Decision {
     }
 }
 
-pub(super) fn the_token<'a>(record: &str, tokens: &'a [TxtSet]) -> Result<Option<(&'a TxtSet, Token)>, String> {
+pub(super) fn the_token<'a>(record: &str, tokens: &'a [TxtSet]) -> Result<Option<(&'a TxtSet, Token)>, Problem> {
     let odd = || {
-        format!(
-            "the TXT record _mesh.{record} is not one token GENERATION.INTENT: someone else wrote there; restore or \
-             delete it, then run `meshctl traffic setup`"
+        Problem::new(
+            format!("the TXT record _mesh.{record} is not one token GENERATION.INTENT: someone else wrote there"),
+            "restore or delete it, then run `meshctl traffic setup`",
         )
     };
     match tokens {
@@ -99,6 +98,10 @@ pub(super) fn the_token<'a>(record: &str, tokens: &'a [TxtSet]) -> Result<Option
         [set] => set.token().map(|token| Some((set, token))).ok_or_else(odd),
         _ => Err(odd()),
     }
+}
+
+fn blocked(reason: impl Into<Problem>) -> Decision {
+    Decision::Now(Observation::blocked(reason))
 }
 
 fn explain(difference: &Difference<'_>, (surplus, missing): (&str, &str)) -> String {

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::client::Table;
 
 pub(super) fn observe(found: &Table, table: &str, here: &RegionId, from: &RegionId) -> Observation {
-    let blocked = |reason: String| Observation::Blocked { reason };
+    let blocked = |reason: String| Observation::blocked(reason);
     let status = &found.status;
     match of_dynamodb_table(status) {
         Some(State::Serving) => {}

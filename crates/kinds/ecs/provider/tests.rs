@@ -120,7 +120,10 @@ fn a_look_records_the_count() {
 fn a_failed_deployment_is_found_before_anything_is_closed() {
     let found = service(1, 0, 0, "FAILED");
     let seen = decide(&check(), &found, false);
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("the circuit breaker")), "{seen:?}");
+    assert!(
+        matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("the circuit breaker")),
+        "{seen:?}"
+    );
     assert_eq!(test_jobs::kind(&decide(&restore(0, Some(1)), &found, false)), "ready", "an undo needs no tasks");
 }
 
@@ -152,6 +155,6 @@ fn a_service_whose_images_are_in_another_region_is_named_and_one_that_nobody_cou
     let image = |region: &str| Ok(vec![format!("123456789012.dkr.ecr.{region}.amazonaws.com/web:1")]);
     assert!(warned(image("eu-south-1")).contains("come from the registry of eu-south-1"));
     assert!(!warned(image(check().region.as_str())).contains("warnings"));
-    let denied = ReadError::Denied("ecs:DescribeTaskDefinition: AccessDenied".to_owned());
+    let denied = ReadError::denied("ecs:DescribeTaskDefinition", "AccessDenied");
     assert!(warned(Err(denied)).contains("allow ecs:DescribeTaskDefinition"));
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::StreamExt;
 use mesh_core::kinds::eks::EksCluster;
 use mesh_core::model::ids::ServiceId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_providers::aws::error::ReadError;
 use serde::{Deserialize, Serialize};
@@ -47,7 +48,7 @@ pub(crate) struct Recorded {
     not_ready: BTreeSet<String>,
     /// See [`mesh_core::plan::job::WARNINGS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
+    warnings: Vec<Problem>,
 }
 
 /// What a call will patch: written by an observation, carried by the journal, read by the call.
@@ -118,7 +119,7 @@ impl Workloads<'_> {
         let (found, autoscalers) =
             tokio::join!(self.api.deployments(cluster, namespace), self.api.autoscalers(cluster, namespace));
         let autoscalers = match autoscalers {
-            Err(ReadError::Denied(_) | ReadError::NotFound(_)) => Vec::new(),
+            Err(ReadError::Denied { .. } | ReadError::NotFound(_)) => Vec::new(),
             read => read?,
         };
         Ok((found?, autoscalers))
@@ -150,14 +151,17 @@ impl Workloads<'_> {
 fn allowed<T>(read: Result<Vec<T>, ReadError>) -> Result<Option<Vec<T>>, ReadError> {
     match read {
         Ok(found) => Ok(Some(found)),
-        Err(ReadError::Denied(_) | ReadError::NotFound(_)) => Ok(None),
+        Err(ReadError::Denied { .. } | ReadError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
 fn bounded(found: &[Deployment]) -> Option<Observation> {
-    (found.len() > DEPLOYMENTS_MAX).then(|| Observation::Blocked {
-        reason: format!("the namespace has {} deployments; at most {DEPLOYMENTS_MAX} are handled", found.len()),
+    (found.len() > DEPLOYMENTS_MAX).then(|| {
+        Observation::blocked(format!(
+            "the namespace has {} deployments; at most {DEPLOYMENTS_MAX} are handled",
+            found.len()
+        ))
     })
 }
 
@@ -169,14 +173,12 @@ fn moved_by_another(found: &[Deployment], service: &ServiceId, meant: impl Fn(&s
         let whose = run.rsplit_once("-g").map_or(run, |(service, _)| service);
         (whose != service.as_str()).then_some((one, whose))
     });
-    other.map(|(one, whose)| Observation::Blocked {
-        reason: format!(
+    other.map(|(one, whose)| Observation::blocked(format!(
             "deployment {} was last scaled for service {whose}: name each service's own under `deployments`, or, if {whose} \
              has nothing to do with it any more, remove the annotation {}",
             one.name,
             objects::RUN
-        ),
-    })
+        )))
 }
 
 /// Compares a deployment's token with `ours`. Returns an observation if the token is newer or invalid.
@@ -187,21 +189,19 @@ fn fenced(found: &Deployment, ours: mesh_core::model::ids::Token) -> Option<Obse
             found: format!("deployment {} carries token {token}, ours is {ours}", found.name),
         }),
         Ok(_) => None,
-        Err(_) => Some(Observation::Blocked {
-            reason: format!(
-                "the annotation {} of deployment {} is {there:?}, which is no token: find out who wrote it, then remove \
-                 it",
-                objects::TOKEN,
-                found.name
-            ),
-        }),
+        Err(_) => Some(Observation::blocked(format!(
+            "the annotation {} of deployment {} is {there:?}, which is no token: find out who wrote it, then remove \
+             it",
+            objects::TOKEN,
+            found.name
+        ))),
     }
 }
 
 fn ready(changes: BTreeMap<String, Change>) -> Observation {
     match serde_json::to_string(&Before { deployments: changes }) {
         Ok(before) => Observation::Ready { before },
-        Err(error) => Observation::Blocked { reason: format!("what is there cannot be written down: {error}") },
+        Err(error) => Observation::blocked(format!("what is there cannot be written down: {error}")),
     }
 }
 

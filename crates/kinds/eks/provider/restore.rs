@@ -17,7 +17,7 @@ pub(super) fn observe(
     leave_anothers: bool,
 ) -> Observation {
     let Some(before) = before else {
-        return Observation::Blocked { reason: "the sizes before the scaling are not known".to_owned() };
+        return Observation::blocked("the sizes before the scaling are not known");
     };
     // If the scaling left the sizes as they were, any other size is somebody else's, such as the cluster's autoscaler's.
     if left == Some(before) {
@@ -50,15 +50,13 @@ pub(super) fn observe(
         }
         return Observation::Satisfied { read_back: read_back.to_string() };
     }
-    Observation::Blocked {
-        reason: format!(
-            "the node group's sizes are {}, before this run they were {}{}: someone changed them since. Set them to what \
-             they were before, or retry to leave them as they are",
-            text(now),
-            text(before),
-            left.map(|left| format!(", and it left {}", text(left))).unwrap_or_default()
-        ),
-    }
+    Observation::blocked(format!(
+        "the node group's sizes are {}, before this run they were {}{}: someone changed them since. Set them to what \
+         they were before, or retry to leave them as they are",
+        text(now),
+        text(before),
+        left.map(|left| format!(", and it left {}", text(left))).unwrap_or_default()
+    ))
 }
 
 fn text(sizes: Sizes) -> String {

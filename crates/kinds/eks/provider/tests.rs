@@ -68,7 +68,7 @@ fn what_ails_a_node_group_is_told_in_its_own_words() {
     let Observation::Blocked { reason } = check(&group("ACTIVE", PLAN, &["IamNodeRoleNotFound"])) else {
         panic!("it does not mend itself");
     };
-    assert!(reason.contains("IamNodeRoleNotFound: said EKS"), "{reason}");
+    assert!(reason.to_string().contains("IamNodeRoleNotFound: said EKS"), "{reason}");
 }
 
 #[test]

@@ -19,15 +19,15 @@ const HEAD: usize = 9;
 
 /// The server asked for the password in a form that the mesh never sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the server asks for {form}, which the mesh never sends; let pg_hba.conf ask for scram-sha-256, and set the password again \
-     with password_encryption = scram-sha-256"
-)]
+#[error("the server asks for {form}, which the mesh never sends")]
 pub(super) struct Withheld {
     form: &'static str,
 }
 
 impl Withheld {
+    pub(super) const HINT: &str =
+        "let pg_hba.conf ask for scram-sha-256, and set the password again with password_encryption = scram-sha-256";
+
     pub(super) fn is_cause_of(error: &tokio_postgres::Error) -> bool {
         let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());
         cause.and_then(io::Error::get_ref).is_some_and(|inner| inner.is::<Self>())
@@ -139,7 +139,7 @@ mod tests {
                 let sessions = Sessions::new(Some(directory.path().to_owned()), Resolver::new(Vec::new()));
                 let error = sessions.connect(&instance, LOOKING).await.err().expect("no session").0;
                 let Trouble::Own(reason) = &error else { panic!("the server is well: {error:?}") };
-                assert!(reason.contains(form) && reason.contains("scram-sha-256"), "{reason}");
+                assert!(reason.to_string().contains(form) && reason.to_string().contains("scram-sha-256"), "{reason}");
                 assert_eq!(server.await.expect("no panic"), b"", "it was sent something");
             }
         }

@@ -13,18 +13,16 @@ pub(super) fn observe(found: &State, left: Option<u64>, fenced: Option<&Fenced>)
         return Observation::Pending { note: "waits for the read-back of the fence".to_owned() };
     };
     if let Some(reason) = another_cluster(found, &fenced.system_identifier) {
-        return Observation::Blocked { reason };
+        return Observation::blocked(reason);
     }
     if !found.in_recovery {
         return promoted(found, left, fenced);
     }
     if found.timeline > fenced.timeline {
-        return Observation::Blocked {
-            reason: format!(
-                "the target follows timeline {}, and the fenced primary writes timeline {}: another server was promoted",
-                found.timeline, fenced.timeline
-            ),
-        };
+        return Observation::blocked(format!(
+            "the target follows timeline {}, and the fenced primary writes timeline {}: another server was promoted",
+            found.timeline, fenced.timeline
+        ));
     }
     match found.replay_lsn {
         Some(replayed) if replayed >= fenced.last_lsn && found.followed == fenced.timeline => {
@@ -61,7 +59,7 @@ fn promoted(found: &State, left: Option<u64>, fenced: &Fenced) -> Observation {
             });
             Observation::Satisfied { read_back: mesh_providers::read_back::with(&findings, read_back) }
         }
-        left => Observation::WritesAlone { reason: lacks(found, left, fenced) },
+        left => Observation::writes_alone(lacks(found, left, fenced)),
     }
 }
 

@@ -4,6 +4,7 @@
 //! promotion, or the first commit after it, is found here, before the old region is closed (invariant
 //! PreflightComplete).
 
+use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{Observation, WARNINGS};
 use serde_json::json;
@@ -32,55 +33,51 @@ pub(super) struct Seen {
 pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
     let Seen { state: found, prospect, origin, is_source, is_known } = seen;
     if let Some(reason) = origin.as_ref().and_then(|origin| stranger(found, origin)) {
-        return Observation::Blocked { reason };
+        return Observation::blocked(reason);
     }
     if !found.in_recovery && !promoted_ok {
-        return Observation::Blocked {
-            reason: "the target is not a replica but a former writer, with outdated data: \
-                     make it a replica of the present writer first (rejoin)"
-                .to_owned(),
-        };
+        return Observation::blocked(
+            "the target is not a replica but a former writer, with outdated data: \
+             make it a replica of the present writer first (rejoin)",
+        );
     }
     // Each promotion begins a timeline; a server on the first one has never been a replica that was promoted.
     if !found.in_recovery && !is_source && origin.is_none() && found.timeline <= 1 {
-        return Observation::Blocked {
-            reason: "the target is a standalone server that never replicated: make it a replica of the present writer \
-                     first (rejoin)"
-                .to_owned(),
-        };
+        return Observation::blocked(
+            "the target is a standalone server that never replicated: make it a replica of the present writer \
+             first (rejoin)",
+        );
     }
     if !is_known {
-        let reason = "cannot tell which primary the target replicates from: its primary does not answer, this agent never heard of it, and \
-                      the target's primary_conninfo names another address; compare pg_control_system() of both; a held run \
-                      continues with `meshctl retry`";
+        let reason = Problem::new(
+            "cannot tell which primary the target replicates from: its primary does not answer, this agent \
+             never heard of it, and the target's primary_conninfo names another address",
+            "compare pg_control_system() of both; a held run continues with `meshctl retry`",
+        );
         return match found.in_recovery {
-            true => Observation::Blocked { reason: reason.to_owned() },
-            false => Observation::WritesAlone { reason: format!("the target accepts writes of its own: {reason}") },
+            true => Observation::blocked(reason),
+            false => Observation::writes_alone(reason.context("the target accepts writes of its own")),
         };
     }
     if found.replay_paused {
-        return Observation::Blocked { reason: paused(prospect, origin.as_ref()) };
+        return Observation::blocked(paused(prospect, origin.as_ref()));
     }
     if found.apply_delay_ms > 0 {
-        return Observation::Blocked {
-            reason: format!(
-                "recovery_min_apply_delay is {} ms on the target, so it is that far behind when the old writer stops, and a \
-                 promotion replays the rest at once: ALTER SYSTEM SET recovery_min_apply_delay = 0, then SELECT pg_reload_conf()",
-                found.apply_delay_ms
-            ),
-        };
+        return Observation::blocked(format!(
+            "recovery_min_apply_delay is {} ms on the target, so it is that far behind when the old writer stops, and a \
+             promotion replays the rest at once: ALTER SYSTEM SET recovery_min_apply_delay = 0, then SELECT pg_reload_conf()",
+            found.apply_delay_ms
+        ));
     }
     if let Some(reason) = prospect.commits_would_hang() {
-        return Observation::Blocked { reason };
+        return Observation::blocked(reason);
     }
     if found.in_recovery && !found.streaming && found.followed < found.timeline {
-        return Observation::Blocked {
-            reason: format!(
-                "the target has WAL of timeline {} and cannot follow timeline {}: writes of the present writer are \
-                 missing there (rejoin)",
-                found.followed, found.timeline
-            ),
-        };
+        return Observation::blocked(format!(
+            "the target has WAL of timeline {} and cannot follow timeline {}: writes of the present writer are \
+             missing there (rejoin)",
+            found.followed, found.timeline
+        ));
     }
     let slow = found.in_recovery && found.retry_interval_ms > RETRY_INTERVAL_MS_MAX;
     let unfenced = origin.as_ref().map(|origin| origin.unfenced.warnings()).unwrap_or_default();
@@ -109,18 +106,21 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
 pub(super) fn still_replica(found: &State) -> Observation {
     match found.in_recovery {
         true => Observation::Satisfied { read_back: json!({ "in_recovery": true }).to_string() },
-        false => Observation::WritesAlone { reason: format!("it is a primary on timeline {}", found.timeline) },
+        false => Observation::writes_alone(format!("it is a primary on timeline {}", found.timeline)),
     }
 }
 
 /// Returns a reason if the target replicates from a server other than the current writer.
-fn stranger(found: &State, origin: &Origin) -> Option<String> {
-    another_cluster(found, &origin.system_identifier).or_else(|| {
+fn stranger(found: &State, origin: &Origin) -> Option<Problem> {
+    another_cluster(found, &origin.system_identifier).map(Problem::from).or_else(|| {
         (found.in_recovery && found.timeline < origin.timeline).then(|| {
-            format!(
-                "the target follows timeline {}, and the present writer writes timeline {}: it replicates from another server, \
-                 and writes are missing there; make it a replica of the present writer (rejoin)",
-                found.followed, origin.timeline
+            Problem::new(
+                format!(
+                    "the target follows timeline {}, and the present writer writes timeline {}: it replicates from \
+                     another server, and writes are missing there",
+                    found.followed, origin.timeline
+                ),
+                "make it a replica of the present writer (rejoin)",
             )
         })
     })
@@ -128,18 +128,24 @@ fn stranger(found: &State, origin: &Origin) -> Option<String> {
 
 /// Explains a paused replay. PostgreSQL pauses it when a setting is higher on the primary, and shuts down if the replay
 /// is then resumed.
-fn paused(prospect: &Prospect, origin: Option<&Origin>) -> String {
+fn paused(prospect: &Prospect, origin: Option<&Origin>) -> Problem {
     let lower = origin.map(|origin| prospect.lower_settings(origin));
     match lower.as_deref() {
-        Some([]) => "somebody paused the replay of WAL on the target: SELECT pg_wal_replay_resume()".to_owned(),
-        Some(lower) => format!(
-            "PostgreSQL paused the replay of WAL on the target, since settings are lower there than on the primary: {}; do \
-             not resume it, that ends the server; raise them on the target to the primary's values and restart it",
-            lower.join(", ")
+        Some([]) => Problem::new("somebody paused the replay of WAL on the target", "SELECT pg_wal_replay_resume()"),
+        Some(lower) => Problem::new(
+            format!(
+                "PostgreSQL paused the replay of WAL on the target, since settings are lower there than on the \
+                 primary: {}",
+                lower.join(", ")
+            ),
+            "do not resume it, that ends the server; raise them on the target to the primary's values and \
+             restart it",
         ),
-        None => "the replay of WAL is paused on the target, and its primary cannot be asked why; compare max_connections, \
-                 max_worker_processes, max_wal_senders, max_prepared_transactions and max_locks_per_transaction first; where \
-                 the target's are lower, raise them and restart it; else SELECT pg_wal_replay_resume()"
-            .to_owned(),
+        None => Problem::new(
+            "the replay of WAL is paused on the target, and its primary cannot be asked why",
+            "compare max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions and \
+             max_locks_per_transaction first; where the target's are lower, raise them and restart it; else \
+             SELECT pg_wal_replay_resume()",
+        ),
     }
 }

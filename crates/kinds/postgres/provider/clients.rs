@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{ENDED_CLIENTS, Observation, WARNINGS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -73,7 +74,8 @@ pub(super) fn observe(seen: &Seen, source: &str, target: &str, percent: u32) -> 
     let Seen { ended, left, here } = seen;
     let (known, still) = (ended.as_deref().unwrap_or_default(), left.as_deref().unwrap_or_default());
     if ended.is_none() && left.is_none() {
-        let unknown = format!("{source} does not answer, and its clients are unknown; check when it is back");
+        let unknown =
+            Problem::new(format!("{source} does not answer, and its clients are unknown"), "check when it is back");
         let read_back = json!({ "left": null, WARNINGS: [unknown] });
         return Observation::Satisfied { read_back: read_back.to_string() };
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use mesh_core::manifest::PostgresInstance;
 use mesh_core::model::ids::Token;
+use mesh_core::model::problem::Problem;
 use mesh_providers::dns::Resolver;
 use mesh_providers::trouble::{Trouble, chain};
 use serde::de::DeserializeOwned;
@@ -150,7 +151,7 @@ impl Sessions {
     pub(super) async fn begin(&self, instance: &PostgresInstance) -> Result<Arc<Session>, ConnectError> {
         let (sessions, instance) = (self.clone(), instance.clone());
         let opening = tokio::spawn(async move { sessions.open(&instance).await });
-        opening.await.unwrap_or_else(|error| Err(ConnectError(Trouble::Own(error.to_string()))))
+        opening.await.unwrap_or_else(|error| Err(ConnectError(Trouble::own(error.to_string()))))
     }
 
     pub(super) fn alive(&self, instance: &PostgresInstance) -> Option<Arc<Session>> {
@@ -179,13 +180,13 @@ impl Sessions {
         let mut config = Config::new();
         config.user(&instance.user).dbname(&instance.database).application_name(name).options(OPTIONS);
         if let Some(file) = &instance.password_file {
-            let password = self.credential(file).await.map_err(Trouble::Own)?;
+            let password = self.credential(file).await.map_err(Trouble::own)?;
             config.password(password.trim_ascii_end());
         }
         let tls = match &instance.ca_file {
             Some(file) => {
-                let authorities = self.credential(file).await.map_err(Trouble::Own)?;
-                let unfit = |reason| Trouble::Own(format!("{file}: {reason}"));
+                let authorities = self.credential(file).await.map_err(Trouble::own)?;
+                let unfit = |reason| Trouble::own(format!("{file}: {reason}"));
                 Some(Connector::new(&authorities, &instance.host).map_err(unfit)?)
             }
             None => None,
@@ -213,7 +214,7 @@ impl Sessions {
             match TcpStream::connect((ip, instance.port)).await {
                 Ok(stream) => {
                     // Without TCP_NODELAY a small statement waits until the previous one is acknowledged.
-                    stream.set_nodelay(true).map_err(|error| Trouble::Own(error.to_string()))?;
+                    stream.set_nodelay(true).map_err(|error| Trouble::own(error.to_string()))?;
                     return Ok(stream);
                 }
                 Err(error) => last = Trouble::io("connecting", (ip, instance.port).into(), &error),
@@ -243,9 +244,9 @@ impl Sessions {
 /// A refused or withheld password counts as this agent's problem, because the server is healthy.
 fn not_admitted(error: &tokio_postgres::Error) -> Trouble {
     match error.code() {
-        None if Withheld::is_cause_of(error) => Trouble::Own(chain(error)),
+        None if Withheld::is_cause_of(error) => Trouble::Own(Problem::new(chain(error), Withheld::HINT)),
         Some(code) if *code == SqlState::INVALID_PASSWORD || *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
-            Trouble::Own(chain(error))
+            Trouble::own(chain(error))
         }
         Some(_) | None => Trouble::Target(chain(error)),
     }
@@ -255,7 +256,7 @@ fn named(at: &str, trouble: Trouble) -> Trouble {
     match trouble {
         Trouble::Target(reason) => Trouble::Target(format!("{at}: {reason}")),
         Trouble::Answered(reason) => Trouble::Answered(format!("{at}: {reason}")),
-        Trouble::Own(reason) => Trouble::Own(format!("{at}: {reason}")),
+        Trouble::Own(reason) => Trouble::Own(reason.context(at)),
     }
 }
 

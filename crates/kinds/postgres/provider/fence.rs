@@ -9,17 +9,17 @@
 
 use mesh_core::manifest::PostgresInstance;
 use mesh_core::model::ids::Token;
+use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::call::{Call, END_EVERY, END_TRIES};
-use super::clients;
 use super::connect::{ConnectError, Session, Sessions, StatementError};
-use super::lsn;
 use super::notes::{self, Notes, Stand};
 use super::state::State;
+use super::{clients, lsn};
 
 /// Sessions that are being admitted at this moment.
 const ARRIVING: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND pid <> pg_backend_pid() \
@@ -90,9 +90,10 @@ pub(super) fn observe(look: &Look, replica_ok: bool, token: Token) -> Observatio
         return Observation::Satisfied { read_back: read_back.to_string() };
     }
     if state.in_recovery {
-        return Observation::Blocked {
-            reason: "the server is a replica, not a primary: somebody made it one; find out what it follows".to_owned(),
-        };
+        return Observation::blocked(Problem::new(
+            "the server is a replica, not a primary: somebody made it one",
+            "find out what it follows",
+        ));
     }
     let Some(notes) = notes else {
         return Observation::Ready { before: json!({ "state": "open", "read_only": state.read_only }).to_string() };

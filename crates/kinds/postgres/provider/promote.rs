@@ -45,7 +45,7 @@ pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation 
         return Observation::Pending { note: "waits for the check of the replica".to_owned() };
     };
     if let Some(reason) = another_cluster(state, &looked.system_identifier) {
-        return Observation::Blocked { reason };
+        return Observation::blocked(reason);
     }
     if let Some(newer) = notes.as_ref().filter(|notes| notes.token() > token) {
         return Observation::Superseded { found: newer.token().to_string() };
@@ -54,7 +54,7 @@ pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation 
         return in_recovery(state, looked, accepted);
     }
     if let Some(reason) = not_ours(state, *left, looked, fenced.as_ref()) {
-        return Observation::Blocked { reason };
+        return Observation::blocked(reason);
     }
     let open = notes.as_ref().is_some_and(|notes| is_open(state, notes, token));
     if !open {
@@ -93,12 +93,10 @@ pub(super) fn observe(seen: &Seen, token: Token, accepted: bool) -> Observation 
 
 fn in_recovery(state: &State, looked: &Looked, accepted: bool) -> Observation {
     if !looked.in_recovery || state.timeline != looked.timeline {
-        return Observation::Blocked {
-            reason: format!(
-                "the server follows timeline {} now, and was on {} when it was checked: another server was promoted",
-                state.timeline, looked.timeline
-            ),
-        };
+        return Observation::blocked(format!(
+            "the server follows timeline {} now, and was on {} when it was checked: another server was promoted",
+            state.timeline, looked.timeline
+        ));
     }
     if accepted {
         return Observation::Pending { note: "promotion is in progress".to_owned() };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mesh_core::model::problem::Problem;
 use serde::Deserialize;
 
 use super::connect::{ConnectError, Session};
@@ -112,16 +113,18 @@ impl Prospect {
     }
 
     /// Returns a reason if, once this server is the writer, commits would wait for a standby that is not connected.
-    pub(super) fn commits_would_hang(&self) -> Option<String> {
+    pub(super) fn commits_would_hang(&self) -> Option<Problem> {
         let synchronous = Synchronous::read(&self.synchronous_standby_names)?;
         let present = synchronous.named(&self.standbys).len();
         (present < synchronous.needed).then(|| {
-            format!(
-                "synchronous_standby_names is '{}' there, so a commit waits for {} of the standbys that it names, and {present} \
-                 of them replicate from it: as the writer it would let every commit wait for ever; ALTER SYSTEM SET \
-                 synchronous_standby_names = '', then SELECT pg_reload_conf()",
-                self.synchronous_standby_names.trim(),
-                synchronous.needed
+            Problem::new(
+                format!(
+                    "synchronous_standby_names is '{}' there, so a commit waits for {} of the standbys that it names, \
+                     and {present} of them replicate from it: as the writer it would let every commit wait for ever",
+                    self.synchronous_standby_names.trim(),
+                    synchronous.needed
+                ),
+                "ALTER SYSTEM SET synchronous_standby_names = '', then SELECT pg_reload_conf()",
             )
         })
     }
@@ -136,13 +139,16 @@ impl Prospect {
     }
 
     /// Problems that do not stop a promotion, but that a person should know about beforehand.
-    pub(super) fn warnings(&self, is_replica: bool, origin: Option<&Origin>) -> Vec<String> {
+    pub(super) fn warnings(&self, is_replica: bool, origin: Option<&Origin>) -> Vec<Problem> {
         let lost = if is_replica { self.losses(origin) } else { Vec::new() };
         let managed = (!self.managers.is_empty()).then(|| {
-            format!(
-                "another program manages this server ({}), and may undo what the mesh does to it; pause that before a failover \
-                 (`patronictl pause`, `repmgr service pause`), or leave this database to it",
-                self.managers.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+            Problem::new(
+                format!(
+                    "another program manages this server ({}), and may undo what the mesh does to it",
+                    self.managers.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+                ),
+                "pause that before a failover (`patronictl pause`, `repmgr service pause`), or leave this \
+                 database to it",
             )
         });
         let unlike = if is_replica { self.unlike_its_primary(origin) } else { Vec::new() };
@@ -150,64 +156,76 @@ impl Prospect {
     }
 
     /// Differences from the primary that applications would notice on this server.
-    fn unlike_its_primary(&self, origin: Option<&Origin>) -> Vec<String> {
+    fn unlike_its_primary(&self, origin: Option<&Origin>) -> Vec<Problem> {
         let resorted = (!self.resorted.is_empty()).then(|| {
-            format!(
-                "this server sorts text differently from its primary (another release of glibc or ICU), so after a failover \
-                 queries by index miss rows, and unique indexes take duplicates, in {}; run the same operating system release on \
-                 both, or REINDEX DATABASE right after a failover",
-                some(self.resorted.iter())
+            Problem::new(
+                format!(
+                    "this server sorts text differently from its primary (another release of glibc or ICU), so after \
+                     a failover queries by index miss rows, and unique indexes take duplicates, in {}",
+                    some(self.resorted.iter())
+                ),
+                "run the same operating system release on both, or REINDEX DATABASE right after a failover",
             )
         });
         let refused =
             origin.zip(self.admitted.as_deref()).map(|(origin, rules)| logins::refused(&origin.logins, rules));
         let refused = refused.filter(|refused| !refused.is_empty()).map(|refused| {
-            format!(
-                "pg_hba.conf of this server has no rule that admits the primary's current clients: {}; add the rules, then SELECT \
-                 pg_reload_conf()",
-                some(refused.iter())
+            Problem::new(
+                format!(
+                    "pg_hba.conf of this server has no rule that admits the primary's current clients: {}",
+                    some(refused.iter())
+                ),
+                "add the rules, then SELECT pg_reload_conf()",
             )
         });
         let unknown = self.resorted_unknown.as_ref().map(|why| {
-            format!(
-                "it is not known whether this server sorts text as its primary does ({why}); run the same operating system release \
-                 on both"
+            Problem::new(
+                format!("it is not known whether this server sorts text as its primary does ({why})"),
+                "run the same operating system release on both",
             )
         });
         resorted.into_iter().chain(unknown).chain(refused).collect()
     }
 
-    fn full_disk(&self) -> Option<String> {
+    fn full_disk(&self) -> Option<Problem> {
         let (worst, kept) = self.idle_slots.iter().max_by_key(|(_, kept)| **kept)?;
         let others = match self.idle_slots.len() {
             1 => String::new(),
             many => format!(" ({} more have none, either)", many - 1),
         };
-        Some(format!(
-            "replication slot {worst} has no reader and keeps all WAL until the disk is full, {kept} MiB so far{others}; if nobody \
-             needs it: SELECT pg_drop_replication_slot('{worst}'); to bound all slots: ALTER SYSTEM SET max_slot_wal_keep_size = \
-             '50GB', then SELECT pg_reload_conf()"
+        Some(Problem::new(
+            format!(
+                "replication slot {worst} has no reader and keeps all WAL until the disk is full, {kept} MiB so \
+                 far{others}"
+            ),
+            format!(
+                "if nobody needs it: SELECT pg_drop_replication_slot('{worst}'); to bound all slots: ALTER SYSTEM \
+                 SET max_slot_wal_keep_size = '50GB', then SELECT pg_reload_conf()"
+            ),
         ))
     }
 
     /// What a promotion loses besides rows that are not replicated yet.
-    fn losses(&self, origin: Option<&Origin>) -> Vec<String> {
+    fn losses(&self, origin: Option<&Origin>) -> Vec<Problem> {
         let slots: Vec<&str> = origin
             .iter()
             .flat_map(|origin| origin.logical_slots.difference(&self.logical_slots))
             .map(String::as_str)
             .collect();
         let slots = (!slots.is_empty()).then(|| {
-            format!(
-                "a failover loses logical replication slots, which this replica does not have: {}; their consumers miss changes \
-                 without an error: have them read everything again after the failover",
-                slots.join(", ")
+            Problem::new(
+                format!(
+                    "a failover loses logical replication slots, which this replica does not have: {}",
+                    slots.join(", ")
+                ),
+                "their consumers miss changes without an error: have them read everything again after the \
+                 failover",
             )
         });
         let tables = (!self.unlogged_tables.is_empty()).then(|| {
-            format!(
-                "a failover empties unlogged tables: {}; ALTER TABLE NAME SET LOGGED, if their rows matter",
-                self.unlogged_tables.join(", ")
+            Problem::new(
+                format!("a failover empties unlogged tables: {}", self.unlogged_tables.join(", ")),
+                "ALTER TABLE NAME SET LOGGED, if their rows matter",
             )
         });
         slots.into_iter().chain(tables).collect()

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mesh_core::manifest::PostgresInstance;
 use mesh_core::model::ids::Token;
+use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{CallResult, Observation, WARNINGS};
 use mesh_provider_api::config::PostgresConfig;
@@ -62,7 +63,7 @@ impl Rejoins {
     ) -> Observation {
         let (bin_dir, directory) = match self.directory(instance) {
             Ok(found) => found,
-            Err(reason) => return Observation::Blocked { reason },
+            Err(reason) => return Observation::blocked(reason),
         };
         let progress = self.known().get(&directory).cloned();
         let observed = observe(here.as_ref(), &there, progress.as_ref());
@@ -77,7 +78,7 @@ impl Rejoins {
         let rebuild = Rebuild { bin_dir, directory, source, sessions, password: None, authorities: None };
         match rebuild.preflight(&there, here.and_then(|here| here.flush_lsn)).await {
             Ok(()) => observed,
-            Err(reason) => Observation::Blocked { reason },
+            Err(reason) => Observation::blocked(reason),
         }
     }
 
@@ -148,44 +149,43 @@ fn with_copies(read_back: &str, copies: &Copies) -> String {
     let shown = |paths: Vec<PathBuf>| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
     let (kept, replaced) = (shown(copies.kept()), shown(copies.replaced()));
     let of_kept = kept.iter().map(|path| {
-        format!(
-            "the server may have had writes that the source lacks: they are kept in {path}; see `meshctl reconcile`"
+        Problem::new(
+            format!("the server may have had writes that the source lacks: they are kept in {path}"),
+            "see `meshctl reconcile`",
         )
     });
-    let of_replaced =
-        replaced.iter().map(|path| format!("a base backup replaced the data directory: delete the old one, {path}"));
+    let of_replaced = replaced
+        .iter()
+        .map(|path| Problem::new("a base backup replaced the data directory", format!("delete the old one, {path}")));
     let mut read_back: serde_json::Map<_, _> = serde_json::from_str(read_back).unwrap_or_default();
-    read_back.insert(WARNINGS.to_owned(), of_kept.chain(of_replaced).collect());
+    read_back
+        .insert(WARNINGS.to_owned(), of_kept.chain(of_replaced).map(|warning| serde_json::json!(warning)).collect());
     mesh_providers::read_back::with(&Findings { kept_directories: kept, ..Findings::default() }, read_back.into())
 }
 
 /// `here` is `None` while the server does not answer.
 pub(super) fn observe(here: Option<&State>, source: &State, progress: Option<&Progress>) -> Observation {
     if source.in_recovery {
-        return Observation::Blocked { reason: "the source is a replica itself, and not the writer".to_owned() };
+        return Observation::blocked("the source is a replica itself, and not the writer");
     }
     if progress == Some(&Progress::Running) {
         return Observation::Pending { note: "the data directory is being rebuilt".to_owned() };
     }
     if let Some(here) = here {
         if here.system_identifier != source.system_identifier {
-            return Observation::Blocked {
-                reason: format!(
-                    "the server's system identifier is {}, the source's {}: they were never one database",
-                    here.system_identifier, source.system_identifier
-                ),
-            };
+            return Observation::blocked(format!(
+                "the server's system identifier is {}, the source's {}: they were never one database",
+                here.system_identifier, source.system_identifier
+            ));
         }
         if here.in_recovery && here.followed == source.timeline {
             return follows(here, source, progress);
         }
         if here.timeline >= source.timeline && !here.in_recovery {
-            return Observation::Blocked {
-                reason: format!(
-                    "the server is a primary on timeline {}, and the source's is {}: it may be the newer one",
-                    here.timeline, source.timeline
-                ),
-            };
+            return Observation::blocked(format!(
+                "the server is a primary on timeline {}, and the source's is {}: it may be the newer one",
+                here.timeline, source.timeline
+            ));
         }
     }
     if let Some(Progress::Failed { reason, .. }) = progress {

@@ -74,10 +74,10 @@ fn looked() -> Looked {
 
 fn reason(observation: &Observation) -> String {
     match observation {
-        Observation::Blocked { reason }
-        | Observation::Denied { reason }
-        | Observation::WritesAlone { reason }
-        | Observation::Pending { note: reason } => reason.clone(),
+        Observation::Blocked { reason } | Observation::Denied { reason } | Observation::WritesAlone { reason } => {
+            reason.to_string()
+        }
+        Observation::Pending { note } => note.clone(),
         other => format!("{other:?}"),
     }
 }

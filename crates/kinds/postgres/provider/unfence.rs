@@ -12,10 +12,9 @@ use super::state::State;
 
 pub(super) fn observe(state: &State, notes: &Option<Notes>, token: Token) -> Observation {
     if state.in_recovery {
-        return Observation::Blocked {
-            reason: "the server is a replica: it takes writes only after a promotion, and that needs a grant"
-                .to_owned(),
-        };
+        return Observation::blocked(
+            "the server is a replica: it takes writes only after a promotion, and that needs a grant",
+        );
     }
     let Some(notes) = notes else {
         // The fence's call may still arrive. Make the call anyway, so that the fence's older token is refused.

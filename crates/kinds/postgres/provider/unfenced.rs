@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mesh_core::model::problem::Problem;
 use serde::Deserialize;
 
 /// At most 16 names of each kind are read.
@@ -21,23 +22,29 @@ pub(super) struct Unfenced {
 }
 
 impl Unfenced {
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(super) fn warnings(&self) -> Vec<Problem> {
         let superusers = listed(&self.superusers).map(|names| {
-            format!(
-                "superusers are connected to the primary ({names}), and the fence does not stop their writes, so the loss \
-                 of a move is unknown; let applications log in with an ordinary role"
+            Problem::new(
+                format!(
+                    "superusers are connected to the primary ({names}), and the fence does not stop their writes, so \
+                     the loss of a move is unknown"
+                ),
+                "let applications log in with an ordinary role",
             )
         });
         superusers.into_iter().chain(self.subscriptions()).collect()
     }
 
     /// Why a planned move is refused.
-    pub(super) fn subscriptions(&self) -> Option<String> {
+    pub(super) fn subscriptions(&self) -> Option<Problem> {
         listed(&self.subscriptions).map(|names| {
-            format!(
-                "the primary has enabled subscriptions ({names}), which go on consuming their publisher's changes behind \
-                 the fence, so the new primary would never get those rows; run ALTER SUBSCRIPTION NAME DISABLE before a \
-                 switchover, and ENABLE on the new primary afterwards"
+            Problem::new(
+                format!(
+                    "the primary has enabled subscriptions ({names}), which go on consuming their publisher's changes \
+                     behind the fence, so the new primary would never get those rows"
+                ),
+                "run ALTER SUBSCRIPTION NAME DISABLE before a switchover, and ENABLE on the new primary \
+                 afterwards",
             )
         })
     }

@@ -38,13 +38,11 @@ pub(super) fn observe(instance: &Instance, lag: &[LagPoint], rebooted: Option<&R
                 note: format!("replication is {} since the primary restarted", broken.status),
             };
         }
-        return Observation::Blocked {
-            reason: format!(
-                "replication is in the state `{}`{}; the replica will not catch up, so promoting it loses what it lacks",
-                broken.status,
-                if broken.message.is_empty() { String::new() } else { format!(" ({})", broken.message) }
-            ),
-        };
+        return Observation::blocked(format!(
+            "replication is in the state `{}`{}; the replica will not catch up, so promoting it loses what it lacks",
+            broken.status,
+            if broken.message.is_empty() { String::new() } else { format!(" ({})", broken.message) }
+        ));
     }
     if let Readiness::Passing = readiness(instance) {
         return passing(instance);

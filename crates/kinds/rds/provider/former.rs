@@ -65,11 +65,10 @@ impl<'i> Place<'i> {
 /// `settings` are those of the old instance.
 pub(super) fn check(former: &FormerInstance, place: &Place<'_>, settings: Option<&Settings>) -> Observation {
     if settings.is_some_and(Settings::needs_presigned_url) && !matches!(place, Place::Follows { .. }) {
-        return Observation::Blocked {
-            reason: "an encrypted replica of another region needs a pre-signed URL in this partition of AWS, which the mesh \
-                     does not make: create the replica with the AWS CLI (--source-region), then protect again"
-                .to_owned(),
-        };
+        return Observation::blocked(
+            "an encrypted replica of another region needs a pre-signed URL in this partition of AWS, which the mesh \
+             does not make: create the replica with the AWS CLI (--source-region), then protect again",
+        );
     }
     match place {
         Place::Follows { replica, .. } => satisfied(&json!({ "source": replica.source, "status": replica.status })),
@@ -84,12 +83,10 @@ pub(super) fn check(former: &FormerInstance, place: &Place<'_>, settings: Option
 pub(super) fn exchanged(place: &Place<'_>, looked: Option<Looked>) -> Option<Observation> {
     let Place::Former(found) = place else { return None };
     let seen = looked?.resource_id.filter(|seen| *seen != found.resource_id)?;
-    Some(Observation::Blocked {
-        reason: format!(
-            "{} is another instance now ({}, not {seen}): somebody replaced it. Protect again, so that it is checked first",
-            found.id, found.resource_id
-        ),
-    })
+    Some(Observation::blocked(format!(
+        "{} is another instance now ({}, not {seen}): somebody replaced it. Protect again, so that it is checked first",
+        found.id, found.resource_id
+    )))
 }
 
 pub(super) fn set_aside(former: &FormerInstance, place: &Place<'_>, accepted: bool) -> Observation {
@@ -171,32 +168,26 @@ fn untouchable(former: &FormerInstance, found: &Instance) -> Option<Observation>
         Readiness::Ready => {}
     }
     if let Some(cluster) = found.cluster() {
-        return Some(Observation::Blocked {
-            reason: format!(
-                "{} is a member of the DB cluster {cluster}, which the mesh does not rebuild",
-                former.instance
-            ),
-        });
+        return Some(Observation::blocked(format!(
+            "{} is a member of the DB cluster {cluster}, which the mesh does not rebuild",
+            former.instance
+        )));
     }
     if let Some(source) = found.source.as_ref().filter(|_| !follows_the_service(former, found)) {
-        return Some(Observation::Blocked {
-            reason: format!(
-                "{} replicates from {source}, which is not a database of this service: it is not what the mesh left there. Correct the \
-                 manifest, or free the name yourself",
-                found.id
-            ),
-        });
+        return Some(Observation::blocked(format!(
+            "{} replicates from {source}, which is not a database of this service: it is not what the mesh left there. Correct the \
+             manifest, or free the name yourself",
+            found.id
+        )));
     }
     let closed = BTreeSet::from([former.closed_security_group.clone()]);
     let is_open = found.source.is_none() && !are_active(found, &closed);
-    is_open.then(|| Observation::Blocked {
-        reason: format!(
+    is_open.then(|| Observation::blocked(format!(
             "{} may take writes: its security groups are {}, not {} alone. Nothing is changed there before it is closed",
             former.instance,
             found.security_groups.keys().cloned().collect::<Vec<_>>().join(", "),
             former.closed_security_group
-        ),
-    })
+        )))
 }
 
 /// Whether the instance's source is this database in another region, or an instance that was set aside there.
@@ -213,24 +204,20 @@ fn follows_the_service(former: &FormerInstance, found: &Instance) -> bool {
 
 fn taken(former: &FormerInstance) -> Observation {
     let FormerInstance { instance, aside, source_instance, .. } = former;
-    Observation::Blocked {
-        reason: format!(
-            "{instance} is not a replica of {source_instance}, and the old instance is kept as {aside}: rename or delete {instance}, \
-             then protect again"
-        ),
-    }
+    Observation::blocked(format!(
+        "{instance} is not a replica of {source_instance}, and the old instance is kept as {aside}: rename or delete {instance}, \
+         then protect again"
+    ))
 }
 
 /// Blocks the step if neither instance exists and the manifest does not say where to create a new replica.
 fn nothing(former: &FormerInstance) -> Option<Observation> {
     let FormerInstance { instance, aside, source_instance, source_region, placement, .. } = former;
-    placement.subnet_group.is_none().then(|| Observation::Blocked {
-        reason: format!(
+    placement.subnet_group.is_none().then(|| Observation::blocked(format!(
             "there is neither {instance} nor {aside}, and the manifest does not say in which `subnet-group` a new replica \
              belongs: add it to the instance, with its `kms-key`, or create {instance} as a replica of {source_instance} of \
              {source_region} yourself. Then protect again"
-        ),
-    })
+        )))
 }
 
 fn recorded(found: &Instance, settings: Option<&Settings>) -> serde_json::Value {

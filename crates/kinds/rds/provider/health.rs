@@ -12,7 +12,7 @@ pub(super) fn judge(found: &Instance) -> Result<(), Trouble> {
     match DbStatus::of(&found.status) {
         DbStatus::Available | DbStatus::Busy | DbStatus::Changing => Ok(()),
         DbStatus::Down | DbStatus::Stuck => Err(Trouble::Target(text)),
-        DbStatus::Unknown => Err(Trouble::Own(format!("{text}, and this agent does not know that status"))),
+        DbStatus::Unknown => Err(Trouble::own(format!("{text}, and this agent does not know that status"))),
     }
 }
 

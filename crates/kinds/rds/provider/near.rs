@@ -29,12 +29,12 @@ pub(super) fn observe(
         Readiness::Ready => {}
     }
     if instance.source.is_none() {
-        return Observation::Blocked { reason: "the instance is not a replica: it has no source".to_owned() };
+        return Observation::blocked("the instance is not a replica: it has no source");
     }
     if let Some(broken) = instance.replication.iter().find(|one| !one.normal || one.status == "terminated") {
         let reason = format!("replication is in the state `{}` {}", broken.status, broken.message);
         return match broken.status.as_str() {
-            "terminated" => Observation::Blocked { reason },
+            "terminated" => Observation::blocked(reason),
             _ => Observation::Pending { note: reason },
         };
     }

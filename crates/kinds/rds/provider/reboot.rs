@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::Observation;
 use serde_json::json;
@@ -33,14 +34,14 @@ pub(super) fn observe(instance: &Instance, events: &[Event], fence: &Fenced, acc
     if !security_groups::are_active(instance, &fence.security_groups) {
         let now: Vec<_> = instance.security_groups.keys().map(String::as_str).collect();
         let closed: Vec<_> = fence.security_groups.iter().map(String::as_str).collect();
-        return Observation::Blocked {
-            reason: format!(
-                "the security groups are {}, and were {} after the fence: someone changed them; find out who, then \
-                 retry the fence",
+        return Observation::blocked(Problem::new(
+            format!(
+                "the security groups are {}, and were {} after the fence: someone changed them",
                 now.join(", "),
                 closed.join(", ")
             ),
-        };
+            "find out who, then retry the fence",
+        ));
     }
     if let Some(restarted) = restarted_since(events, fence) {
         let read_back = json!({ "restarted_at_ms": restarted, "provider_time_ms": instance.seen_at });
@@ -58,9 +59,10 @@ pub(super) fn observe(instance: &Instance, events: &[Event], fence: &Fenced, acc
 fn left_alone(instance: &Instance, source: &str) -> Observation {
     match &instance.source {
         Some(_) => Observation::Satisfied { read_back: json!({ "replica_of": source }).to_string() },
-        None => Observation::Blocked {
-            reason: format!("it was a replica of {source} and no longer is one: someone promoted it; find out who"),
-        },
+        None => Observation::blocked(Problem::new(
+            format!("it was a replica of {source} and no longer is one: someone promoted it"),
+            "find out who",
+        )),
     }
 }
 

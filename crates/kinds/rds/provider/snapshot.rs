@@ -13,9 +13,7 @@ pub(super) fn observe(instance: &Instance, status: Option<&str>, accepted: bool)
             let read_back = json!({ "snapshot": "available", "provider_time_ms": instance.seen_at });
             Observation::Satisfied { read_back: read_back.to_string() }
         }
-        Some("failed") => {
-            Observation::Blocked { reason: "the snapshot has failed: check the instance's events".to_owned() }
-        }
+        Some("failed") => Observation::blocked("the snapshot has failed: check the instance's events"),
         Some(status) => Observation::Pending { note: format!("the snapshot is {status}") },
         None => match readiness(instance) {
             Readiness::Stuck => stuck(instance),

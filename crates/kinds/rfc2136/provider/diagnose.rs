@@ -19,9 +19,11 @@ pub(super) async fn look(
     let listing = match bounded(&subject, zones.survey(traffic)).await {
         Ok(Ok(listing)) => listing,
         Ok(Err(Fault::Refused(reason))) => {
-            let (text, remedy) =
-                reason.split_once("; ").unwrap_or((reason.as_str(), "correct the agent's configuration"));
-            return vec![Finding::problem(subject, text, remedy)];
+            return vec![Finding::problem(
+                subject,
+                &reason.message,
+                reason.hint_or("correct the agent's configuration"),
+            )];
         }
         Ok(Err(Fault::Silent(reason))) => {
             let remedy = "check that the server runs, and open its TCP port 53 for the agents";

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::tsig::TsigError;
 use hickory_proto::rr::{Record, RecordType, TSigVerifier, TSigner};
+use mesh_core::model::problem::Problem;
 use mesh_providers::dns::{ASK_TIMEOUT, answer, parsed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -21,9 +22,9 @@ pub(super) struct Link {
     timeout: Duration,
 }
 
-/// How a message ended. The text names server and reason; the remedy follows the semicolon.
+/// How a message ended. The text names server and reason.
 pub(super) enum Sent {
-    Answered(ResponseCode, String),
+    Answered(ResponseCode, Problem),
     Unsent(String),
     /// It may have arrived.
     Lost(String),
@@ -48,13 +49,14 @@ impl Link {
 
     /// The records of `name` itself that the server answers.
     pub(super) async fn ask(&mut self, name: &str, kind: RecordType) -> Result<Vec<Record>, Fault> {
-        let owner = parsed(name).map_err(|trouble| Fault::Refused(trouble.into()))?;
+        let owner = parsed(name).map_err(|trouble| Fault::Refused(trouble.to_string().into()))?;
         let mut question = Message::query();
         question.metadata.recursion_desired = false;
         question.add_query(Query::query(owner.clone(), kind));
         let response = match self.exchange(question).await {
             Ok(response) => response,
-            Err(Sent::Answered(_, reason) | Sent::Unsent(reason) | Sent::Lost(reason)) => {
+            Err(Sent::Answered(_, reason)) => return Err(Fault::Silent(reason.to_string())),
+            Err(Sent::Unsent(reason) | Sent::Lost(reason)) => {
                 return Err(Fault::Silent(reason));
             }
         };
@@ -63,7 +65,7 @@ impl Link {
             ResponseCode::NoError | ResponseCode::NXDomain => {
                 Ok(response.answers.into_iter().filter(|record| record.name == owner).collect())
             }
-            ResponseCode::ServFail => Err(Fault::Silent(self.explain(&response))),
+            ResponseCode::ServFail => Err(Fault::Silent(self.explain(&response).to_string())),
             _ => Err(Fault::Refused(self.explain(&response))),
         }
     }
@@ -99,31 +101,36 @@ impl Link {
         Err(Sent::Lost(format!("{server} answered {} without a valid signature", response.metadata.response_code)))
     }
 
-    fn explain(&self, response: &Message) -> String {
+    fn explain(&self, response: &Message) -> Problem {
         let (server, code) = (self.server, response.metadata.response_code);
         let key = self.signer.signer_name().to_ascii();
         let key = key.trim_end_matches('.');
         match response.signature().and_then(|signature| signature.data.error) {
-            Some(TsigError::BadTime) => {
-                format!("{server}: the clocks of this agent and of the server are too far apart; set both by NTP")
-            }
+            Some(TsigError::BadTime) => Problem::new(
+                format!("{server}: the clocks of this agent and of the server are too far apart"),
+                "set both by NTP",
+            ),
             Some(TsigError::BadKey) => {
-                format!("{server} does not know the key {key}; add it to the server's configuration")
+                Problem::new(format!("{server} does not know the key {key}"), "add it to the server's configuration")
             }
-            Some(TsigError::BadSig) => format!("{server} has another secret for the key {key}; copy it from there"),
-            _ => format!("{server} answered {code}{}", hint(code, key)),
+            Some(TsigError::BadSig) => {
+                Problem::new(format!("{server} has another secret for the key {key}"), "copy it from there")
+            }
+            _ => Problem { message: format!("{server} answered {code}"), hint: hint(code, key) },
         }
     }
 }
 
 /// A remedy for a response code. PowerDNS reports a wrong clock as a lack of permission.
-fn hint(code: ResponseCode, key: &str) -> String {
+fn hint(code: ResponseCode, key: &str) -> Option<String> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other DNS response codes are treated alike")]
     match code {
-        ResponseCode::Refused => format!("; let the key {key} update the zone, and check that both clocks are right"),
-        ResponseCode::NotAuth => format!("; name the zone's primary server, and check that it has the key {key}"),
-        ResponseCode::NotImp => "; allow dynamic updates at the server".to_owned(),
-        _ => String::new(),
+        ResponseCode::Refused => {
+            Some(format!("let the key {key} update the zone, and check that both clocks are right"))
+        }
+        ResponseCode::NotAuth => Some(format!("name the zone's primary server, and check that it has the key {key}")),
+        ResponseCode::NotImp => Some("allow dynamic updates at the server".to_owned()),
+        _ => None,
     }
 }
 

@@ -3,6 +3,7 @@
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::{Steer, TrafficRecord};
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_provider_api::records::token_name;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::dns::{self, Resolver};
@@ -127,8 +128,8 @@ fn unheard(subject: &str, region: &RegionId, zone_id: &str, zone: &ZoneSeen) -> 
     })
 }
 
-fn refusal_finding(subject: &str, region: &RegionId, reason: &str) -> Finding {
-    let (text, remedy) = reason.rsplit_once(": ").unwrap_or((reason, "correct the manifest"));
+fn refusal_finding(subject: &str, region: &RegionId, reason: &Problem) -> Finding {
+    let (text, remedy) = (&reason.message, reason.hint_or("correct the manifest"));
     Finding::problem(subject, format!("Route 53 would refuse the answer for {region}: {text}"), remedy)
 }
 

@@ -66,7 +66,7 @@ const TURNS_WITHIN: Duration = Duration::from_secs(40);
 /// while a health check is missing. A person requested the setup, so a missing fencing token is created.
 pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, Observation> {
     let Action::Dns(DnsStep::Route53SetUp { zone_id, record, sets, checked_by }) = &job.action else {
-        return Err(Observation::Blocked { reason: format!("{} does not set up a name", job.action.name()) });
+        return Err(Observation::blocked(format!("{} does not set up a name", job.action.name())));
     };
     let mut sets = sets.clone();
     for set in sets.iter_mut().filter(|set| set.health_check_id.is_none()) {
@@ -127,7 +127,7 @@ impl Records {
     /// `accepted`: the id of the health check that this intent created.
     pub(crate) async fn observe_health_check(&self, url: &str, passes: bool, accepted: Option<&str>) -> Observation {
         let Some(asked) = Asked::parse(url) else {
-            return Observation::Blocked { reason: format!("{url} is not http://host:port/path") };
+            return Observation::blocked(format!("{url} is not http://host:port/path"));
         };
         let look = async {
             let found = match accepted {
@@ -140,7 +140,7 @@ impl Records {
                         "no health check asks {url}, and the mesh creates none for a private address; \
                          `meshctl traffic private-checks FILE` prints the commands that do"
                     );
-                    return Ok(Observation::Blocked { reason });
+                    return Ok(Observation::blocked(reason));
                 }
                 let before = json!({ "note": format!("a health check of {url} is created") });
                 return Ok(Observation::Ready { before: before.to_string() });

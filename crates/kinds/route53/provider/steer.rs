@@ -30,12 +30,10 @@ impl Records {
     pub(crate) async fn look_at_steered(&self, zone_id: &str, record: &str, sets: &[RecordSet]) -> Observation {
         let has_own_check = |set: &RecordSet| set.health_check_id.is_some();
         if !self.answers_checks && !sets.iter().all(has_own_check) {
-            return Observation::Blocked {
-                reason: format!(
-                    "this agent answers no health checks, so {record} would not follow: set `[traffic] listen` in the \
-                     configuration of every agent"
-                ),
-            };
+            return Observation::blocked(format!(
+                "this agent answers no health checks, so {record} would not follow: set `[traffic] listen` in the \
+                 configuration of every agent"
+            ));
         }
         let servers = match self.authorities(record).await {
             Ok(servers) => servers,
@@ -162,13 +160,11 @@ fn set_up(
 ) -> Result<&'static str, Observation> {
     match listed {
         Some(Ok(listing)) => match health::differs(record, &sets.iter().collect::<Vec<_>>(), &listing) {
-            Some(reason) => {
-                Err(Observation::Blocked { reason: format!("{reason}: `meshctl traffic setup` creates them") })
-            }
+            Some(reason) => Err(Observation::blocked(format!("{reason}: `meshctl traffic setup` creates them"))),
             None => Ok("its failover sets exist"),
         },
         // The control plane answered with an error, so it is unknown whether the name was ever set up.
-        Some(Err(error @ (ReadError::Denied(_) | ReadError::NotFound(_)))) => Err(error.into()),
+        Some(Err(error @ (ReadError::Denied { .. } | ReadError::NotFound(_)))) => Err(error.into()),
         Some(Err(ReadError::Unreadable(_))) | None => Ok("Route 53's control plane does not answer, and is not needed"),
     }
 }
@@ -223,7 +219,7 @@ mod tests {
         let looked = |listed| set_up("api.example.com", &[], listed).is_ok();
         assert!(looked(None));
         assert!(looked(Some(Err(ReadError::Unreadable("ListResourceRecordSets: status 503".to_owned())))));
-        assert!(!looked(Some(Err(ReadError::Denied("ListResourceRecordSets: AccessDenied".to_owned())))));
+        assert!(!looked(Some(Err(ReadError::denied("ListResourceRecordSets", "AccessDenied")))));
         assert!(!looked(Some(Err(ReadError::NotFound("ListResourceRecordSets: NoSuchHostedZone".to_owned())))));
     }
 

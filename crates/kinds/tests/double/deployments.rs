@@ -181,11 +181,17 @@ async fn replicas_that_someone_set_since_are_not_undone() {
 async fn what_is_not_there_blocks() {
     let rig = Rig::start(roomy).await;
     let seen = rig.observe(&scale_with("7.6", 4, &[("gone", 1)])).await;
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("no deployment gone")), "{seen:?}");
+    assert!(
+        matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("no deployment gone")),
+        "{seen:?}"
+    );
     let mut elsewhere = look();
     elsewhere.action = of_cluster(EksCluster { namespace: "empty".to_owned(), ..cluster() }, Does::CheckPods, None);
     let seen = rig.observe(&elsewhere).await;
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("no deployments")), "{seen:?}");
+    assert!(
+        matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("no deployments")),
+        "{seen:?}"
+    );
 }
 
 #[tokio::test]
@@ -201,7 +207,7 @@ async fn a_role_that_may_not_is_told_what_it_lacks() {
     assert!(matches!(&result, CallResult::Rejected { reason } if reason.contains("403")), "{result:?}");
     let stranger = providers(&rig.double, ("AKIAMESHUSW2B", "secret-of-usw2-b")).await;
     let seen = stranger.observe(&look(), None).await;
-    assert!(matches!(&seen, Observation::Denied { reason } if reason.contains("access entry")), "{seen:?}");
+    assert!(matches!(&seen, Observation::Denied { reason } if reason.to_string().contains("access entry")), "{seen:?}");
 }
 
 #[tokio::test]

@@ -32,7 +32,10 @@ fn failed(answer: Answer, words: &str) {
 
 #[track_caller]
 fn unknown(answer: Answer, words: &str) {
-    assert!(matches!(&answer, Answer::Unknown { reason } if reason.contains(words)), "{words:?}: {answer:?}");
+    assert!(
+        matches!(&answer, Answer::Unknown { reason } if reason.to_string().contains(words)),
+        "{words:?}: {answer:?}"
+    );
 }
 
 #[track_caller]

@@ -82,7 +82,7 @@ fn replace(record: &str) -> Job {
 
 /// On a slow machine a look gives up on what is only a precaution: it is repeated until it says these words.
 async fn until_refused(rig: &Rig, look: &Job, words: &str) {
-    rig.until(look, |seen| matches!(seen, Observation::Blocked { reason } if reason.contains(words))).await;
+    rig.until(look, |seen| matches!(seen, Observation::Blocked { reason } if reason.to_string().contains(words))).await;
 }
 
 async fn until_warned(rig: &Rig, look: &Job, words: &str) {
@@ -154,7 +154,8 @@ async fn https_and_svcb_records_are_named_if_they_have_a_target_or_an_address_of
     .await;
     set_up(&rig, ZONE, RECORD).await;
     let (seen, _) = rig.carry_out(&look(ZONE, RECORD)).await;
-    let warnings = seen["warnings"].as_array().expect("warnings").iter().filter_map(Value::as_str);
+    let warnings =
+        seen["warnings"].as_array().expect("warnings").iter().filter_map(|warning| warning["message"].as_str());
     let named: Vec<&str> =
         warnings.filter_map(|text| Some(text.split_once(" has an ")?.1.split_once(": ")?.0)).collect();
     assert_eq!(named, [format!("HTTPS record, too, at {RECORD}"), format!("SVCB record, too, at _8443._foo.{RECORD}")]);

@@ -91,7 +91,10 @@ async fn what_is_not_there_blocks() {
     missing.action =
         of_cluster(EksCluster { node_group: Some("gone".to_owned()), ..cluster() }, Does::CheckNodes, None);
     let Observation::Blocked { reason } = rig.observe(&missing).await else { panic!("there is none") };
-    assert!(reason.contains("ResourceNotFoundException") && reason.contains("manifest"), "{reason}");
+    assert!(
+        reason.to_string().contains("ResourceNotFoundException") && reason.to_string().contains("manifest"),
+        "{reason}"
+    );
 }
 
 #[tokio::test]
@@ -103,5 +106,9 @@ async fn sizes_that_someone_set_since_are_not_undone() {
     let Observation::Blocked { reason } = rig.observe(&restore(&looked, Some(&scaled))).await else {
         panic!("it is another's");
     };
-    assert!(reason.contains("min 6, max 25, desired 9") && reason.contains("min 4, max 20, desired 8"), "{reason}");
+    assert!(
+        reason.to_string().contains("min 6, max 25, desired 9")
+            && reason.to_string().contains("min 4, max 20, desired 8"),
+        "{reason}"
+    );
 }

@@ -144,7 +144,7 @@ async fn a_database_that_may_take_writes_is_not_touched() {
     let rig = Rig::start(open).await;
     for job in [check(), set_aside()] {
         let Observation::Blocked { reason } = rig.observe(&job).await else { panic!("{job:?} must be blocked") };
-        assert!(reason.contains("may take writes"), "{reason}");
+        assert!(reason.to_string().contains("may take writes"), "{reason}");
     }
     assert_eq!(rig.applied("ModifyDBInstance").len(), 0);
 }
@@ -173,7 +173,7 @@ async fn in_a_new_region_the_replica_has_the_settings_of_its_source_and_what_the
     let look = |former| job("rds-check-former-database", "7.1", Action::Rds(RdsStep::CheckFormer { former }));
     let seen = rig.observe(&look(nowhere.clone())).await;
     let Observation::Blocked { reason } = seen else { panic!("nothing says where it belongs: {seen:?}") };
-    assert!(reason.contains("`subnet-group`"), "{reason}");
+    assert!(reason.to_string().contains("`subnet-group`"), "{reason}");
 
     let key = format!("arn:aws:kms:{WEST}:123456789012:key/west");
     let placement = Placement {

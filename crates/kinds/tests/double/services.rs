@@ -68,7 +68,7 @@ async fn what_is_not_there_blocks() {
         let mut missing = look();
         missing.action = action(Does::Check, cluster, service, 4);
         let seen = rig.observe(&missing).await;
-        assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains(words)), "{seen:?}");
+        assert!(matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains(words)), "{seen:?}");
     }
 }
 
@@ -79,7 +79,10 @@ async fn a_count_that_someone_set_since_is_not_undone() {
     let (scaled, _) = rig.carry_out(&scale(4)).await;
     rig.carry_out(&scale(6)).await;
     let seen = rig.observe(&restore(&looked, &scaled)).await;
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("wants 6 tasks")), "{seen:?}");
+    assert!(
+        matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("wants 6 tasks")),
+        "{seen:?}"
+    );
 }
 
 #[tokio::test]
@@ -93,5 +96,5 @@ async fn a_broker_cluster_is_found_by_its_whole_name() {
     assert_eq!(seen["state"], "ACTIVE");
     assert!(seen["arn"].as_str().expect("an ARN").contains(":cluster/maip-prod-dr-kafka/"), "{seen}");
     let seen = rig.observe(&check("maip-prod-dr")).await;
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("no cluster")), "{seen:?}");
+    assert!(matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("no cluster")), "{seen:?}");
 }

@@ -144,6 +144,6 @@ async fn what_is_no_http_api_is_left_to_a_hook() {
         other.action = Action::ApiGateway(StageStep::Close { api: api.to_owned(), stage: stage.to_owned() });
         let seen = rig.observe(&other).await;
         let Observation::Blocked { reason } = &seen else { panic!("{seen:?}") };
-        assert!(reason.contains(words) && reason.contains("`hook`"), "{reason}");
+        assert!(reason.to_string().contains(words) && reason.to_string().contains("`hook`"), "{reason}");
     }
 }

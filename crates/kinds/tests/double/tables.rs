@@ -33,7 +33,10 @@ async fn a_replica_beside_the_region_that_is_left_serves() {
     let (seen, _) = rig.carry_out(&look(TABLE)).await;
     assert_eq!(seen, json!({ "status": "ACTIVE", "replicas": { "us-east-1": "ACTIVE", "us-west-2": "ACTIVE" } }));
     let seen = rig.observe(&look("gone")).await;
-    assert!(matches!(&seen, Observation::Blocked { reason } if reason.contains("ResourceNotFound")), "{seen:?}");
+    assert!(
+        matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("ResourceNotFound")),
+        "{seen:?}"
+    );
 }
 
 #[tokio::test]

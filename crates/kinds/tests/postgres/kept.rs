@@ -189,5 +189,8 @@ async fn writers_that_pass_the_fence_are_named_and_a_subscription_stops_a_switch
     let lag_max = std::time::Duration::from_secs(1);
     let step = PostgresStep::AwaitLag { instance: rig.west.clone(), source: rig.east.clone(), lag_max };
     let observed = observe(&rig.providers, &run.job(Action::Postgres(step))).await;
-    assert!(matches!(&observed, Observation::Blocked { reason } if reason.contains("(feed)")), "{observed:?}");
+    assert!(
+        matches!(&observed, Observation::Blocked { reason } if reason.to_string().contains("(feed)")),
+        "{observed:?}"
+    );
 }

@@ -23,7 +23,7 @@ async fn refusal(rig: &Rig) -> Option<String> {
         promoted_ok: false,
     });
     match observe(&rig.providers, &rig.run(1).job(action)).await {
-        Observation::Blocked { reason } => Some(reason),
+        Observation::Blocked { reason } => Some(reason.to_string()),
         Observation::Satisfied { .. } => None,
         other => panic!("{other:?}"),
     }
@@ -141,6 +141,9 @@ async fn logical_slots_and_unlogged_tables_are_named_as_lost() {
     rig.pair.primary.sql("CREATE UNLOGGED TABLE carts (id int)").await.expect("a table");
     until(&rig.pair.replica, "SELECT count(*) FROM pg_class WHERE relname = 'carts'", "1").await;
     let warnings = rig.run(1).look().await["warnings"].to_string();
-    assert!(warnings.contains("loses logical replication slots, which this replica does not have: cdc;"), "{warnings}");
-    assert!(warnings.contains("empties unlogged tables: carts;"), "{warnings}");
+    assert!(
+        warnings.contains("loses logical replication slots, which this replica does not have: cdc\""),
+        "{warnings}"
+    );
+    assert!(warnings.contains("empties unlogged tables: carts\""), "{warnings}");
 }

@@ -78,7 +78,7 @@ pub fn failed(answer: Answer, words: &str) -> String {
 #[track_caller]
 pub fn unknown(answer: Answer, words: &str) {
     match answer {
-        Answer::Unknown { reason } if reason.contains(words) => {}
+        Answer::Unknown { reason } if reason.to_string().contains(words) => {}
         other => panic!("it must be unknown and say {words:?}: {other:?}"),
     }
 }

@@ -155,7 +155,10 @@ async fn the_systems_authorities_do_not_know_ours() {
     match asked(dir.path(), &server, "localhost", None).await {
         // A host without any authority says so, and blames nobody else.
         Answer::Unknown { reason } => {
-            assert!(reason.contains("ca-certificates") || reason.contains("`ca-file`"), "{reason}");
+            assert!(
+                reason.to_string().contains("ca-certificates") || reason.to_string().contains("`ca-file`"),
+                "{reason}"
+            );
         }
         other @ (Answer::Passed { .. } | Answer::Failed { .. }) => panic!("{other:?}"),
     }

@@ -73,6 +73,6 @@ pub async fn resolvers_have_followed_only_when_they_answer_the_new_records(stand
 
 #[track_caller]
 pub fn assert_blocked(seen: &Observation, words: &str) {
-    let is_so = matches!(seen, Observation::Blocked { reason } if reason.contains(words));
+    let is_so = matches!(seen, Observation::Blocked { reason } if reason.to_string().contains(words));
     assert!(is_so, "blocked with {words:?}, not {seen:?}");
 }

@@ -176,7 +176,7 @@ async fn a_promoted_target_is_taken_only_if_this_agent_saw_it_replicate_from_the
         promoted.store(true, Ordering::SeqCst);
         match (providers.observe(&job, None).await, words) {
             (Observation::Satisfied { .. }, None) => {}
-            (Observation::WritesAlone { reason }, Some(words)) if reason.contains(words) => {}
+            (Observation::WritesAlone { reason }, Some(words)) if reason.to_string().contains(words) => {}
             (other, _) => panic!("{source:?}: {other:?}"),
         }
     }

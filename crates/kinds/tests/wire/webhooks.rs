@@ -262,6 +262,9 @@ async fn without_its_secret_nothing_is_sent_and_another_agent_may_try() {
     let Action::Notify { alert, .. } = notice(Payload::Slack, false).action else { panic!("a notice") };
     let job = jobs::job("notify-chat", Action::Notify { outlet, alert });
     let observed = rig.providers.observe(&job, None).await;
-    assert!(matches!(&observed, Observation::Blocked { reason } if reason.contains("missing")), "{observed:?}");
+    assert!(
+        matches!(&observed, Observation::Blocked { reason } if reason.to_string().contains("missing")),
+        "{observed:?}"
+    );
     assert!(rig.stub.seen().is_empty());
 }

@@ -10,6 +10,7 @@ use aws_credential_types::provider::error::CredentialsError;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Observation};
 use mesh_provider_api::permit::PermissionEnded;
 
@@ -193,7 +194,7 @@ fn never_sent(error: &(dyn Error + 'static)) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadError {
     NotFound(String),
-    Denied(String),
+    Denied { operation: String, reason: String },
     Unreadable(String),
 }
 
@@ -212,14 +213,20 @@ impl ReadError {
         match error.as_service_error().and_then(ProvideErrorMetadata::code) {
             Some(code) if is_of_a_wrong_clock(code, message) => Self::Unreadable(reason),
             Some(code) if known.iter().any(|codes| codes.not_found.contains(&code)) => Self::NotFound(reason),
-            Some(code) if known.iter().any(|codes| codes.denied.contains(&code)) => Self::Denied(reason),
+            Some(code) if known.iter().any(|codes| codes.denied.contains(&code)) => {
+                Self::Denied { operation: operation.to_owned(), reason }
+            }
             Some(_) | None => Self::Unreadable(reason),
         }
     }
 
+    pub fn denied(operation: &str, why: &str) -> Self {
+        Self::Denied { operation: operation.to_owned(), reason: format!("{operation}: {why}") }
+    }
+
     pub fn reason(self) -> String {
         match self {
-            Self::NotFound(reason) | Self::Denied(reason) | Self::Unreadable(reason) => reason,
+            Self::NotFound(reason) | Self::Denied { reason, .. } | Self::Unreadable(reason) => reason,
         }
     }
 }
@@ -228,11 +235,11 @@ impl From<ReadError> for Observation {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::NotFound(reason) => {
-                Self::Blocked { reason: format!("{reason}; correct the manifest, or create what it names") }
+                Self::Blocked { reason: Problem::new(reason, "correct the manifest, or create what it names") }
             }
-            ReadError::Denied(reason) => {
-                Self::Denied { reason: format!("{reason}; allow this operation in the agent's IAM role, then retry") }
-            }
+            ReadError::Denied { reason, .. } => Self::Denied {
+                reason: Problem::new(reason, "allow this operation in the agent's IAM role, then retry"),
+            },
             ReadError::Unreadable(reason) => Self::Unreadable { reason },
         }
     }
@@ -309,7 +316,7 @@ mod tests {
             ReadError::of(&Codes::NONE, "DescribeDBInstances", &Failure::service_error(error.build(), response))
         };
         assert!(matches!(read("Signature expired: 1 is now earlier than 2"), ReadError::Unreadable(_)));
-        assert!(matches!(read("Check your AWS Secret Access Key"), ReadError::Denied(_)));
+        assert!(matches!(read("Check your AWS Secret Access Key"), ReadError::Denied { .. }));
     }
 
     #[test]

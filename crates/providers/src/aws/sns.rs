@@ -35,7 +35,7 @@ impl Sns {
             Ok(_) => Ok(()),
             Err((answered, error)) => match ReadError::of(&CODES, "sns:GetTopicAttributes", &error) {
                 ReadError::NotFound(reason) => Err(ReadError::NotFound(reason)),
-                ReadError::Denied(_) => Ok(()),
+                ReadError::Denied { .. } => Ok(()),
                 ReadError::Unreadable(_) if answered => Ok(()),
                 ReadError::Unreadable(reason) => Err(ReadError::Unreadable(reason)),
             },

@@ -24,11 +24,11 @@ fn state_of(observation: Observation) -> Result<FenceState, String> {
         Observation::Ready { .. } => Ok(FenceState::Open),
         Observation::Pending { note: reason }
         | Observation::Superseded { found: reason }
-        | Observation::Blocked { reason }
-        | Observation::Denied { reason }
-        | Observation::WritesAlone { reason }
         | Observation::Ambiguous { reason }
         | Observation::Unreadable { reason } => Err(reason),
+        Observation::Blocked { reason } | Observation::Denied { reason } | Observation::WritesAlone { reason } => {
+            Err(reason.to_string())
+        }
     }
 }
 

@@ -17,8 +17,8 @@ const STRAYS_MAX: usize = 16;
 
 pub(super) async fn exchange(server: SocketAddr, query: &Message) -> Result<Message, Trouble> {
     let request =
-        query.to_vec().map_err(|error| Trouble::Own(format!("the DNS question could not be written: {error}")))?;
-    let mut failure = Trouble::Own("it was not asked".to_owned());
+        query.to_vec().map_err(|error| Trouble::own(format!("the DNS question could not be written: {error}")))?;
+    let mut failure = Trouble::own("it was not asked");
     for _ in 0..UDP_TRIES {
         match timeout(ASK_TIMEOUT, by_udp(server, query, &request)).await {
             Ok(Ok(response)) if response.metadata.truncation => {
@@ -57,7 +57,7 @@ async fn by_udp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<M
 
 async fn by_tcp(server: SocketAddr, query: &Message, request: &[u8]) -> Result<Message, Trouble> {
     let failed = |error: std::io::Error| Trouble::io("asking over TCP", server, &error);
-    let length = u16::try_from(request.len()).map_err(|_| Trouble::Own("the DNS question is too long".to_owned()))?;
+    let length = u16::try_from(request.len()).map_err(|_| Trouble::own("the DNS question is too long"))?;
     let mut stream = TcpStream::connect(server).await.map_err(failed)?;
     stream.write_all(&[&length.to_be_bytes(), request].concat()).await.map_err(failed)?;
     let mut response = vec![0u8; usize::from(stream.read_u16().await.map_err(failed)?)];

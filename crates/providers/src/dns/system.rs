@@ -18,7 +18,7 @@ const NO_ADDRESS: [&str; 4] =
 /// Resolves a name on a blocking thread. The thread is freed when the lookup ends, which may be long after the caller
 /// gave up.
 pub(super) async fn addresses(at_once: &Arc<Semaphore>, host: &str) -> Result<Vec<IpAddr>, Trouble> {
-    let own = |error: &dyn std::fmt::Display| Trouble::Own(error.to_string());
+    let own = |error: &dyn std::fmt::Display| Trouble::own(error.to_string());
     let permit = Arc::clone(at_once).acquire_owned().await.map_err(|error| own(&error))?;
     let asked = host.to_owned();
     let looked_up = tokio::task::spawn_blocking(move || {
@@ -36,16 +36,16 @@ pub(super) async fn addresses(at_once: &Arc<Semaphore>, host: &str) -> Result<Ve
 fn classified(said: &str) -> Trouble {
     match NO_ADDRESS.iter().any(|words| said.contains(words)) {
         true => Trouble::Target(said.to_owned()),
-        false => Trouble::Own(said.to_owned()),
+        false => Trouble::own(said.to_owned()),
     }
 }
 
 /// The system's resolvers, for queries that getaddrinfo cannot make.
 pub(super) async fn nameservers() -> Result<Vec<SocketAddr>, Trouble> {
     let text = tokio::fs::read_to_string(RESOLV_CONF).await;
-    let text = text.map_err(|error| Trouble::Own(format!("{RESOLV_CONF}: {error}")))?;
+    let text = text.map_err(|error| Trouble::own(format!("{RESOLV_CONF}: {error}")))?;
     let found = listed(&text);
-    if found.is_empty() { Err(Trouble::Own(format!("{RESOLV_CONF} names no server"))) } else { Ok(found) }
+    if found.is_empty() { Err(Trouble::own(format!("{RESOLV_CONF} names no server"))) } else { Ok(found) }
 }
 
 fn listed(resolv_conf: &str) -> Vec<SocketAddr> {

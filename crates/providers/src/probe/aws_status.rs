@@ -25,6 +25,6 @@ pub async fn probe(
 fn failed(error: ReadError) -> Trouble {
     match error {
         ReadError::NotFound(reason) => Trouble::Target(reason),
-        ReadError::Denied(_) | ReadError::Unreadable(_) => unread(error),
+        ReadError::Denied { .. } | ReadError::Unreadable(_) => unread(error),
     }
 }

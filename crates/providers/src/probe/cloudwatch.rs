@@ -43,7 +43,7 @@ impl Elsewhere {
         match found.state.as_str() {
             "OK" => Ok(deadline.elapsed()),
             "ALARM" => Err(Trouble::Target(format!("alarm {alarm}: {}", found.reason))),
-            state => Err(Trouble::Own(format!("alarm {alarm} is {state}: {}", found.reason))),
+            state => Err(Trouble::own(format!("alarm {alarm} is {state}: {}", found.reason))),
         }
     }
 }
@@ -83,7 +83,7 @@ fn judge(question: &MetricQuestion, found: &[Vec<Point>]) -> Result<(), Trouble>
     let Some(last) = newest.first() else {
         return match question.missing {
             Missing::Passing => Ok(()),
-            Missing::Unknown => Err(Trouble::Own(format!("{name}: nothing was published recently"))),
+            Missing::Unknown => Err(Trouble::own(format!("{name}: nothing was published recently"))),
         };
     };
     let broken: Vec<String> = newest.iter().map_while(|value| question.threshold.broken_by(*value)).collect();
@@ -93,7 +93,7 @@ fn judge(question: &MetricQuestion, found: &[Vec<Point>]) -> Result<(), Trouble>
             Err(Trouble::Target(format!("{name} {words}{so_many}")))
         }
         // All known points are beyond the threshold, but there are too few of them to decide.
-        Some(_) if broken.len() == newest.len() && question.missing == Missing::Unknown => Err(Trouble::Own(format!(
+        Some(_) if broken.len() == newest.len() && question.missing == Missing::Unknown => Err(Trouble::own(format!(
             "{name}: only {} of {wanted} periods are known, the last is {last}",
             newest.len()
         ))),

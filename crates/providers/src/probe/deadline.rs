@@ -54,6 +54,6 @@ impl Deadline {
         what: &str,
         step: impl Future<Output = Result<T, Trouble>>,
     ) -> Result<T, Trouble> {
-        self.bound(|millis| Trouble::Own(format!("{what} within {millis} ms")), step).await
+        self.bound(|millis| Trouble::own(format!("{what} within {millis} ms")), step).await
     }
 }

@@ -108,7 +108,7 @@ impl Dialer {
                 let host = server_name.unwrap_or(host);
                 let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
                 let name = ServerName::try_from(bare)
-                    .map_err(|_| Trouble::Own(format!("{host} is not a valid name for a certificate")))?;
+                    .map_err(|_| Trouble::own(format!("{host} is not a valid name for a certificate")))?;
                 let greeting = async {
                     let greeted = TlsConnector::from(settings).connect(name, tcp).await;
                     greeted.map_err(|error| refused(address, &error))

@@ -41,5 +41,5 @@ impl Elsewhere {
 
 /// A failed read from AWS says nothing about the target, because the control plane can fail while the resource works.
 pub(super) fn unread(error: ReadError) -> Trouble {
-    Trouble::Own(error.reason())
+    Trouble::own(error.reason())
 }

@@ -67,7 +67,7 @@ async fn channel(dialed: Dialed, place: &Place) -> Result<Channel, Trouble> {
     let authority = place.uri.authority().map_or_else(|| address.to_string(), ToString::to_string);
     // The connector has already done TLS; with `https` tonic would do it again.
     let endpoint = Endpoint::from_shared(format!("http://{authority}"))
-        .map_err(|error| Trouble::Own(format!("{authority} cannot be asked: {}", chain(&error))))?
+        .map_err(|error| Trouble::own(format!("{authority} cannot be asked: {}", chain(&error))))?
         .origin(place.uri.clone());
     let once = Mutex::new(Some(TokioIo::new(stream)));
     let connector = tower::service_fn(move |_| {
@@ -86,9 +86,9 @@ fn refused(address: SocketAddr, service: &str, status: &Status) -> Trouble {
     match status.code() {
         Code::NotFound => Trouble::Target(format!("{address} knows no service {service:?}")),
         Code::Unimplemented => Trouble::Target(format!("{address} speaks gRPC, but has no health service")),
-        Code::ResourceExhausted => Trouble::Own(format!("{address} was asked too often: {message}")),
+        Code::ResourceExhausted => Trouble::own(format!("{address} was asked too often: {message}")),
         Code::Unauthenticated | Code::PermissionDenied => {
-            Trouble::Own(format!("{address} denies access to this agent: {}: {message}", status.code()))
+            Trouble::own(format!("{address} denies access to this agent: {}: {message}", status.code()))
         }
         Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled if is_cut(status) => {
             Trouble::Target(format!("{address} closed the connection before it answered"))

@@ -74,7 +74,7 @@ impl Dialer {
         if status != *expect_status {
             let text = format!("status {status} from {address}, wanted {expect_status}");
             return Err(match status {
-                TOO_MANY_REQUESTS => Trouble::Own(format!("{text}: asked too often")),
+                TOO_MANY_REQUESTS => Trouble::own(format!("{text}: asked too often")),
                 300..=399 => Trouble::Answered(format!("{text}; redirects are not followed")),
                 _ => Trouble::Answered(text),
             });
@@ -139,7 +139,7 @@ async fn ask(dialed: Dialed, place: &Place, manner: Manner<'_>) -> Result<Respon
     }
     let request = request
         .body(Empty::<Bytes>::new())
-        .map_err(|error| Trouble::Own(format!("the request cannot be written: {error}")))?;
+        .map_err(|error| Trouble::own(format!("the request cannot be written: {error}")))?;
     let response = sender.send_request(request).await.map_err(failed)?;
     Ok(Response { address, status: response.status().as_u16(), body: response.into_body(), _connection: driving })
 }
@@ -183,7 +183,7 @@ impl Response {
 
 impl Place {
     pub(crate) fn from_url(url: &str) -> Result<Self, Trouble> {
-        let wrong = |why: &str| Trouble::Own(format!("{url:?} is not a URL that can be probed: {why}"));
+        let wrong = |why: &str| Trouble::own(format!("{url:?} is not a URL that can be probed: {why}"));
         let uri: Uri = url.parse().map_err(|error: http::uri::InvalidUri| wrong(&error.to_string()))?;
         let is_https = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTPS => true,

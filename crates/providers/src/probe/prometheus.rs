@@ -51,7 +51,7 @@ impl Dialer {
         let body = response.body(ANSWER_BYTES_MAX, deadline).await?;
         if status != 200 {
             let shown: String = String::from_utf8_lossy(&body).chars().take(SHOWN_MAX).collect();
-            return Err(Trouble::Own(format!("Prometheus at {address} answered status {status}: {shown}")));
+            return Err(Trouble::own(format!("Prometheus at {address} answered status {status}: {shown}")));
         }
         Ok(body)
     }
@@ -97,7 +97,7 @@ struct Instant {
 
 /// Judges a reply. If it has several series, each must pass.
 pub(crate) fn judge(question: &PrometheusQuestion, body: &[u8]) -> Result<(), Trouble> {
-    let own = |text: String| Trouble::Own(format!("Prometheus: {text}"));
+    let own = |text: String| Trouble::own(format!("Prometheus: {text}"));
     let reply: Reply = serde_json::from_slice(body).map_err(|error| own(format!("no answer of its API: {error}")))?;
     if reply.status != "success" {
         return Err(own(reply.error.unwrap_or_else(|| format!("status {}", reply.status))));

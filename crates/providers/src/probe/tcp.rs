@@ -17,5 +17,5 @@ impl Dialer {
 /// `host:port`.
 pub(crate) fn split(address: &str) -> Result<(&str, u16), Trouble> {
     let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    parts.filter(|(host, _)| !host.is_empty()).ok_or_else(|| Trouble::Own(format!("{address:?} is not host:port")))
+    parts.filter(|(host, _)| !host.is_empty()).ok_or_else(|| Trouble::own(format!("{address:?} is not host:port")))
 }

@@ -51,7 +51,7 @@ impl Trust {
             // A few hundred files, parsed.
             None => tokio::task::spawn_blocking(of_system)
                 .await
-                .map_err(|error| Trouble::Own(format!("reading the system's authorities: {error}")))??,
+                .map_err(|error| Trouble::own(format!("reading the system's authorities: {error}")))??,
         };
         let settings = Arc::new(client(roots, alpn)?);
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,17 +71,17 @@ impl Trust {
 fn from_pem(name: &str, pem: &[u8]) -> Result<RootCertStore, Trouble> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem).take(AUTHORITIES_MAX) {
-        let failed = |error: &dyn std::error::Error| Trouble::Own(format!("{name}: {}", chain(error)));
+        let failed = |error: &dyn std::error::Error| Trouble::own(format!("{name}: {}", chain(error)));
         roots.add(certificate.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
     }
-    if roots.is_empty() { Err(Trouble::Own(format!("{name} holds no certificate"))) } else { Ok(roots) }
+    if roots.is_empty() { Err(Trouble::own(format!("{name} holds no certificate"))) } else { Ok(roots) }
 }
 
 fn of_system() -> Result<RootCertStore, Trouble> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        return Err(Trouble::Own("this host trusts no authority: install its ca-certificates".to_owned()));
+        return Err(Trouble::own("this host trusts no authority: install its ca-certificates"));
     }
     Ok(roots)
 }
@@ -89,7 +89,7 @@ fn of_system() -> Result<RootCertStore, Trouble> {
 fn client(roots: RootCertStore, alpn: Alpn) -> Result<ClientConfig, Trouble> {
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| Trouble::Own(format!("TLS cannot be set up: {error}")))?;
+        .map_err(|error| Trouble::own(format!("TLS cannot be set up: {error}")))?;
     let mut settings = builder.with_root_certificates(roots).with_no_client_auth();
     settings.alpn_protocols = match alpn {
         Alpn::Http1 => vec![b"http/1.1".to_vec()],

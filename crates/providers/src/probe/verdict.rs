@@ -4,26 +4,31 @@
 
 use std::net::SocketAddr;
 
+use mesh_core::model::problem::Problem;
 use rustls::{AlertDescription, CertificateError, Error};
 
 use crate::trouble::Trouble;
 
 pub(super) fn classify(address: SocketAddr, error: &Error) -> Trouble {
-    let own = |text: &str| Trouble::Own(format!("TLS with {address}: {text}"));
+    let own = |problem: Problem| Trouble::Own(problem.context(format!("TLS with {address}")));
     #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
         Error::InvalidCertificate(certificate) => of_certificate(address, certificate),
         // A check presents no certificate, so "bad certificate" also means that one is required.
         Error::AlertReceived(AlertDescription::CertificateRequired | AlertDescription::BadCertificate) => {
-            own("the server wants a client certificate, and a check has none; ask a port or path without that")
+            own(Problem::new(
+                "the server wants a client certificate, and a check has none",
+                "ask a port or path without that",
+            ))
         }
         Error::AlertReceived(AlertDescription::UnrecognisedName) => {
-            own("the server does not know the name that was requested; set `server-name` of the check")
+            own(Problem::new("the server does not know the name that was requested", "set `server-name` of the check"))
         }
         Error::PeerIncompatible(_)
         | Error::AlertReceived(AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure) => {
-            own(&format!(
-                "the server and this agent have no TLS version or cipher in common ({error}); it may serve others"
+            own(Problem::new(
+                format!("the server and this agent have no TLS version or cipher in common ({error})"),
+                "it may serve others",
             ))
         }
         _ => Trouble::Target(format!("TLS with {address} failed: {error}")),
@@ -31,7 +36,8 @@ pub(super) fn classify(address: SocketAddr, error: &Error) -> Trouble {
 }
 
 fn of_certificate(address: SocketAddr, error: &CertificateError) -> Trouble {
-    let own = |text: String| Trouble::Own(format!("the certificate of {address} cannot be judged: {text}"));
+    let own =
+        |problem: Problem| Trouble::Own(problem.context(format!("the certificate of {address} cannot be judged")));
     #[expect(clippy::wildcard_enum_match_arm, reason = "the errors of `rustls` are open-ended")]
     match error {
         // Every client that verifies certificates rejects these, too.
@@ -39,25 +45,25 @@ fn of_certificate(address: SocketAddr, error: &CertificateError) -> Trouble {
             Trouble::Target(format!("TLS with {address} failed: {error}"))
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            own(format!("{error}; compare this agent's clock with others"))
+            own(Problem::new(error.to_string(), "compare this agent's clock with others"))
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            own(format!("{error}; set `server-name` of the check to a name that the certificate has"))
+            own(Problem::new(error.to_string(), "set `server-name` of the check to a name that the certificate has"))
         }
         // The signature is wrong, too, if another authority of the same name issued it.
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => own(
-            "this agent does not know its issuer; name the issuer's certificate, as `ca-file` of a check or `?ca=FILE` of a \
-             mail server's URL, or have the server send the intermediate ones"
-                .to_owned(),
-        ),
-        other if format!("{other:?}").contains("CaUsedAsEndEntity") => own(
-            "it is an authority's own (CA:TRUE), as `openssl req -x509` makes it, and this agent takes none from a server; \
-             issue the server one with basicConstraints=CA:FALSE"
-                .to_owned(),
-        ),
-        other => own(format!(
-            "it is refused as {}; issue the server one of X.509 version 3, with RSA from 2048 bits or ECDSA",
-            word(other)
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => own(Problem::new(
+            "this agent does not know its issuer",
+            "name the issuer's certificate, as `ca-file` of a check or `?ca=FILE` of a mail server's URL, or \
+             have the server send the intermediate ones",
+        )),
+        other if format!("{other:?}").contains("CaUsedAsEndEntity") => own(Problem::new(
+            "it is an authority's own (CA:TRUE), as `openssl req -x509` makes it, and this agent takes none \
+             from a server",
+            "issue the server one with basicConstraints=CA:FALSE",
+        )),
+        other => own(Problem::new(
+            format!("it is refused as {}", word(other)),
+            "issue the server one of X.509 version 3, with RSA from 2048 bits or ECDSA",
         )),
     }
 }
@@ -104,7 +110,10 @@ mod tests {
         let address = SocketAddr::from(([127, 0, 0, 1], 443));
         for alert in [AlertDescription::CertificateRequired, AlertDescription::BadCertificate] {
             let trouble = classify(address, &Error::AlertReceived(alert));
-            assert!(matches!(&trouble, Trouble::Own(why) if why.contains("client certificate")), "{trouble:?}");
+            assert!(
+                matches!(&trouble, Trouble::Own(why) if why.to_string().contains("client certificate")),
+                "{trouble:?}"
+            );
         }
     }
 }

@@ -5,6 +5,7 @@ use mesh_core::plan::Action;
 use mesh_provider_api::config::{ProgramRisk, validate};
 
 use super::*;
+use crate::test_jobs::job;
 
 /// A directory in which commands leave their traces.
 struct Host {
@@ -269,13 +270,13 @@ async fn nothing_runs_that_the_configuration_does_not_allow_and_the_refusal_says
     let host = Host::new(&["-c 'echo *'", "version"]);
     let refused = host.program("touch DIR/made", "", None);
     let Observation::Blocked { reason } = host.observe(&refused, None).await else { panic!("refused") };
-    assert!(reason.contains("[programs.sh]") && reason.contains("`allow`"), "{reason}");
+    assert!(reason.to_string().contains("[programs.sh]") && reason.to_string().contains("`allow`"), "{reason}");
     assert!(matches!(host.call(&refused).await, CallResult::Rejected { .. }));
     assert!(!host.file("made").exists());
     assert!(matches!(host.call(&host.program("echo x", "", None)).await, CallResult::Accepted { .. }));
     let unknown = Program { run: vec!["aws".to_owned(), "s3".to_owned()], ..refused };
     let Observation::Blocked { reason } = host.observe(&unknown, None).await else { panic!("refused") };
-    assert!(reason.contains("add `[programs.aws]`"), "{reason}");
+    assert!(reason.to_string().contains("add `[programs.aws]`"), "{reason}");
 }
 
 #[tokio::test]
@@ -306,7 +307,10 @@ async fn a_program_without_a_path_is_looked_up_and_a_missing_one_blocks_its_step
     for name in ["not-a-program", "text"] {
         let program = Program { run: vec![name.to_owned()], ..host.program("", "", None) };
         let Observation::Blocked { reason } = host.observe(&program, None).await else { panic!("{name} is missing") };
-        assert!(reason.contains(&format!("{name} is not installed")) && reason.contains("`path`"), "{reason}");
+        assert!(
+            reason.to_string().contains(&format!("{name} is not installed")) && reason.to_string().contains("`path`"),
+            "{reason}"
+        );
     }
 }
 
@@ -327,7 +331,7 @@ fn a_wildcard_is_refused_unless_its_risk_is_accepted() {
 fn a_hint_that_suggests_a_wildcard_names_its_risk() {
     for (line, has_wildcard) in [("echo --id $ZONE", true), ("echo --exclude *.tmp", false)] {
         let refused = refusal(&BTreeMap::new(), &command_line::split(line).expect("words")).expect("it is refused");
-        assert_eq!(refused.hint.contains(WILDCARD_RISK), has_wildcard, "{refused}");
+        assert_eq!(refused.hint_or("").contains(WILDCARD_RISK), has_wildcard, "{refused}");
     }
 }
 

@@ -7,11 +7,16 @@ use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::kinds::{Act, Object};
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{Job, Observation, WARNINGS};
 use mesh_core::plan::{Action, Direction, Retry};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Scene, bounded};
+
+/// For a problem that has no hint of its own.
+const HINT: &str = "bring it to the state that a failover needs, or correct the manifest";
 
 const RETRY: Retry =
     Retry { attempts_max: 1, backoff_min: Duration::from_secs(1), backoff_max: Duration::from_secs(1) };
@@ -74,12 +79,12 @@ pub async fn observe(
 /// The warnings in a check's evidence, as findings.
 fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
-    let texts = found.get(WARNINGS).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-    let warning = |text: &str| {
-        let (text, remedy) = blocked(text);
-        Finding::warning(subject, text, remedy)
-    };
-    texts.map(warning).collect()
+    let warnings = found.get(WARNINGS).and_then(|warnings| Vec::<Problem>::deserialize(warnings).ok());
+    warnings
+        .iter()
+        .flatten()
+        .map(|warning| Finding::warning(subject, &warning.message, warning.hint_or(HINT)))
+        .collect()
 }
 
 pub fn judge(subject: String, observation: Observation) -> (Finding, Option<String>) {
@@ -90,8 +95,7 @@ pub fn judge(subject: String, observation: Observation) -> (Finding, Option<Stri
             Finding::warning(subject, format!("is changing: {note}"), "wait until it has settled, then ask again")
         }
         Observation::Blocked { reason } | Observation::Denied { reason } | Observation::WritesAlone { reason } => {
-            let (text, remedy) = blocked(&reason);
-            Finding::problem(subject, text, remedy)
+            Finding::problem(subject, &reason.message, reason.hint_or(HINT))
         }
         Observation::Superseded { found } => {
             Finding::problem(subject, format!("a newer change was found: {found}"), "find out who made it")
@@ -101,12 +105,6 @@ pub fn judge(subject: String, observation: Observation) -> (Finding, Option<Stri
         }
     };
     (finding, None)
-}
-
-/// Splits the reason of a blocked step into problem and remedy. It splits at the first semicolon, because a remedy may
-/// have several parts and the last one alone could mislead.
-fn blocked(reason: &str) -> (&str, &str) {
-    reason.split_once("; ").unwrap_or((reason, "bring it to the state that a failover needs, or correct the manifest"))
 }
 
 /// `{"status":"ACTIVE","max":4}` as `status ACTIVE, max 4`.
@@ -159,17 +157,19 @@ mod tests {
     #[test]
     fn what_stops_a_failover_is_a_problem_and_what_was_not_seen_is_unknown() {
         let level = |observation| judge(String::new(), observation).0.level;
-        assert_eq!(level(Observation::Blocked { reason: String::new() }), Level::Problem);
-        assert_eq!(blocked("there is none; create it"), ("there is none", "create it"));
+        assert_eq!(level(Observation::blocked(String::new())), Level::Problem);
         assert_eq!(level(Observation::Unreadable { reason: String::new() }), Level::Unknown);
         assert_eq!(level(Observation::Pending { note: String::new() }), Level::Warning);
     }
 
     #[test]
-    fn advice_with_conditions_is_given_whole() {
-        let reason =
-            "replay is paused; compare the settings first; where the target's are lower, raise them; else resume it";
-        let advice = "compare the settings first; where the target's are lower, raise them; else resume it";
-        assert_eq!(blocked(reason), ("replay is paused", advice));
+    fn a_message_and_its_hint_reach_the_finding_whole_whatever_their_punctuation() {
+        let (message, hint) = ("replay is paused; the primary is silent", "compare the settings; else resume it");
+        let problem = Problem::new(message, hint);
+        assert_eq!(
+            warnings("x", &serde_json::json!({ WARNINGS: [&problem] }).to_string()),
+            [Finding::warning("x", message, hint)]
+        );
+        assert_eq!(judge("x".to_owned(), Observation::blocked(problem)).0, Finding::problem("x", message, hint));
     }
 }

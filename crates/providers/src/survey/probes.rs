@@ -46,9 +46,7 @@ async fn one(scene: &Scene<'_>, examination: &Examination, check: &Check, region
             }
         }
         Answer::Unknown { reason } => {
-            // The reason ends with a remedy, if one is known.
-            let (reason, remedy) = reason.rsplit_once("; ").unwrap_or((
-                reason.as_str(),
+            let (reason, remedy) = (&reason.message, reason.hint_or(
                 "check that the agent can run the probe: its resolvers, its role, the files that the manifest names",
             ));
             // A gate has no data until its destination gets traffic, and stops no failover.

@@ -56,7 +56,7 @@ fn subject_of(agent: &str, step: &Step) -> String {
 
 fn missing(subject: String, programs: &BTreeMap<String, ProgramConfig>, step: &Step) -> Option<Finding> {
     let refusal = commands(step).into_iter().find_map(|words| refusal(programs, words))?;
-    Some(Finding::problem(subject, refusal.problem, refusal.hint))
+    Some(Finding::problem(subject, refusal.message, refusal.hint.unwrap_or_default()))
 }
 
 async fn one(scene: &Scene<'_>, examination: &Examination, subject: String, step: Step, asks: bool) -> Finding {

@@ -55,7 +55,7 @@ impl World {
         let server = &self.cloud.servers[region];
         match &job.action {
             Action::Rds(RdsStep::CheckReplica { standalone_ok, .. }) if server.primary && !standalone_ok => {
-                Observation::Blocked { reason: "it is not a replica".to_owned() }
+                Observation::blocked("it is not a replica")
             }
             action if action.is_promotion() && server.primary => satisfied(),
             action if action.is_promotion() && server.promoting => pending("it is being promoted"),

@@ -67,7 +67,7 @@ impl Cloud {
     pub fn observe(&self, job: &Job, accepted: bool, now: u64) -> Observation {
         let thing = self.thing(job);
         if self.refused.contains(&job.action.resource(&job.region)) {
-            return Observation::Blocked { reason: "the provider would refuse it".to_owned() };
+            return Observation::blocked("the provider would refuse it");
         }
         if let Action::SnsNotify { .. } = job.action {
             return match repeat::within_reach(job, None, Timestamp::from_millis(now)) {
@@ -94,10 +94,10 @@ impl Cloud {
                 Some(token) if token > job.token => Observation::Superseded { found: token.to_string() },
                 Some(token) if token.generation == job.token.generation && is == wanted => satisfied(&is),
                 Some(token) if token.generation == job.token.generation => {
-                    Observation::Blocked { reason: "it was changed after this run had moved it".to_owned() }
+                    Observation::blocked("it was changed after this run had moved it")
                 }
                 Some(token) => ready(&token.to_string(), false),
-                None => Observation::Blocked { reason: "no token".to_owned() },
+                None => Observation::blocked("no token"),
             },
             _ if is == wanted => satisfied(&is),
             _ => ready(&is, accepted),

@@ -207,7 +207,9 @@ impl Simulation {
                 Findings { standalone: false, replication_broken: None, .. } => Seen::Well,
                 _ => Seen::Stops("it does not replicate".to_owned()),
             },
-            Some(Observation::Blocked { reason } | Observation::WritesAlone { reason }) => Seen::Stops(reason),
+            Some(Observation::Blocked { reason } | Observation::WritesAlone { reason }) => {
+                Seen::Stops(reason.to_string())
+            }
             _ => Seen::Unknown("no answer".to_owned()),
         }
     }

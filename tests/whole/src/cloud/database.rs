@@ -122,7 +122,7 @@ impl Databases {
         let timeline = || format!("{{\"timeline\":{}}}", server.timeline);
         match &job.action {
             Action::Postgres(PostgresStep::CheckReplica { promoted_ok, .. }) if server.primary && !promoted_ok => {
-                Observation::Blocked { reason: "it is a primary".to_owned() }
+                Observation::blocked("it is a primary")
             }
             Action::Postgres(PostgresStep::CheckReplica { .. }) => satisfied(timeline()),
             Action::Postgres(PostgresStep::Fence { .. }) if server.fenced => {
@@ -141,7 +141,7 @@ impl Databases {
             Action::Postgres(PostgresStep::Rejoin { source, .. }) => {
                 let of = &self.0[&region_of(&source.host)];
                 if !of.primary || of.timeline < server.timeline {
-                    return Observation::Blocked { reason: "the source is no primary, or an older one".to_owned() };
+                    return Observation::blocked("the source is no primary, or an older one");
                 }
                 match !server.primary && server.timeline == of.timeline {
                     true => satisfied("{}".to_owned()),

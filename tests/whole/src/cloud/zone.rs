@@ -60,7 +60,7 @@ impl Zone {
         let (refused, first) = self.obstacles.entry(job.run.clone()).or_insert_with(drawn);
         *refused &= intent == *first;
         match *refused && planted != Planted::NamesUnlooked {
-            true => Observation::Blocked { reason: "there is no such load balancer".to_owned() },
+            true => Observation::blocked("there is no such load balancer"),
             false => Observation::Satisfied { read_back: "{}".to_owned() },
         }
     }
@@ -94,7 +94,7 @@ impl Zone {
             return match same(&seen.sets, wanted) {
                 true if seen.in_sync > now => pending(),
                 true => Observation::Satisfied { read_back: "{}".to_owned() },
-                false => Observation::Blocked { reason: "it was changed by someone".to_owned() },
+                false => Observation::blocked("it was changed by someone"),
             };
         }
         self.looks.push(seen);

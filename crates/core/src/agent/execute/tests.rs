@@ -94,7 +94,7 @@ fn every_rule_gives_its_next_move() {
     let ready = || Observation::Ready { before: text("{}") };
     let pending = || Observation::Pending { note: text("modifying") };
     let satisfied = || Observation::Satisfied { read_back: text("{}") };
-    let blocked = || Observation::Blocked { reason: text("no instance") };
+    let blocked = || Observation::blocked(text("no instance"));
     let unreadable = || Observation::Unreadable { reason: text("timeout") };
     let superseded = || Observation::Superseded { found: text("8.1") };
     let ambiguous = || Observation::Ambiguous { reason: text("no read-back") };

@@ -212,8 +212,8 @@ fn a_target_that_somebody_promoted_by_hand_is_never_exchanged() {
     for (looked, goes_on) in [
         (saw(r#"{"source":"maip-prod-postgres","status":"available"}"#), true),
         (saw(r#"{"source":null,"standalone":true,"status":"available"}"#), false),
-        (Observation::WritesAlone { reason: "in any words".to_owned() }, false),
-        (Observation::Blocked { reason: "the target accepts writes of its own".to_owned() }, true),
+        (Observation::writes_alone("in any words"), false),
+        (Observation::blocked("the target accepts writes of its own"), true),
     ] {
         let mut stand = begun(Duration::from_secs(5));
         let rested = play(&mut stand.fleet, NOW + 1, &[], &mut |_, _, job| match job.action.name() {

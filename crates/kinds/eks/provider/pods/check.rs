@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::Observation;
 use mesh_providers::images;
 
@@ -64,41 +65,48 @@ pub(super) fn observe(floor: &Floor<'_>, found: &[Deployment], limits: &Limits, 
     warnings.extend(images::from_elsewhere(images, here));
     let idle = limits.idle_sets.as_deref().unwrap_or_default().join(", ");
     if !idle.is_empty() {
-        warnings.push(format!(
-            "stateful sets without pods: {idle}; a failover to this region starts its deployments alone: give them pods, or start them \
-             by a command under `steps` (docs/steps.md)"
+        warnings.push(Problem::new(
+            format!("stateful sets without pods: {idle}"),
+            "a failover to this region starts its deployments alone: give them pods, or start them by a \
+             command under `steps` (docs/steps.md)",
         ));
     }
     let rollouts = limits.rollouts.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
     if !rollouts.is_empty() {
-        warnings.push(format!(
-            "a failover does not scale Argo Rollouts: {rollouts}; keep enough of their pods running in each region, or scale them \
-             by a command under `steps` (docs/steps.md)"
+        warnings.push(Problem::new(
+            format!("a failover does not scale Argo Rollouts: {rollouts}"),
+            "keep enough of their pods running in each region, or scale them by a command under `steps` \
+             (docs/steps.md)",
         ));
     }
     let recorded = Recorded { warnings, ..recorded };
     match serde_json::to_string(&recorded) {
         Ok(read_back) => Observation::Satisfied { read_back },
-        Err(error) => Observation::Blocked { reason: format!("the look cannot be written down: {error}") },
+        Err(error) => Observation::blocked(format!("the look cannot be written down: {error}")),
     }
 }
 
-fn warnings(recorded: &Recorded, floor: &Floor<'_>, meant: &[Unready<'_>], unread: &[&str]) -> Vec<String> {
+fn warnings(recorded: &Recorded, floor: &Floor<'_>, meant: &[Unready<'_>], unread: &[&str]) -> Vec<Problem> {
     let mut warnings = Vec::new();
     let (idle, busy): (Vec<_>, Vec<_>) = recorded.deployments.iter().partition(|(_, replicas)| **replicas == 0);
     // Warn only if some deployments are running. If all are idle, the whole standby is meant to be started.
     if floor.named.is_empty() && !idle.is_empty() && !busy.is_empty() {
-        warnings.push(format!(
-            "a failover also starts deployments that have no pods today: {}; if one is meant to have none (a Rollout's \
-             template), name the others under `deployments`",
-            idle.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+        warnings.push(Problem::new(
+            format!(
+                "a failover also starts deployments that have no pods today: {}",
+                idle.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+            ),
+            "if one is meant to have none (a Rollout's template), name the others under `deployments`",
         ));
     }
     if !recorded.not_ready.is_empty() {
-        warnings.push(format!(
-            "not ready today: {}; look at its pods (kubectl describe), and mend it before it is needed: a failover starts it, and \
+        warnings.push(Problem::new(
+            format!(
+                "not ready today: {}",
+                recorded.not_ready.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+            ),
+            "look at its pods (kubectl describe), and mend it before it is needed: a failover starts it, and \
              waits for it only if nothing else is ready there",
-            recorded.not_ready.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
         ));
     }
     let mut kept: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -108,18 +116,21 @@ fn warnings(recorded: &Recorded, floor: &Floor<'_>, meant: &[Unready<'_>], unrea
         }
     }
     warnings.extend(kept.into_iter().map(|(keeper, names)| {
-        format!(
-            "{keeper} puts the replicas of {} back to what Git says: it would end the pods that a failover starts; take `replicas` \
-             out of the manifests in Git, or have the difference ignored (Argo CD: `ignoreDifferences` for /spec/replicas with \
-             `RespectIgnoreDifferences=true`)",
-            names.join(", ")
+        Problem::new(
+            format!(
+                "{keeper} puts the replicas of {} back to what Git says: it would end the pods that a failover \
+                 starts",
+                names.join(", ")
+            ),
+            "take `replicas` out of the manifests in Git, or have the difference ignored (Argo CD: \
+             `ignoreDifferences` for /spec/replicas with `RespectIgnoreDifferences=true`)",
         )
     }));
     if !unread.is_empty() {
         let what = unread.join(" and ");
-        warnings.push(format!(
-            "its {what} could not be read, and may stop a failover; allow the agents' Kubernetes role to list them \
-             (deploy/kubernetes has the role)"
+        warnings.push(Problem::new(
+            format!("its {what} could not be read, and may stop a failover"),
+            "allow the agents' Kubernetes role to list them (deploy/kubernetes has the role)",
         ));
     }
     warnings
@@ -135,14 +146,14 @@ pub(super) fn missing<'a>(
         let reason = format!(
             "namespace {namespace} has no deployments (or is not there): deploy the service, or correct the manifest"
         );
-        return Some(Observation::Blocked { reason });
+        return Some(Observation::blocked(reason));
     }
     let missing: Vec<_> =
         named.filter(|name| !found.iter().any(|deployment| deployment.name == **name)).map(String::as_str).collect();
-    (!missing.is_empty()).then(|| Observation::Blocked {
-        reason: format!(
+    (!missing.is_empty()).then(|| {
+        Observation::blocked(format!(
             "namespace {namespace} has no deployment {}: create it, or correct the manifest",
             missing.join(", ")
-        ),
+        ))
     })
 }

@@ -39,10 +39,11 @@ impl Failure {
 
     pub(super) fn read_error(self, what: &str) -> ReadError {
         match self {
-            Self::Answered { code: 401, message } => ReadError::Denied(format!(
-                "{what}: 401 {message}: the cluster does not know the agent's role (it needs an EKS access entry)"
-            )),
-            Self::Answered { code: 403, message } => ReadError::Denied(format!("{what}: 403 {message}")),
+            Self::Answered { code: 401, message } => ReadError::denied(
+                what,
+                &format!("401 {message}: the cluster does not know the agent's role (it needs an EKS access entry)"),
+            ),
+            Self::Answered { code: 403, message } => ReadError::denied(what, &format!("403 {message}")),
             Self::Answered { code: 404, message } => ReadError::NotFound(format!("{what}: 404 {message}")),
             Self::Answered { code, message } => ReadError::Unreadable(format!("{what}: {code} {message}")),
             Self::NeverSent(reason) | Self::Lost(reason) => ReadError::Unreadable(format!("{what}: {reason}")),

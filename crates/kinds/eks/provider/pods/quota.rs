@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::Observation;
 
 /// Amounts by their name in a quota: `pods`, `requests.cpu`, `limits.memory`. The unit is billionths, the finest that
@@ -50,15 +51,16 @@ impl Quota {
             (wanted > 0 && used.saturating_add(wanted) > *hard).then_some((name, *hard, used, wanted))
         })?;
         let shown = |amount| shown(name, amount);
-        Some(Observation::Blocked {
-            reason: format!(
-                "quota {} allows `{name}` up to {}, {} are in use, and the failover needs {} more; raise it, or free some",
+        Some(Observation::blocked(Problem::new(
+            format!(
+                "quota {} allows `{name}` up to {}, {} are in use, and the failover needs {} more",
                 self.name,
                 shown(hard),
                 shown(used),
                 shown(wanted)
             ),
-        })
+            "raise it, or free some",
+        )))
     }
 }
 
@@ -211,7 +213,7 @@ mod tests {
         ] {
             let refused = with(hard, room, used);
             assert!(
-                matches!(&refused, Some(Observation::Blocked { reason }) if reason.contains("compute")),
+                matches!(&refused, Some(Observation::Blocked { reason }) if reason.to_string().contains("compute")),
                 "{hard}: {refused:?}"
             );
         }

@@ -83,11 +83,9 @@ fn whose(job: &Job, deployment: &Deployment, before: u32, autoscaled: bool) -> W
 
 fn changed_since(deployment: &Deployment, before: u32) -> Observation {
     let set = deployment.set_by_run.map_or_else(|| "another number".to_owned(), |set| set.to_string());
-    Observation::Blocked {
-        reason: format!(
-            "deployment {} has {} replicas, and this run set {set}: someone changed it since. Set it to {before}, as it \
-             was before, or retry to leave it as it is",
-            deployment.name, deployment.replicas
-        ),
-    }
+    Observation::blocked(format!(
+        "deployment {} has {} replicas, and this run set {set}: someone changed it since. Set it to {before}, as it \
+         was before, or retry to leave it as it is",
+        deployment.name, deployment.replicas
+    ))
 }

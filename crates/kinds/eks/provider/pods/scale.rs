@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::model::ids::Token;
+use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::Observation;
 use mesh_providers::aws::error::ReadError;
 use serde_json::json;
@@ -77,12 +78,10 @@ pub(super) fn observe<'a>(
     }
     let is_broken = |one: &Unready<'_>| broken.contains(&one.deployment.name);
     if let Some(paused) = meant.iter().find(|one| is_stopped(one) && !is_broken(one)) {
-        return Seen::Clear(Observation::Blocked {
-            reason: format!(
-                "deployment {} is paused with {} of {} replicas updated: its rollout goes no further until it is resumed",
-                paused.deployment.name, paused.deployment.updated, paused.floor
-            ),
-        });
+        return Seen::Clear(Observation::blocked(format!(
+            "deployment {} is paused with {} of {} replicas updated: its rollout goes no further until it is resumed",
+            paused.deployment.name, paused.deployment.updated, paused.floor
+        )));
     }
     let (there, unready): (Vec<_>, Vec<_>) = meant.into_iter().partition(is_there);
     // With nothing ready at all the region serves nobody, whatever was broken before.
@@ -103,12 +102,13 @@ fn is_stopped(one: &Unready<'_>) -> bool {
 /// Blocks the step if an autoscaler's maximum is below the wanted replicas, because it would scale down again at once.
 pub(super) fn capped(one: &Unready<'_>) -> Option<Observation> {
     let autoscaler = one.autoscaler.filter(|autoscaler| autoscaler.max < one.floor)?;
-    Some(Observation::Blocked {
-        reason: format!(
-            "autoscaler {} allows deployment {} at most {} replicas, and the manifest wants {}; raise its maxReplicas",
+    Some(Observation::blocked(Problem::new(
+        format!(
+            "autoscaler {} allows deployment {} at most {} replicas, and the manifest wants {}",
             autoscaler.name, one.deployment.name, autoscaler.max, one.floor
         ),
-    })
+        "raise its maxReplicas",
+    )))
 }
 
 fn satisfied(there: &[Unready<'_>], broken: &[Unready<'_>]) -> Observation {

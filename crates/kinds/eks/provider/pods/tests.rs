@@ -57,15 +57,15 @@ fn a_look_records_the_replicas_of_what_is_named_or_of_all() {
     let all = look(&[]);
     let Observation::Satisfied { read_back } = all else { panic!("{all:?}") };
     assert!(read_back.starts_with(r#"{"deployments":{"api":2,"worker":0}"#), "{read_back}");
-    assert!(read_back.contains("no pods today: worker; if one is meant to have none"), "{read_back}");
+    assert!(read_back.contains(r#"no pods today: worker","hint":"if one is meant to have none"#), "{read_back}");
     let one = look(&["api"]);
     assert_eq!(one, Observation::Satisfied { read_back: r#"{"deployments":{"api":2}}"#.to_owned() });
     let Observation::Blocked { reason } = look(&["api", "gone"]) else { panic!("one is missing") };
-    assert!(reason.contains("no deployment gone"), "{reason}");
+    assert!(reason.to_string().contains("no deployment gone"), "{reason}");
     let Observation::Blocked { reason } = looked(&[], &[], None, None) else {
         panic!("there is nothing to scale");
     };
-    assert!(reason.contains("maip-services has no deployments"), "{reason}");
+    assert!(reason.to_string().contains("maip-services has no deployments"), "{reason}");
 }
 
 fn looked(
@@ -132,7 +132,7 @@ fn an_argo_rollout_is_named_as_not_scaled() {
     let limits = check::Limits { autoscalers: None, quotas: None, idle_sets: None, rollouts };
     let look = check::observe(&floor, &[deployment("api", 1)], &limits, &here);
     let Observation::Satisfied { read_back } = look else { panic!("it stops no failover: {look:?}") };
-    assert!(read_back.contains("does not scale Argo Rollouts: web-shop;"), "{read_back}");
+    assert!(read_back.contains("does not scale Argo Rollouts: web-shop\""), "{read_back}");
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn two_services_do_not_fence_each_other_by_numbers_that_cannot_be_compared() {
     let found = [others, scaled("worker", 4), deployment("batch", 1)];
     let blocked = super::moved_by_another(&found, &service, |_| true);
     let Some(Observation::Blocked { reason }) = blocked else { panic!("another's deployment: {blocked:?}") };
-    assert!(reason.contains("billing") && reason.contains("api"), "{reason}");
+    assert!(reason.to_string().contains("billing") && reason.to_string().contains("api"), "{reason}");
     assert_eq!(super::moved_by_another(&found, &service, |name| name != "api"), None, "it is not meant");
 }
 

@@ -75,7 +75,7 @@ impl Rds {
             Ok(output) => Ok(output.db_instances().first().map(plain)),
             Err(error) => match ReadError::of(&CODES, operation, &error) {
                 ReadError::NotFound(_) => Ok(None),
-                error @ (ReadError::Denied(_) | ReadError::Unreadable(_)) => Err(error),
+                error @ (ReadError::Denied { .. } | ReadError::Unreadable(_)) => Err(error),
             },
         }
     }

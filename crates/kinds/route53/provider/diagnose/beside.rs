@@ -61,7 +61,7 @@ fn registered(subject: &str, read: Result<(), ReadError>) -> Option<Finding> {
         )),
         Err(ReadError::NotFound(_)) => None,
         // Most accounts have no such table, so a denied request is only a warning.
-        Err(ReadError::Denied(reason)) => Some(Finding::warning(
+        Err(ReadError::Denied { reason, .. }) => Some(Finding::warning(
             subject,
             format!("it is not known whether a DNS controller keeps its registry there: {reason}"),
             "allow dynamodb:DescribeTable to the agents' role (deploy/iam has the policy)",
@@ -127,7 +127,7 @@ mod tests {
     fn a_dns_controller_that_keeps_its_owners_elsewhere_is_named() {
         assert!(registered("x", Ok(())).is_some_and(|found| found.level == Level::Warning));
         assert_eq!(registered("x", Err(ReadError::NotFound(String::new()))), None);
-        let denied = registered("x", Err(ReadError::Denied("dynamodb:DescribeTable: AccessDenied".to_owned())));
+        let denied = registered("x", Err(ReadError::denied("dynamodb:DescribeTable", "AccessDenied")));
         assert!(
             denied.is_some_and(|found| found.level == Level::Warning),
             "denied is not absent, and no problem either"
