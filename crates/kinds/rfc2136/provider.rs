@@ -154,15 +154,15 @@ impl Zones {
     async fn look(&self, job: &Job) -> Result<Observation, Fault> {
         let (zone, record) = place(job).map_err(|reason| Fault::Refused(reason.into()))?;
         let mut link = self.link(zone).await?;
-        let mut listing = listing(&mut link, record).await?;
         if let Action::Dns(DnsStep::DnsCheck { sets, .. }) = &job.action {
-            listing.others = others(&mut link, record).await?;
-            let observation = judge(job, zone, record, sets, &listing);
+            let seen = inspect(&mut link, zone, record).await?;
+            let observation = check::observe(job.token, record, sets, &seen, job.retried_by_person);
             if matches!(observation, Observation::Satisfied { .. }) {
-                try_update(&mut link, zone, record, &listing).await?;
+                try_update(&mut link, zone, record, &seen.listing).await?;
             }
             return Ok(observation);
         }
+        let listing = listing(&mut link, record).await?;
         let decision = if let Action::Dns(DnsStep::DnsReplace { sets, .. }) = &job.action {
             decide::replace(job.token, record, sets, &listing, adopts(job, "dns-check"))
         } else {
@@ -186,13 +186,12 @@ impl Zones {
     }
 
     /// Lists the name's records, and checks that the server accepts an update that changes nothing.
-    pub(crate) async fn survey(&self, traffic: &TrafficRecord) -> Result<Listing, Fault> {
+    pub(crate) async fn survey(&self, traffic: &TrafficRecord) -> Result<check::Seen, Fault> {
         let (zone, record) = (&traffic.zone_id, &traffic.record);
         let mut link = self.link(zone).await?;
-        let mut listing = listing(&mut link, record).await?;
-        listing.others = others(&mut link, record).await?;
-        try_update(&mut link, zone, record, &listing).await?;
-        Ok(listing)
+        let seen = inspect(&mut link, zone, record).await?;
+        try_update(&mut link, zone, record, &seen.listing).await?;
+        Ok(seen)
     }
 
     async fn link(&self, zone: &str) -> Result<Link, Fault> {
@@ -226,18 +225,24 @@ const fn is_prerequisite(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::NXRRSet | ResponseCode::YXRRSet | ResponseCode::NXDomain | ResponseCode::YXDomain)
 }
 
-fn judge(job: &Job, zone: &str, record: &str, wanted: &[RecordSet], listing: &Listing) -> Observation {
+/// The reads of the preflight check, which `doctor` makes, too.
+async fn inspect(link: &mut Link, zone: &str, record: &str) -> Result<check::Seen, Fault> {
+    let mut listing = listing(link, record).await?;
+    listing.others = others(link, record).await?;
+    Ok(plain_zone(zone, record, listing))
+}
+
+fn plain_zone(zone: &str, record: &str, listing: Listing) -> check::Seen {
     // Only their types are known here.
     let by_service = listing.others.iter().filter(|kind| BY_SERVICE.contains(&kind.as_str()));
     let bindings = by_service.map(|kind| (kind.clone(), record.to_owned())).collect();
-    let seen = check::Seen {
+    check::Seen {
         zone: ZoneSeen { name: zone.to_owned(), ..ZoneSeen::default() },
-        listing: Listing { bindings, ..listing.clone() },
+        listing: Listing { bindings, ..listing },
         // Only Route 53 has protections.
         missing: Missing { protected: Some(BTreeSet::new()), ..Missing::default() },
         ..check::Seen::default()
-    };
-    check::observe(job.token, record, wanted, &seen, job.retried_by_person)
+    }
 }
 
 /// Sends an update that adds the existing records again. It changes nothing, but is refused whenever a real update
@@ -330,7 +335,13 @@ mod tests {
             Action::Dns(DnsStep::DnsCheck { zone: zone.to_owned(), record: record.to_owned(), sets: sets.clone() });
         // A person has seen that there is no token.
         let job = Job { retried_by_person: true, ..test_jobs::job("dns-check-api", action) };
-        let seen = judge(&job, zone, record, &sets, &Listing::default());
+        let seen = check::observe(
+            job.token,
+            record,
+            &sets,
+            &plain_zone(zone, record, Listing::default()),
+            job.retried_by_person,
+        );
         let Observation::Satisfied { read_back } = &seen else { panic!("it can be moved: {seen:?}") };
         assert!(!read_back.contains("Route 53"), "{read_back}");
     }

@@ -7,12 +7,14 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use aws_config::SdkConfig;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::NameDrift;
-use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
 use mesh_core::model::ids::{RegionId, Token};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep};
+use mesh_provider_api::config::ProvidersConfig;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::clock::unix_now;
 use mesh_providers::dns::Resolver;
@@ -67,14 +69,7 @@ impl Kind for Records {
     type Step = DnsStep;
 
     async fn new(Context { config, aws, resolver }: &Context) -> Self {
-        Self {
-            route53: Route53::new(&for_route53(&aws.config, &config.region, &config.aws).await),
-            name_servers: config.route53_nameservers.clone(),
-            resolver: resolver.clone(),
-            watches: Watches::default(),
-            zones: Zones::default(),
-            answers_checks: config.answers_checks,
-        }
+        Self::connect(config, &aws.config, resolver.clone()).await
     }
 
     async fn observe(&self, job: &Job, step: &Self::Step, accepted: Option<&str>) -> Result<Observation, ReadError> {
@@ -132,6 +127,17 @@ impl Kind for Records {
 }
 
 impl Records {
+    async fn connect(config: &ProvidersConfig, aws: &SdkConfig, resolver: Resolver) -> Self {
+        Self {
+            route53: Route53::new(&for_route53(aws, &config.region, &config.aws).await),
+            name_servers: config.route53_nameservers.clone(),
+            resolver,
+            watches: Watches::default(),
+            zones: Zones::default(),
+            answers_checks: config.answers_checks,
+        }
+    }
+
     const fn route53(&self) -> &Route53 {
         &self.route53
     }
@@ -140,25 +146,42 @@ impl Records {
         let Action::Dns(DnsStep::Route53Check { zone_id, record, sets }) = &job.action else {
             return Observation::blocked(format!("{} is not a check of a name", job.action.name()));
         };
+        match self.inspect(zone_id, record, sets, OTHER_ZONES_WITHIN).await {
+            Ok(seen) => check::observe(job.token, record, sets, &seen, job.retried_by_person),
+            Err(error) => error.into(),
+        }
+    }
+
+    /// The reads of the preflight check, which `doctor` makes, too.
+    async fn inspect(
+        &self,
+        zone_id: &str,
+        record: &str,
+        sets: &[RecordSet],
+        other_zones_within: Duration,
+    ) -> Result<check::Seen, ReadError> {
         let read = async {
             let (zone, listing) = tokio::join!(self.route53.zone(zone_id), self.route53.list(zone_id, record));
             // A control plane that does not answer is not asked again.
             let (zone, listing) = (zone?, listing?);
             let name = zones::Name { zone_id, zone: &zone, record, listing: &listing };
-            let deadline = tokio::time::Instant::now() + OTHER_ZONES_WITHIN;
+            let deadline = tokio::time::Instant::now() + other_zones_within;
             let (missing, other_zones) = tokio::join!(
                 self.route53.missing(zone_id, record, sets),
                 self.zones.look(&self.route53, &self.resolver, &name, deadline),
             );
-            Ok::<_, ReadError>(check::Seen { zone_id: zone_id.clone(), zone, listing, missing: missing?, other_zones })
+            Ok::<_, ReadError>(check::Seen {
+                zone_id: zone_id.to_owned(),
+                zone,
+                listing,
+                missing: missing?,
+                other_zones,
+            })
         };
-        match tokio::join!(read, targets::doubtful(&self.resolver, sets)) {
-            (Ok(mut seen), load_balancers) => {
-                seen.missing.load_balancers = load_balancers;
-                check::observe(job.token, record, sets, &seen, job.retried_by_person)
-            }
-            (Err(error), _) => error.into(),
-        }
+        let (seen, load_balancers) = tokio::join!(read, targets::doubtful(&self.resolver, sets));
+        let mut seen = seen?;
+        seen.missing.load_balancers = load_balancers;
+        Ok(seen)
     }
 
     pub(crate) async fn astray(

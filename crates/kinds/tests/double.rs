@@ -6,6 +6,7 @@
 mod aws_events;
 mod clients;
 mod deployments;
+mod doctor;
 mod health;
 mod names;
 mod node_groups;

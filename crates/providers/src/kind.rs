@@ -47,6 +47,10 @@ pub trait Kind: Sized + Sync {
     }
 
     /// Checks whether the service's resources of this kind could fail over, in the agent's region.
+    ///
+    /// It uses the reads and rules of the kind's preflight step, which runs, dry runs, rehearsals and readiness checks
+    /// observe. Most kinds just run that step ([`crate::survey::preflight`]). Add here only advice that needs the manifest or
+    /// that is too slow for a failover.
     async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding>;
 
     /// Lists the resources in the agent's region, for `meshctl import`.

@@ -59,7 +59,6 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
         return Observation::Pending { note: note.to_string() };
     }
     let mut reasons = refusals(record, wanted, zone, listing, missing);
-    reasons.extend(wanted.iter().filter_map(in_wrong_zone));
     let mut warnings: Vec<Problem> =
         beside_the_address(listing).map(|(text, remedy)| Problem::new(format!("{record} {text}"), remedy)).collect();
     for remark in other_zones {
@@ -100,20 +99,23 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
         return Observation::blocked(reasons.iter().map(Problem::to_string).collect::<Vec<_>>().join("; "));
     }
     let not_looked_up = missing.unknown().map(|(name, _)| name.to_owned()).collect();
-    let unknown = missing.protected.is_none().then(|| {
-        Problem::new(
-            format!("it is not known whether Route 53 protects {record} from changes"),
-            "if this stays so, allow route53:ListResourceRecordSetProtections to the agents' role (deploy/iam \
-             has the policy)",
-        )
-    });
-    warnings.extend(unknown);
+    warnings.extend(unknown_protection(record, missing));
     let others = listing.others.clone();
     let looked = Looked { zone: zone.name.clone(), without_token, others, not_looked_up, warnings };
     match serde_json::to_string(&looked) {
         Ok(read_back) => Observation::Satisfied { read_back },
         Err(error) => Observation::blocked(format!("the result of the check cannot be encoded: {error}")),
     }
+}
+
+pub(super) fn unknown_protection(record: &str, missing: &Missing) -> Option<Problem> {
+    missing.protected.is_none().then(|| {
+        Problem::new(
+            format!("it is not known whether Route 53 protects {record} from changes"),
+            "if this stays so, allow route53:ListResourceRecordSetProtections to the agents' role (deploy/iam has the \
+             policy)",
+        )
+    })
 }
 
 fn locked(zone: &ZoneSeen) -> Option<Problem> {
@@ -125,8 +127,9 @@ fn locked(zone: &ZoneSeen) -> Option<Problem> {
     })
 }
 
-/// Why Route 53 would refuse to make `wanted` the answers of `record`; empty if no reason is known.
-pub(crate) fn refusals(
+/// Why the zone would refuse to make `wanted` the answers of `record`; empty if no reason is known. These are the rules of the
+/// preflight check, which `doctor` reports, too.
+pub(super) fn refusals(
     record: &str,
     wanted: &[RecordSet],
     zone: &ZoneSeen,
@@ -163,6 +166,7 @@ pub(crate) fn refusals(
         }
     }
     reasons.extend(wanted.iter().filter_map(|set| refused_set(set, missing)));
+    reasons.extend(wanted.iter().filter_map(in_wrong_zone));
     let kinds: BTreeSet<&str> = listing.sets.iter().chain(wanted).map(|set| set.kind.as_str()).collect();
     let is_changed = |(name, kind): &&(String, String)| match is_same_name(name, record) {
         true => kinds.contains(kind.as_str()),
@@ -202,9 +206,11 @@ fn refused_set(set: &RecordSet, missing: &Missing) -> Option<Problem> {
 fn in_wrong_zone(set: &RecordSet) -> Option<Problem> {
     let RecordData::Alias { zone_id, dns_name, .. } = &set.data else { return None };
     let theirs = elb::zone_of(dns_name).filter(|zone| zone != zone_id)?;
+    let of = elb::region_of_zone(zone_id).map(|of| format!(", which is that of {of}")).unwrap_or_default();
+    let alias = elb::region_of(dns_name).map(|region| format!(" of {region}")).unwrap_or_default();
     Some(Problem::new(
-        format!("the alias names zone {zone_id}, and {dns_name} is in zone {theirs}"),
-        "correct `alias.zone-id`",
+        format!("the alias names zone {zone_id}{of}, and {dns_name} is in zone {theirs}"),
+        format!("write `zone-id: {theirs}` for the alias{alias}"),
     ))
 }
 
@@ -274,7 +280,7 @@ mod tests {
         let gone = alias("Z1H1FL5HABSF5", "gone-1.us-west-2.elb.amazonaws.com.");
         refused("api.example.com", gone, &zone(), &plain, "there is no load balancer gone-1");
         let elsewhere = alias("Z35SXDOTRQ7X7K", "shop-1.us-west-2.elb.amazonaws.com");
-        assert!(in_wrong_zone(&elsewhere).is_some_and(|reason| reason.to_string().contains("correct `alias.zone-id`")));
+        refused("api.example.com", elsewhere, &zone(), &plain, "write `zone-id: Z1H1FL5HABSF5`");
         let protected = set(RecordKind::Aaaa, Routing::Simple, "2001:db8::1");
         refused("api.example.com", protected, &zone(), &plain, "are protected");
         let managed = ZoneSeen { owner: Some("servicediscovery.amazonaws.com".to_owned()), ..zone() };

@@ -7,30 +7,44 @@ use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::manifest::{RecordData, RecordSet, Routing, TrafficRecord, WriterMode};
 use mesh_core::model::aws::elb;
 use mesh_core::model::ids::RegionId;
+use mesh_core::model::problem::Problem;
 use mesh_provider_api::records::normal_set;
 
-use super::check::beside_the_address;
+use super::check::{Seen, beside_the_address, refusals, unknown_protection};
+use super::decide::the_token;
 use super::zone::Listing;
 
 /// With a longer TTL clients keep using the old region for minutes ("DNS not propagating" in many runbooks).
 const TTL_MAX_S: u32 = 60;
 
-pub(crate) fn judge(
-    subject: &str,
-    traffic: &TrafficRecord,
-    examination: &Examination,
-    listing: &Listing,
-) -> Vec<Finding> {
-    let mut findings = vec![token(subject, examination, listing)];
+/// Reports what the preflight check of a failover to each region would find in `seen`, and adds advice on the manifest.
+pub(crate) fn judge(subject: &str, traffic: &TrafficRecord, examination: &Examination, seen: &Seen) -> Vec<Finding> {
+    let listing = &seen.listing;
+    let mut findings = vec![token(subject, &traffic.record, examination, listing)];
     findings.extend(browsers(subject, listing));
     let is_single = examination.manifest.writer == WriterMode::Single;
     for (region, sets) in &traffic.active {
+        findings.extend(refused(subject, &traffic.record, region, sets, seen));
         findings.extend(sets.iter().filter_map(|set| declared(subject, region, set)));
         findings.extend(elsewhere(subject, region, sets));
         findings.extend(reserve(subject, region, traffic).filter(|_| is_single));
     }
     findings.extend(alike(subject, traffic));
+    findings.extend(seen.missing.unknown().map(|(name, why)| {
+        let text = format!("points at {name}, and it is not known whether that load balancer exists: {why}");
+        Finding::unknown(subject, text, "let the agents resolve public names (`[dns] nameservers`), then ask again")
+    }));
+    let protection = unknown_protection(&traffic.record, &seen.missing);
+    findings.extend(protection.map(|problem| Finding::warning(subject, &problem.message, problem.hint_or(""))));
     findings
+}
+
+fn refused(subject: &str, record: &str, region: &RegionId, sets: &[RecordSet], seen: &Seen) -> Vec<Finding> {
+    let finding = |problem: &Problem| {
+        let text = format!("the zone would refuse the answer for {region}: {}", problem.message);
+        Finding::problem(subject, text, problem.hint_or("correct the manifest"))
+    };
+    refusals(record, sets, &seen.zone, &seen.listing, &seen.missing).iter().map(finding).collect()
 }
 
 fn browsers(subject: &str, listing: &Listing) -> Vec<Finding> {
@@ -95,28 +109,21 @@ fn describe(set: &RecordSet) -> String {
     format!("{}{identifier} {data}", set.kind.as_str())
 }
 
-fn token(subject: &str, examination: &Examination, listing: &Listing) -> Finding {
+fn token(subject: &str, record: &str, examination: &Examination, listing: &Listing) -> Finding {
     let service = &examination.manifest.service;
-    match listing.tokens.as_slice() {
-        [] if !examination.armed => Finding::warning(
+    match the_token(record, &listing.tokens) {
+        Ok(None) if !examination.armed => Finding::warning(
             subject,
             "has no fencing token yet",
             format!("meshctl arm {service}, then: meshctl traffic setup --service {service}"),
         ),
-        [] => Finding::problem(
+        Ok(None) => Finding::problem(
             subject,
             "has no fencing token, so a failover would be held at this record",
             format!("meshctl traffic setup --service {service}"),
         ),
-        [one] if one.is_simple && one.values.len() == 1 => {
-            let value = one.values.first().map(String::as_str).unwrap_or_default();
-            Finding::ok(subject, format!("carries the fencing token {}", value.trim_matches('"')))
-        }
-        _ => Finding::problem(
-            subject,
-            "has more than one fencing token",
-            format!("leave one value at TXT _mesh.{}", subject.rsplit(' ').next().unwrap_or(subject)),
-        ),
+        Ok(Some((_, token))) => Finding::ok(subject, format!("carries the fencing token {token}")),
+        Err(problem) => Finding::problem(subject, &problem.message, problem.hint_or("")),
     }
 }
 
@@ -129,17 +136,7 @@ fn declared(subject: &str, region: &RegionId, set: &RecordSet) -> Option<Finding
             );
             Some(Finding::warning(subject, text, format!("write `ttl: {TTL_MAX_S}s` for {region}")))
         }
-        RecordData::Values { .. } => None,
-        RecordData::Alias { zone_id, dns_name, .. } => {
-            let wanted = elb::zone_of(dns_name)?;
-            if wanted != zone_id {
-                let of = elb::region_of_zone(zone_id).map(|of| format!(", which is that of {of}")).unwrap_or_default();
-                let text = format!("for {region} names zone {zone_id}{of}; {dns_name} is in zone {wanted}");
-                let remedy = format!("write `zone-id: {wanted}` for the alias of {region}");
-                return Some(Finding::problem(subject, text, remedy));
-            }
-            None
-        }
+        RecordData::Values { .. } | RecordData::Alias { .. } => None,
     }
 }
 

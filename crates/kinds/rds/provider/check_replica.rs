@@ -10,7 +10,75 @@ use mesh_core::plan::job::Observation;
 use serde_json::json;
 
 use super::client::Instance;
-use super::{Readiness, passing, readiness, stuck};
+use super::{Readiness, passing, readiness};
+
+/// A rule that an instance breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    Stuck,
+    Changing,
+    InCluster,
+    Fenced,
+    OtherSource,
+    Standalone,
+    ReplicationBroken,
+}
+
+/// The rules of the preflight check, which `doctor` reports, too. `source` is the instance that `found` must replicate from;
+/// the writer has none.
+pub(super) fn diagnose(found: &Instance, source: Option<&ResourceId>, closed_group: &str) -> Vec<(Defect, Problem)> {
+    let mut defects = Vec::new();
+    let status = format!("the instance is {}", found.status);
+    match readiness(found) {
+        Readiness::Stuck => {
+            let message = format!("{status}, and will not recover automatically");
+            defects.push((Defect::Stuck, Problem::new(message, "make it available")));
+        }
+        Readiness::Passing => {
+            let hint = "wait until it is available: aws rds wait db-instance-available";
+            defects.push((Defect::Changing, Problem::new(status, hint)));
+        }
+        Readiness::Ready => {}
+    }
+    if let Some(cluster) = found.cluster() {
+        let message = format!(
+            "the instance is a member of the DB cluster {cluster}, which RDS does not promote as a read replica"
+        );
+        let hint = "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest";
+        defects.push((Defect::InCluster, Problem::new(message, hint)));
+    }
+    if found.security_groups.contains_key(closed_group) {
+        let message = format!("the instance is fenced: it has the closed security group {closed_group}");
+        defects.push((Defect::Fenced, message.into()));
+    }
+    defects.extend(source.and_then(|source| replication(found, source)));
+    defects
+}
+
+fn replication(found: &Instance, source: &ResourceId) -> Option<(Defect, Problem)> {
+    let hint = format!("create a replica of {source} there first");
+    let Some(from) = &found.source else {
+        let message = format!("the instance is not a replica (it was promoted already, or never was one of {source})");
+        return Some((Defect::Standalone, Problem::new(message, hint)));
+    };
+    if found.source_id().as_ref() != Some(source) {
+        let message =
+            format!("the instance replicates from {from}, not from {source}, so a promotion would lose all writes");
+        return Some((Defect::OtherSource, Problem::new(message, hint)));
+    }
+    let message = format!("replication is in the state {}", broken_state(found)?);
+    let hint = format!(
+        "while {} is down this is expected; otherwise fix the replication, or make a new replica",
+        source.region
+    );
+    Some((Defect::ReplicationBroken, Problem::new(message, hint)))
+}
+
+fn broken_state(found: &Instance) -> Option<String> {
+    let broken = found.replication.iter().find(|replication| !replication.normal)?;
+    let message = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
+    Some(format!("{}{message}", broken.status))
+}
 
 /// The check before an aborted run reopens the old primary. The instance need not be able to take over. RDS still names the
 /// source while it promotes an instance, so one that is changing proves nothing yet.
@@ -33,41 +101,19 @@ pub(super) fn observe(
     standalone_ok: bool,
     former: Option<&ResourceId>,
 ) -> Observation {
-    match readiness(found) {
-        Readiness::Stuck => return stuck(found),
-        Readiness::Passing => return passing(found),
-        Readiness::Ready => {}
-    }
-    if let Some(cluster) = found.cluster() {
-        return Observation::blocked(Problem::new(
-            format!("the target is a member of the DB cluster {cluster}, which RDS does not promote as a read replica"),
-            "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest",
-        ));
-    }
-    if found.security_groups.contains_key(closed_group) {
-        return Observation::blocked(format!(
-            "the target is fenced itself: it has the closed security group {closed_group}"
-        ));
-    }
-    match &found.source {
-        Some(_) if found.source_id().as_ref() == Some(source) => {}
-        Some(from) => {
-            return Observation::blocked(Problem::new(
-                format!(
-                    "the target replicates from {from}, not from {source}: promoting it would lose every write of the \
-                     latter"
-                ),
-                format!("create a replica of {source} there first"),
-            ));
+    for (defect, problem) in diagnose(found, Some(source), closed_group) {
+        match defect {
+            Defect::Changing => return Observation::Pending { note: problem.message },
+            Defect::Stuck | Defect::InCluster | Defect::Fenced | Defect::OtherSource => {
+                return Observation::blocked(problem);
+            }
+            Defect::Standalone if standalone_ok && former == Some(source) => {}
+            Defect::Standalone => return standalone(source, standalone_ok, former),
+            // It does not stop a failover, because a replica whose primary is lost reports the same.
+            Defect::ReplicationBroken => {}
         }
-        None if standalone_ok && former == Some(source) => {}
-        None => return standalone(source, standalone_ok, former),
     }
-    // Broken replication does not stop a failover, because a replica whose primary is lost reports the same.
-    let replication_broken = found.replication.iter().find(|replication| !replication.normal).map(|broken| {
-        let message = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
-        format!("{}{message}", broken.status)
-    });
+    let replication_broken = broken_state(found);
     let findings = Findings { standalone: found.source.is_none(), replication_broken, ..Findings::default() };
     let read_back =
         mesh_providers::read_back::with(&findings, json!({ "status": found.status, "source": found.source }));

@@ -8,16 +8,21 @@ use mesh_core::manifest::RdsInstance;
 use mesh_core::model::aws::partition;
 use mesh_core::model::aws::rds::{BUSY_FOR, DbStatus};
 use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::resource_id::ResourceId;
 use mesh_providers::aws::cloudwatch::{CloudWatch, LagPoint};
 use mesh_providers::aws::config::elsewhere;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::clock::unix_now;
 use mesh_providers::survey::{Scene, failed};
 
+use super::check_replica::{self, Defect};
 use super::client::{Instance, Rds, Settings, replica_lag};
 
 /// Parameter groups that nobody can change are named `default.FAMILY`.
 const RDS_S_OWN: &str = "default.";
+
+const LEAVE_FENCED: &str = "leave it closed: another region serves, and if opened it would accept writes, too. \
+                            `meshctl protect` makes a new replica in its place";
 
 /// The expected configuration of an instance in this region.
 struct Expected<'a> {
@@ -94,41 +99,70 @@ fn differs(subject: &str, here: &Settings, there: &Settings, source: &str) -> Op
     })
 }
 
+/// The defects that the preflight check finds, and the differences from the manifest, which a step cannot see.
 fn judge(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Finding> {
-    let mut findings = vec![status(subject, found)];
+    let source = expected.source.map(|(region, source)| found.id.beside(region, &source.instance));
+    let defects = check_replica::diagnose(found, source.as_ref(), &expected.declared.closed_security_group);
+    let has = |wanted| defects.iter().any(|(defect, _)| *defect == wanted);
+    let mut findings: Vec<Finding> = serving(subject, found).into_iter().collect();
+    for (defect, problem) in &defects {
+        let (text, hint) = (&problem.message, problem.hint_or(""));
+        findings.push(match defect {
+            Defect::Changing => Finding::warning(subject, text, hint),
+            Defect::Stuck | Defect::InCluster | Defect::ReplicationBroken => Finding::problem(subject, text, hint),
+            Defect::Fenced if has(Defect::Standalone) => Finding::warning(subject, text, LEAVE_FENCED),
+            Defect::Fenced => Finding::problem(subject, text, how_to_unfence(expected)),
+            Defect::OtherSource | Defect::Standalone => {
+                let hint = match source.as_ref().filter(|_| !has(Defect::Fenced)) {
+                    Some(source) => how_to_replicate(source, expected.region),
+                    None => format!("make it a standby again: meshctl protect {}", expected.service),
+                };
+                Finding::problem(subject, text, hint)
+            }
+        });
+    }
     match expected.source {
         None => findings.extend(writer(subject, found, expected)),
-        Some(source) => findings.push(replica(subject, found, source, expected)),
+        Some(_) if [Defect::OtherSource, Defect::Standalone, Defect::ReplicationBroken].into_iter().any(has) => {}
+        Some((region, source)) => {
+            findings.push(Finding::ok(subject, format!("replicates from {} of {region}", source.instance)))
+        }
     }
-    findings.extend(in_cluster(subject, found));
-    findings.push(groups(subject, found, expected));
+    if !has(Defect::Fenced) {
+        findings.push(groups(subject, found, expected));
+    }
     findings
 }
 
-fn status(subject: &str, found: &Instance) -> Finding {
+/// The status, unless it is a defect.
+fn serving(subject: &str, found: &Instance) -> Option<Finding> {
     let text = format!("is {}", found.status);
     match DbStatus::of(&found.status) {
-        DbStatus::Available => Finding::ok(subject, text),
-        DbStatus::Busy => Finding::warning(
+        DbStatus::Available => Some(Finding::ok(subject, text)),
+        DbStatus::Busy => Some(Finding::warning(
             subject,
             format!("{text}, which lasts {BUSY_FOR}: it serves, and RDS may refuse to promote or reboot it until then"),
             "leave planned moves until it is available; in an outage the mesh repeats the call for `promote-timeout`",
-        ),
-        DbStatus::Changing | DbStatus::Down | DbStatus::Unknown => {
-            Finding::warning(subject, text, "wait until it is available: aws rds wait db-instance-available")
-        }
-        DbStatus::Stuck => {
-            Finding::problem(subject, text, "bring it back to `available` first: a failover needs that state")
-        }
+        )),
+        DbStatus::Changing | DbStatus::Down | DbStatus::Unknown | DbStatus::Stuck => None,
     }
 }
 
-/// PromoteReadReplica refuses members of a DB cluster: a global one moves as a whole.
-fn in_cluster(subject: &str, found: &Instance) -> Option<Finding> {
-    let cluster = found.cluster()?;
-    let text = format!("is a member of the DB cluster {cluster}, which RDS does not promote as a read replica");
-    let remedy = "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest";
-    Some(Finding::problem(subject, text, remedy))
+fn how_to_unfence(Expected { region, declared, .. }: &Expected<'_>) -> String {
+    format!(
+        "if it should serve, open it: aws rds modify-db-instance --region {region} --db-instance-identifier {} \
+         --vpc-security-group-ids {} --apply-immediately",
+        declared.instance,
+        declared.security_groups.iter().map(String::as_str).collect::<Vec<_>>().join(" ")
+    )
+}
+
+fn how_to_replicate(ResourceId { region, account, name, .. }: &ResourceId, here: &RegionId) -> String {
+    format!(
+        "make a replica: aws rds create-db-instance-read-replica --region {here} --db-instance-identifier NEW-NAME \
+         --source-db-instance-identifier arn:{}:rds:{region}:{account}:db:{name}, and name it in the manifest",
+        partition::of_region(region.as_str()).id
+    )
 }
 
 fn writer(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Finding> {
@@ -150,68 +184,11 @@ fn writer(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Findi
     findings
 }
 
-fn replica(
-    subject: &str,
-    found: &Instance,
-    (region, source): (&RegionId, &RdsInstance),
-    expected: &Expected<'_>,
-) -> Finding {
-    let wanted = found.id.beside(region, &source.instance);
-    let was_left = found.security_groups.contains_key(&expected.declared.closed_security_group);
-    let protect = || format!("make it a standby again: meshctl protect {}", expected.service);
-    let create = || {
-        format!(
-            "make a replica: aws rds create-db-instance-read-replica --region {} --db-instance-identifier NEW-NAME \
-         --source-db-instance-identifier arn:{}:rds:{region}:{}:db:{}, and name it in the manifest",
-            expected.region,
-            partition::of_region(region.as_str()).id,
-            wanted.account,
-            wanted.name,
-        )
-    };
-    let make = if was_left { protect() } else { create() };
-    let Some(from) = &found.source else {
-        let text = format!("is not a replica (it was promoted already, or never was one of {wanted})");
-        return Finding::problem(subject, text, make);
-    };
-    if found.source_id().as_ref() != Some(&wanted) {
-        return Finding::problem(subject, format!("replicates from {from}, not from {wanted}"), make);
-    }
-    match found.replication.iter().find(|replication| !replication.normal) {
-        Some(broken) => {
-            let why = if broken.message.is_empty() { String::new() } else { format!(": {}", broken.message) };
-            let text = format!("replication is in the state `{}`{why}", broken.status);
-            let remedy = format!(
-                "while {region} is down this is expected; otherwise fix the replication, or make a new replica"
-            );
-            Finding::problem(subject, text, remedy)
-        }
-        None => Finding::ok(subject, format!("replicates from {} of {region}", source.instance)),
-    }
-}
-
 fn groups(subject: &str, found: &Instance, expected: &Expected<'_>) -> Finding {
-    let RdsInstance { security_groups: open, closed_security_group: closed, .. } = expected.declared;
+    let open = &expected.declared.security_groups;
     let present: BTreeSet<&String> =
         found.security_groups.iter().filter(|(_, state)| *state != "removing").map(|(group, _)| group).collect();
     let listed = |groups: &mut dyn Iterator<Item = &String>| groups.map(String::as_str).collect::<Vec<_>>().join(", ");
-    if present.contains(closed) {
-        let text = format!("has the closed security group {closed}: nobody can reach it");
-        if let (Some((serves, _)), None) = (expected.source, &found.source) {
-            let remedy = format!(
-                "leave it closed: {serves} serves, and if opened it would accept writes, too. `meshctl protect` makes a new replica in its place"
-            );
-            return Finding::warning(subject, text, remedy);
-        }
-        let remedy = format!(
-            "if it should serve, open it: aws rds modify-db-instance --region {} --db-instance-identifier {} \
-             --vpc-security-group-ids {} --apply-immediately",
-            expected.region,
-            expected.declared.instance,
-            open.iter().map(String::as_str).collect::<Vec<_>>().join(" ")
-        );
-        return Finding::problem(subject, text, remedy);
-    }
     if present == open.iter().collect() {
         return Finding::ok(subject, format!("has the security groups of the manifest, {}", listed(&mut open.iter())));
     }
@@ -246,7 +223,6 @@ fn lag(subject: &str, read: Result<Vec<LagPoint>, ReadError>, rpo: Duration) -> 
 #[cfg(test)]
 mod tests {
     use mesh_core::diagnostics::Level;
-    use mesh_core::model::resource_id::ResourceId;
     use mesh_core::model::time::Timestamp;
 
     use super::*;
@@ -368,7 +344,8 @@ mod tests {
 
     #[test]
     fn storage_that_is_being_optimized_is_a_warning_that_says_how_long_it_lasts() {
-        let found = status("x", &Instance { status: "storage-optimization".to_owned(), ..instance(None) });
+        let found =
+            serving("x", &Instance { status: "storage-optimization".to_owned(), ..instance(None) }).expect("it serves");
         assert!(found.level == Level::Warning && found.text.contains(BUSY_FOR), "{found:?}");
     }
 }

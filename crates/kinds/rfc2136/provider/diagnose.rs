@@ -16,8 +16,8 @@ pub(super) async fn look(
 ) -> Vec<Finding> {
     let subject = format!("{} dns {}", scene.region, traffic.record);
 
-    let listing = match bounded(&subject, zones.survey(traffic)).await {
-        Ok(Ok(listing)) => listing,
+    let seen = match bounded(&subject, zones.survey(traffic)).await {
+        Ok(Ok(seen)) => seen,
         Ok(Err(Fault::Refused(reason))) => {
             return vec![Finding::problem(
                 subject,
@@ -34,8 +34,14 @@ pub(super) async fn look(
     let mut findings = vec![Finding::ok(subject, format!("zone {} takes updates from here", traffic.zone_id))];
     if examination.names {
         let subject = format!("dns {}", traffic.record);
-        findings.push(present(&subject, traffic, &examination.active, examination.manifest.service.as_str(), &listing));
-        findings.extend(judge(&subject, traffic, examination, &listing));
+        findings.push(present(
+            &subject,
+            traffic,
+            &examination.active,
+            examination.manifest.service.as_str(),
+            &seen.listing,
+        ));
+        findings.extend(judge(&subject, traffic, examination, &seen));
     }
     findings
 }

@@ -1,27 +1,27 @@
 //! Checks names in Route 53: the zone, the token, the records, and the changes that a failover would send.
 
+use std::time::Duration;
+
 use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::manifest::{Steer, TrafficRecord};
+use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
 use mesh_core::model::ids::RegionId;
-use mesh_core::model::problem::Problem;
 use mesh_provider_api::records::token_name;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::dns::{self, Resolver};
-use mesh_providers::survey::{PART_MAX, Scene, bounded, failed};
-use tokio::time::Instant;
+use mesh_providers::survey::{Scene, bounded, failed};
 
-use super::client::{Route53, for_route53};
-use super::zones::{Name, Zones};
-use crate::dns::provider::check::refusals;
+use super::Records;
+use super::client::Route53;
 use crate::dns::provider::diagnose::{judge, present};
-use crate::dns::provider::targets;
-use crate::dns::provider::zone::{Listing, Missing, ZoneSeen};
+use crate::dns::provider::zone::ZoneSeen;
 
 mod beside;
 mod steered;
 
 /// A throttled read is repeated, because several regions read the same account.
 const TRIES: u32 = 4;
+/// Longer than a failover waits, and within the time limit of one part of a survey.
+const OTHER_ZONES_WITHIN: Duration = Duration::from_secs(20);
 const DNS_PORT: u16 = 53;
 
 pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
@@ -30,90 +30,55 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
     if names.is_empty() {
         return Vec::new();
     }
-    let route53 = Route53::new(&for_route53(&scene.aws, scene.region, &scene.config.aws).await);
+    // Its own client and cache: a run must not queue behind these reads, and a fix must show at once.
+    let records = Records::connect(scene.config, &scene.aws, Resolver::new(scene.config.nameservers.clone())).await;
     let mut findings = Vec::new();
-
-    let (zones, resolver) = (Zones::default(), Resolver::new(scene.config.nameservers.clone()));
     if examination.names {
         findings.extend(beside::registry(scene).await);
     }
     findings.extend(steered::endpoint(scene, examination));
     for traffic in names {
-        let subject = format!("{} route53 {}", scene.region, traffic.record);
-        match bounded(&subject, listing(&route53, traffic)).await {
-            Err(finding) => findings.push(finding),
-            Ok(Err(error)) => findings.push(failed(&subject, error)),
-            Ok(Ok(_)) if !examination.names => {
-                findings.push(Finding::ok(subject, format!("can be read in zone {}", traffic.zone_id)));
-            }
-            Ok(Ok(listing)) => {
-                let subject = format!("route53 {}", traffic.record);
-                findings.push(match traffic.steer == Steer::Route53Health {
-                    true => steered::present(&subject, &examination.manifest, traffic, &listing),
-                    false => {
-                        present(&subject, traffic, &examination.active, examination.manifest.service.as_str(), &listing)
-                    }
-                });
-                findings.extend(judge(&subject, traffic, examination, &listing));
-                match &all_read(&subject, route53.zone(&traffic.zone_id)).await {
-                    Ok(zone) => {
-                        let name = Name { zone_id: &traffic.zone_id, zone, record: &traffic.record, listing: &listing };
-                        let rules = all_read(&subject, refused(&route53, &resolver, &subject, traffic, &name)).await;
-                        findings.extend(rules.unwrap_or_else(|finding| vec![finding]));
-                        let remarks = zones.look(&route53, &resolver, &name, Instant::now() + PART_MAX).await;
-                        let judged = |remark| beside::other_zone(&subject, &examination.manifest, traffic, remark);
-                        findings.extend(remarks.iter().filter_map(judged));
-                    }
-                    Err(finding) => findings.push(finding.clone()),
-                }
-                let owners = all_read(&subject, beside::controllers(&route53, &subject, traffic)).await;
-                findings.extend(owners.unwrap_or_else(|finding| vec![finding]));
-                findings.push(servers(scene, &route53, traffic).await);
-                if traffic.steer == Steer::Route53Health {
-                    findings.extend(steered::look(&route53, &subject, traffic, examination, &listing).await);
-                }
-            }
-        }
+        findings.extend(name(&records, scene, examination, traffic).await.unwrap_or_else(|finding| vec![finding]));
     }
     findings
+}
+
+async fn name(
+    records: &Records,
+    scene: &Scene<'_>,
+    examination: &Examination,
+    traffic: &TrafficRecord,
+) -> Result<Vec<Finding>, Finding> {
+    let (route53, manifest, TrafficRecord { zone_id, record, .. }) =
+        (records.route53(), &examination.manifest, traffic);
+    let subject = format!("{} route53 {record}", scene.region);
+    if !examination.names {
+        all_read(&subject, retried(|| route53.list(zone_id, record))).await?;
+        return Ok(vec![Finding::ok(subject, format!("can be read in zone {zone_id}"))]);
+    }
+    let sets: Vec<RecordSet> = traffic.active.values().flatten().cloned().collect();
+    let seen = all_read(&subject, retried(|| records.inspect(zone_id, record, &sets, OTHER_ZONES_WITHIN))).await?;
+    let (subject, follows_health) = (format!("route53 {record}"), traffic.steer == Steer::Route53Health);
+    let mut findings = vec![match follows_health {
+        true => steered::present(&subject, manifest, traffic, &seen.listing),
+        false => present(&subject, traffic, &examination.active, manifest.service.as_str(), &seen.listing),
+    }];
+    findings.extend(judge(&subject, traffic, examination, &seen));
+    findings.extend(traffic.active.keys().filter_map(|region| unheard(&subject, region, zone_id, &seen.zone)));
+    findings
+        .extend(seen.other_zones.iter().filter_map(|remark| beside::other_zone(&subject, manifest, traffic, remark)));
+    let owners = all_read(&subject, beside::controllers(route53, &subject, traffic)).await;
+    findings.extend(owners.unwrap_or_else(|finding| vec![finding]));
+    findings.push(servers(scene, route53, traffic).await);
+    if follows_health {
+        findings.extend(steered::look(route53, &subject, traffic, examination, &seen.listing).await);
+    }
+    Ok(findings)
 }
 
 /// Returns the result of a read, or a finding that says why it failed.
 async fn all_read<T>(subject: &str, read: impl Future<Output = Result<T, ReadError>>) -> Result<T, Finding> {
     bounded(subject, read).await?.map_err(|error| failed(subject, error))
-}
-
-/// Finds the changes that Route 53 would refuse in a failover to each region.
-async fn refused(
-    route53: &Route53,
-    resolver: &Resolver,
-    subject: &str,
-    traffic: &TrafficRecord,
-    &Name { zone, listing, .. }: &Name<'_>,
-) -> Result<Vec<Finding>, ReadError> {
-    let mut findings = Vec::new();
-    findings.extend(traffic.active.keys().filter_map(|region| unheard(subject, region, &traffic.zone_id, zone)));
-    let mut is_unknown = false;
-    for (region, sets) in &traffic.active {
-        let load_balancers = targets::doubtful(resolver, sets).await;
-        let missing = Missing { load_balancers, ..route53.missing(&traffic.zone_id, &traffic.record, sets).await? };
-        is_unknown |= missing.protected.is_none();
-        let reasons = refusals(&traffic.record, sets, zone, listing, &missing);
-        findings.extend(reasons.iter().map(|reason| refusal_finding(subject, region, reason)));
-        findings.extend(missing.unknown().map(|(name, why)| {
-            let text =
-                format!("for {region} points at {name}, and it is not known whether that load balancer exists: {why}");
-            Finding::unknown(subject, text, "let the agents resolve public names (`[dns] nameservers`), then ask again")
-        }));
-    }
-    findings.extend(is_unknown.then(|| {
-        Finding::warning(
-            subject,
-            "it is not known whether Route 53 protects the name from changes",
-            "allow route53:ListResourceRecordSetProtections to the agents' role (deploy/iam has the policy), then ask again",
-        )
-    }));
-    Ok(findings)
 }
 
 /// A private zone answers only in the VPCs that it is associated with.
@@ -128,16 +93,11 @@ fn unheard(subject: &str, region: &RegionId, zone_id: &str, zone: &ZoneSeen) -> 
     })
 }
 
-fn refusal_finding(subject: &str, region: &RegionId, reason: &Problem) -> Finding {
-    let (text, remedy) = (&reason.message, reason.hint_or("correct the manifest"));
-    Finding::problem(subject, format!("Route 53 would refuse the answer for {region}: {text}"), remedy)
-}
-
-async fn listing(route53: &Route53, traffic: &TrafficRecord) -> Result<Listing, ReadError> {
+async fn retried<T, F: Future<Output = Result<T, ReadError>>>(read: impl Fn() -> F) -> Result<T, ReadError> {
     let mut tried = 0;
     loop {
         tried += 1;
-        match route53.list(&traffic.zone_id, &traffic.record).await {
+        match read().await {
             Err(ReadError::Unreadable(_)) if tried < TRIES => {}
             read => return read,
         }

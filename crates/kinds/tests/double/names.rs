@@ -42,7 +42,7 @@ fn add_zone(file: &mut WorldFile, id: &str, name: &str, private: bool) {
     file.hosted_zones.push(serde_json::from_value(zone).expect("a zone"));
 }
 
-fn add_record(file: &mut WorldFile, name: &str, kind: &str, value: &str) {
+pub(super) fn add_record(file: &mut WorldFile, name: &str, kind: &str, value: &str) {
     file.hosted_zones[0].records.push(serde_json::from_value(record(name, kind, value)).expect("a record"));
 }
 

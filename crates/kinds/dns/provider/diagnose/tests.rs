@@ -37,6 +37,12 @@ fn traffic(east: RecordSet, west: RecordSet) -> TrafficRecord {
     }
 }
 
+fn refusal(set: RecordSet) -> Option<Finding> {
+    let mut seen = Seen::default();
+    seen.zone.name = "example.com".to_owned();
+    refused("x", "api.example.com", &region("us-west-2"), &[set], &seen).pop()
+}
+
 fn of(sets: Vec<RecordSet>) -> Listing {
     Listing { sets, ..Listing::default() }
 }
@@ -64,16 +70,16 @@ fn a_record_that_points_at_the_standby_is_told_apart_from_a_foreign_one() {
 
 #[test]
 fn the_runbook_s_wrong_alias_zone_is_found_and_the_right_one_named() {
-    let wrong = declared("x", &region("us-west-2"), &alias((EAST.0, WEST.1))).expect("a finding");
+    let wrong = refusal(alias((EAST.0, WEST.1))).expect("a finding");
     assert_eq!(wrong.level, Level::Problem);
     assert!(wrong.mend.contains("zone-id: Z1H1FL5HABSF5"), "{}", wrong.mend);
     assert!(wrong.text.contains("which is that of us-east-1"), "{}", wrong.text);
-    assert_eq!(declared("x", &region("us-west-2"), &alias(WEST)), None);
+    assert_eq!(refusal(alias(WEST)), None);
 }
 
 #[test]
 fn a_target_that_is_no_load_balancer_is_not_judged() {
-    assert_eq!(declared("x", &region("us-west-2"), &alias(("Z2FDTNDATAQYW2", "d1.cloudfront.net"))), None);
+    assert_eq!(refusal(alias(("Z2FDTNDATAQYW2", "d1.cloudfront.net"))), None);
 }
 
 #[test]

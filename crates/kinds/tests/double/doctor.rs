@@ -1,0 +1,80 @@
+//! Surveys of a whole service, as `doctor` and `import` ask for them.
+
+use mesh_core::diagnostics::{Answer, Depth, Examination, Finding, Level, Question};
+use mesh_provider_api::Surveys;
+use mesh_provider_api::config::ProvidersConfig;
+use mesh_providers::Surveyor;
+
+use super::names::add_record;
+use super::rig::{Rig, config, region};
+use crate::Providers;
+
+const MAIP: &str = include_str!("../../../../examples/maip.yaml");
+const KEY: (&str, &str) = ("AKIAMESHUSW2A", "secret-of-usw2-a");
+
+#[tokio::test]
+async fn every_kind_of_a_healthy_service_is_diagnosed() {
+    let findings = examine(&Rig::start(|_| ()).await, KEY, MAIP).await;
+    assert_eq!(obstacles(&findings), [""; 0]);
+    for kind in ["rds maip", "dynamodb", "eks maip", "kubernetes", "msk maip", "route53 api", "sns maip"] {
+        assert!(findings.iter().any(|it| it.level == Level::Ok && it.subject.contains(kind)), "{kind}: {findings:#?}");
+    }
+}
+
+#[tokio::test]
+async fn a_rule_of_the_preflight_check_is_reported_once_with_its_hint() {
+    let findings = examine(&Rig::start(|_| ()).await, KEY, &MAIP.replace("Z1H1FL5HABSF5", "Z35SXDOTRQ7X7K")).await;
+    let hint = "write `zone-id: Z1H1FL5HABSF5` for the alias of us-west-2";
+    assert!(matches!(obstacles(&findings).as_slice(), [one] if one.ends_with(hint)), "{findings:#?}");
+}
+
+#[tokio::test]
+async fn a_token_that_would_hold_a_failover_is_a_problem() {
+    let rig = Rig::start(|file| add_record(file, "_mesh.api.maip.example.com", "TXT", "\"hello\"")).await;
+    let found = obstacles(&examine(&rig, KEY, MAIP).await);
+    assert!(matches!(found.as_slice(), [one] if one.contains("is not one token")), "{found:#?}");
+}
+
+#[tokio::test]
+async fn every_kind_adds_to_the_inventory() {
+    let question = Question::Discover { names: true, service: "maip".to_owned() };
+    let Answer::Inventory(found) = survey(&Rig::start(|_| ()).await, KEY, question).await else {
+        panic!("no inventory")
+    };
+    assert!(found.all_gaps().is_empty() && !found.account.is_empty(), "{found:#?}");
+    let lengths = [
+        found.databases.seen().len(),
+        found.clusters.seen().len(),
+        found.topics.seen().len(),
+        found.zones.seen().len(),
+    ];
+    assert!(!lengths.contains(&0) && !found.declared["msk"].seen().is_empty(), "{found:#?}");
+}
+
+async fn survey(rig: &Rig, key: (&str, &str), question: Question) -> Answer {
+    let dns = vec![rig.double.addresses.dns];
+    let config = ProvidersConfig { nameservers: dns.clone(), route53_nameservers: dns, ..config(&rig.double, key) };
+    let providers = Providers::new(config.clone()).await.expect("the configuration is right");
+    Surveyor::new("usw2-a".to_owned(), config, providers).survey(&question).await.expect("an answer")
+}
+
+async fn examine(rig: &Rig, key: (&str, &str), yaml: &str) -> Vec<Finding> {
+    let manifest = mesh_manifest::parse(yaml, "service.yaml").expect("a manifest");
+    let examination = Examination {
+        manifest,
+        active: region("us-east-1"),
+        depth: Depth::Region,
+        names: true,
+        armed: false,
+        probe: false,
+    };
+    let Answer::Findings(findings) = survey(rig, key, Question::Examine(Box::new(examination))).await else {
+        panic!("no findings")
+    };
+    findings
+}
+
+fn obstacles(findings: &[Finding]) -> Vec<String> {
+    let obstacles = findings.iter().filter(|finding| finding.level.stands_in_the_way());
+    obstacles.map(|Finding { subject, text, mend, .. }| format!("{subject}: {text}: {mend}")).collect()
+}
