@@ -11,7 +11,7 @@ use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::{FenceState, NameDrift};
 use mesh_core::kinds::{Act, Declared};
-use mesh_core::manifest::{ResourceKind, Steer, TrafficRecord};
+use mesh_core::manifest::{Manifest, ResourceKind, Steer, TrafficRecord};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, DnsStep, Step};
@@ -207,6 +207,17 @@ macro_rules! kinds {
 
         #[async_trait]
         impl Kinds for Providers {
+            fn calls_aws(&self, manifest: &Manifest) -> bool {
+                #[expect(unused_variables, reason = "the patterns bind the resource")]
+                let for_resources = manifest.resources.iter().any(|it| match &it.kind {
+                    $($( $resources => $kind::provider::$Type::CALLS_AWS, )?)+
+                });
+                let for_names = manifest.traffic.iter().any(|name| match name.steer {
+                    $($( $names => $kind::provider::$Type::CALLS_AWS, )?)+
+                });
+                for_resources || for_names || manifest.fence.throttled().next().is_some()
+            }
+
             async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
                 join_all([$( self.$kind.diagnose(scene, examination), )+]).await.concat()
             }

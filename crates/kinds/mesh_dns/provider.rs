@@ -37,6 +37,8 @@ impl Kind for NameServers {
     type Resource = TrafficRecord;
     type Step = DnsStep;
 
+    const CALLS_AWS: bool = false;
+
     async fn new(context: &Context) -> Self {
         Self(context.config.name_servers.clone())
     }

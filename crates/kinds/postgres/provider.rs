@@ -75,6 +75,8 @@ impl Kind for Servers {
     type Resource = BTreeMap<RegionId, PostgresInstance>;
     type Step = PostgresStep;
 
+    const CALLS_AWS: bool = false;
+
     async fn new(Context { config, resolver, .. }: &Context) -> Self {
         Self {
             sessions: Sessions::new(config.credentials_dir.clone(), resolver.clone()),

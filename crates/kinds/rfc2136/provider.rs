@@ -79,6 +79,8 @@ impl Kind for Zones {
     type Resource = TrafficRecord;
     type Step = DnsStep;
 
+    const CALLS_AWS: bool = false;
+
     async fn new(Context { config, .. }: &Context) -> Self {
         Self {
             zones: config.zones.clone(),

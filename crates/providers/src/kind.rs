@@ -35,6 +35,9 @@ pub trait Kind: Sized + Sync {
     type Resource: Sync;
     type Step: Sync;
 
+    /// Whether it needs AWS credentials.
+    const CALLS_AWS: bool = true;
+
     /// Sends nothing.
     async fn new(context: &Context) -> Self;
 

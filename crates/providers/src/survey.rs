@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use aws_config::SdkConfig;
 use mesh_core::diagnostics::{Answer, Examination, FINDINGS_MAX, Finding, Level, Question};
+use mesh_core::manifest::{Manifest, Probe};
 use mesh_core::model::ids::RegionId;
 use mesh_provider_api::config::ProvidersConfig;
 use mesh_provider_api::{Probes, Provider, Surveys};
@@ -35,9 +36,12 @@ pub const PART_MAX: Duration = Duration::from_secs(30);
 const AT_ONCE: usize = 2;
 const TURN_MAX: Duration = Duration::from_secs(35);
 
-/// The providers of all kinds. Each method calls the method of that name of every kind.
+/// The providers of all kinds together.
 #[async_trait]
 pub trait Kinds: Provider + Probes {
+    /// Whether the provider of any resource, name or fence of the service needs AWS credentials.
+    fn calls_aws(&self, manifest: &Manifest) -> bool;
+
     async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding>;
 
     async fn discover(&self, discovery: &Discovery<'_>);
@@ -57,6 +61,17 @@ pub struct Scene<'a> {
     pub aws: SdkConfig,
     pub config: &'a ProvidersConfig,
     kinds: &'a dyn Kinds,
+}
+
+impl Scene<'_> {
+    /// Whether the service is known to need AWS credentials. The agent cannot tell what a team's own program calls.
+    pub fn needs_aws(&self, Examination { manifest, active, .. }: &Examination) -> bool {
+        self.kinds.calls_aws(manifest)
+            || manifest.notices.iter().any(|notice| notice.topics().is_some())
+            || manifest.checks.iter().any(|check| matches!(check.probe, Probe::Cloudwatch { .. } | Probe::Alarm { .. }))
+            || manifest.migration.is_some()
+            || programs::runs_aws(manifest, active)
+    }
 }
 
 impl Surveyor {

@@ -20,6 +20,7 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
             let found = judge(&subject, examination, scene.region.as_str(), &items);
             found.into_iter().chain(more.then(|| cut(&subject, items.len()))).collect()
         }
+        Ok(Err(_)) | Err(_) if !scene.needs_aws(examination) => Vec::new(),
         Ok(Err(error)) => vec![failed(&subject, error)],
         Err(finding) => vec![finding],
     }

@@ -36,6 +36,17 @@ async fn a_token_that_would_hold_a_failover_is_a_problem() {
 }
 
 #[tokio::test]
+async fn only_a_service_that_uses_aws_needs_credentials() {
+    let (rig, unknown) = (Rig::start(|_| ()).await, ("AKIANOBODY", "none"));
+    let postgres = include_str!("../../../../examples/postgres.yaml");
+    let findings = examine(&rig, unknown, postgres).await;
+    assert_eq!(obstacles(&findings), [""; 0]);
+    assert!(findings.iter().any(|finding| finding.subject.contains("postgresql")), "the survey goes on: {findings:#?}");
+    let found = obstacles(&examine(&rig, unknown, MAIP).await);
+    assert!(matches!(found.as_slice(), [one] if one.contains("agent usw2-a")), "{found:#?}");
+}
+
+#[tokio::test]
 async fn every_kind_adds_to_the_inventory() {
     let question = Question::Discover { names: true, service: "maip".to_owned() };
     let Answer::Inventory(found) = survey(&Rig::start(|_| ()).await, KEY, question).await else {
@@ -59,7 +70,12 @@ async fn survey(rig: &Rig, key: (&str, &str), question: Question) -> Answer {
 }
 
 async fn examine(rig: &Rig, key: (&str, &str), yaml: &str) -> Vec<Finding> {
-    let manifest = mesh_manifest::parse(yaml, "service.yaml").expect("a manifest");
+    // The double's names for what the example only sketches.
+    let yaml = yaml
+        .replace("Z0123456789MAIPEXAMPLE", "ZMAIP0000000000")
+        .replace("sg-0b1b2c3d4e5f60001", "sg-open-us-west-2")
+        .replace(":maip-oncall", ":maip-prod-alerts.fifo");
+    let manifest = mesh_manifest::parse(&yaml, "service.yaml").expect("a manifest");
     let examination = Examination {
         manifest,
         active: region("us-east-1"),

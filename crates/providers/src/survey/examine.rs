@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::diagnostics::{Depth, Examination, Finding};
+use mesh_core::manifest::Manifest;
 use mesh_provider_api::config::HookConfig;
 
 use super::{Scene, agent_itself, bounded, channels, probes, programs, topics};
@@ -12,6 +13,11 @@ pub(super) async fn examine(scene: &Scene<'_>, examination: &Examination) -> Vec
         Ok(found) => found,
         Err(finding) => vec![finding],
     };
+    if !scene.needs_aws(examination)
+        && let Some(credentials) = findings.first_mut().filter(|finding| finding.level.stands_in_the_way())
+    {
+        *credentials = without_aws(&credentials.subject, &examination.manifest);
+    }
     // Without credentials every further check fails for the same reason.
     let blind = findings.first().is_some_and(|credentials| credentials.level.stands_in_the_way());
     let is_of_service = examination.manifest.regions.contains_key(scene.region);
@@ -42,6 +48,14 @@ pub(super) async fn examine(scene: &Scene<'_>, examination: &Examination) -> Vec
 
 pub(super) fn subject_of_agent(scene: &Scene<'_>) -> String {
     format!("{} agent {}", scene.region, scene.agent)
+}
+
+fn without_aws(subject: &str, manifest: &Manifest) -> Finding {
+    let text = "cannot call AWS, and the manifest names nothing in AWS";
+    match manifest.steps.is_empty() && manifest.procedures.is_empty() {
+        true => Finding::ok(subject, text),
+        false => Finding::warning(subject, text, "if a program of its steps calls AWS, give the agent credentials"),
+    }
 }
 
 /// Any agent of a region may have to close it, or to open it after the promotion.

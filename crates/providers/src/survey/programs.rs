@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use mesh_core::diagnostics::{Examination, Finding, Level};
+use mesh_core::manifest::Manifest;
+use mesh_core::model::ids::RegionId;
 use mesh_core::plan::{Action, Step};
 use mesh_core::planner;
 use mesh_provider_api::config::ProgramConfig;
@@ -42,6 +44,12 @@ pub(super) fn refused(scene: &Scene<'_>, examination: &Examination) -> Vec<Findi
     let (agent, steps) = (subject_of_agent(scene), steps_here(scene, examination));
     let missing = steps.iter().filter_map(|step| missing(subject_of(&agent, step), &scene.config.programs, step));
     missing.take(SHOWN_MAX).collect()
+}
+
+/// Whether a step in any region runs AWS's command line.
+pub(super) fn runs_aws(manifest: &Manifest, active: &RegionId) -> bool {
+    let steps = planner::custom_steps(manifest, active);
+    steps.iter().flat_map(commands).any(|words| words.first().is_some_and(|program| program == "aws"))
 }
 
 fn steps_here(scene: &Scene<'_>, examination: &Examination) -> Vec<Step> {
