@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use mesh_core::alerts::{Item, Wait};
 use mesh_core::auth::denied::Holder;
-use mesh_core::controller::rollout;
 use mesh_core::manifest::Manifest;
 use mesh_core::model::ids::{AgentId, Hash32, KeyId, RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::shift::Shares;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind};
 use mesh_core::state::run::{Approval, Run, run_id};
 use mesh_core::state::{EnrolledKey, Service};
@@ -218,17 +218,22 @@ impl Mesh {
         .await
     }
 
-    pub async fn control_rollout(&self, service: &ServiceId, order: rollout::Order, text: &str) -> Result<(), Failure> {
-        let request = v1::ControlRolloutRequest {
-            service: service.to_string(),
-            order: v1::RolloutOrder::from(order).into(),
-            text: text.to_owned(),
+    /// Plans and starts a workflow. Returns its run, which may have been in progress already.
+    pub async fn start_workflow(
+        &self,
+        service: &ServiceId,
+        workflow: &Workflow,
+        to: Option<&RegionId>,
+    ) -> Result<RunId, Failure> {
+        let request = v1::MakePlanRequest {
+            kind: i32::from(v1::PlanKind::Procedure),
+            to: to.map(RegionId::to_string).unwrap_or_default(),
+            services: vec![service.to_string()],
+            workflow: Some(workflow.into()),
+            ..Default::default()
         };
-        let answer = self.call(|mut client| {
-            let request = request.clone();
-            async move { client.control_rollout(request).await }
-        });
-        answer.await.map(drop)
+        let planned = self.make_plan(request).await?.planned.pop().ok_or_else(|| Failure::answer("it has no plan"))?;
+        Ok(self.start_run(&planned.plan, &planned.hash, &Despite::default()).await?.0)
     }
 
     async fn make_plan(&self, request: v1::MakePlanRequest) -> Result<Plans, Failure> {
@@ -281,7 +286,9 @@ impl Mesh {
         };
         // The run is named after its generation, so that its trace begins with the command.
         let span = tracing::info_span!("start", service = %plan.service, to = %plan.to);
-        if let Ok(run) = run_id(&plan.service, plan.generation) {
+        if plan.workflow.is_none()
+            && let Ok(run) = run_id(&plan.service, plan.generation)
+        {
             runs::join(&span, &Place::Run(&run));
         }
         let answer = self.call(|mut client| {

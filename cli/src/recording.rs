@@ -101,6 +101,7 @@ impl State {
             authority: BTreeMap::new(),
             current_run: None,
             procedure: None,
+            workflows: Default::default(),
             closing: BTreeMap::new(),
             left_behind: Vec::new(),
             unconfirmed: false,

@@ -27,14 +27,13 @@ use crate::view;
 pub mod automatic;
 pub mod certificate;
 pub mod dispatch;
-mod drills;
 pub mod late_calls;
 pub mod lost;
-mod other_runs;
+mod procedures;
 pub mod proposals;
 pub mod protection;
-mod schedule;
 mod traces;
+mod triggers;
 
 use lost::Lost;
 use proposals::Proposals;
@@ -83,10 +82,9 @@ async fn lead(node: &Arc<Node>, term: &Leadership, calls: &LateCalls) {
     info!(term = term.term, "leading");
     let _judging = AbortOnDropHandle::new(tokio::spawn(automatic::run(Arc::clone(node), led_since)));
     let _looking = AbortOnDropHandle::new(tokio::spawn(protection::run(Arc::clone(node), led_since)));
-    let _drilling = AbortOnDropHandle::new(tokio::spawn(drills::run(Arc::clone(node))));
     let _renewing = AbortOnDropHandle::new(tokio::spawn(certificate::run(Arc::clone(node))));
-    let _starting = AbortOnDropHandle::new(tokio::spawn(schedule::run(Arc::clone(node))));
-    let _continuing = AbortOnDropHandle::new(tokio::spawn(other_runs::run(Arc::clone(node))));
+    let _starting = AbortOnDropHandle::new(tokio::spawn(triggers::run(Arc::clone(node))));
+    let _continuing = AbortOnDropHandle::new(tokio::spawn(procedures::run(Arc::clone(node))));
     let _tracing = AbortOnDropHandle::new(tokio::spawn(traces::run(Arc::clone(node), led_since)));
     let mut applied = node.replica.applied();
     let mut sessions = node.sessions.changes();
@@ -100,7 +98,9 @@ async fn lead(node: &Arc<Node>, term: &Leadership, calls: &LateCalls) {
         // Events of AWS Health come in bursts, and each needs a round before it is sent.
         let now = node.now();
         let sends = |fleet: &Fleet| fleet.events.has_recent(now);
-        let moves = node.replica.with_fleet(|fleet| fleet.live_runs().next().is_some() || sends(fleet));
+        let moves = node
+            .replica
+            .with_fleet(|fleet| fleet.live_runs().any(|(_, run)| run.plan.workflow.is_none()) || sends(fleet));
         if let Some(rest) = rest_after(began.elapsed(), moves) {
             let resting = sleep(rest);
             tokio::pin!(resting);

@@ -23,7 +23,6 @@ pub mod membership;
 pub mod naming;
 pub mod plans;
 pub mod reads;
-pub mod rollout;
 pub mod route;
 pub mod survey;
 pub mod watch;
@@ -273,24 +272,6 @@ impl v1::operator_server::Operator for OperatorService {
         request: Request<v1::AcknowledgeRequest>,
     ) -> Result<Response<v1::AcknowledgeResponse>, Status> {
         at_leader!(self, request, acknowledge, why::freeze::acknowledge)
-    }
-
-    async fn control_rollout(
-        &self,
-        request: Request<v1::ControlRolloutRequest>,
-    ) -> Result<Response<v1::ControlRolloutResponse>, Status> {
-        at_leader!(self, request, control_rollout, rollout::control)
-    }
-
-    async fn schedule(&self, request: Request<v1::ScheduleRequest>) -> Result<Response<v1::ScheduleResponse>, Status> {
-        at_leader!(self, request, schedule, plans::schedule)
-    }
-
-    async fn control_drill(
-        &self,
-        request: Request<v1::ControlDrillRequest>,
-    ) -> Result<Response<v1::ControlDrillResponse>, Status> {
-        at_leader!(self, request, control_drill, drills::control)
     }
 
     async fn test_notices(

@@ -94,14 +94,8 @@ fn subject(command: &Command) -> Option<String> {
         | Command::Freeze { .. }
         | Command::Unfreeze { .. }
         | Command::Acknowledge { .. }
-        | Command::Schedule { .. }
-        | Command::Unschedule { .. }
-        | Command::MissSchedule { .. }
         | Command::SetTtls { .. }
-        | Command::StartDrill { .. }
-        | Command::EndDrill { .. }
         | Command::NoteOverdueDrill { .. }
-        | Command::RecordDrillChecks { .. }
         | Command::RecordGates { .. }
         | Command::RaiseAlert { .. }
         | Command::TestNotices { .. }
@@ -118,7 +112,6 @@ fn subject(command: &Command) -> Option<String> {
         | Command::AskNotice { .. }
         | Command::CloseNotice { .. }
         | Command::Reconcile { .. }
-        | Command::Rollout { .. }
         | Command::NoteLoss { .. }
         | Command::RaiseLevel { .. } => None,
     }

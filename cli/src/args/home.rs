@@ -49,7 +49,7 @@ pub struct Switchover {
 #[derive(Debug, Args)]
 pub struct Failback {
     pub service: ServiceId,
-    /// Do not ask, neither before the old region becomes a standby nor before the switchover.
+    /// Do not ask, also if the old region has writes that the active one lacks.
     #[arg(long)]
     pub yes: bool,
     /// Schedule the switchover for this time in UTC: `04:00`, `sun 04:00`, `2026-12-27 04:00`. `never` cancels it.

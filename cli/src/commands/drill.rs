@@ -1,60 +1,54 @@
 //! `drill` and `drills`. The mesh carries a drill out; this only shows it.
 
-use std::time::Duration;
-
-use mesh_core::controller::drill::{Drill, Kind, Outcome as Ended, Stage};
+use mesh_core::controller::drill::{Drill, Kind, Outcome as Ended};
 use mesh_core::controller::readiness;
-use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::plan::PlanKind;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::state::Service;
 use serde_json::json;
 
 use super::Context;
 use super::failover::ask;
-use super::follow::{Followed, exit_of, follow};
+use super::follow::{Followed, follow_workflow};
 use super::plan::{nothing_to_do, print_plans};
 use crate::args::drill::Drill as Asked;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::mesh::Mesh;
+use crate::mesh::{Mesh, Order};
 use crate::render::drill as render;
 use crate::render::status::View;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-
 pub async fn drill(context: &Context, args: &Asked) -> Outcome {
     let (mesh, id) = (context.mesh()?, &args.service);
+    let service = find(&mesh, id).await?;
     if let Some(reason) = &args.end {
-        mesh.end_drill(id, reason).await?;
+        let none = || Failure::refused(format!("no drill of {id} is in progress: see `meshctl drills {id}`"));
+        mesh.control(&service.drill().ok_or_else(none)?.run, Order::Abort(reason.clone())).await?;
         let service = find(&mesh, id).await?;
         let value = json!({ "ok": true, "active": service.active, "run": render::outlasting(&service) });
         context.output.either(&value, || render::ended_early(&service))?;
         return Ok(Exit::Ok);
     }
-    let service = find(&mesh, id).await?;
-    match service.drill() {
+    let run = match service.drill() {
         None => start(context, &mesh, &service, args).await?,
-        Some(drill) => context.output.note(&render::going(id, drill)),
-    }
+        Some(drill) => {
+            context.output.note(&render::going(id, drill));
+            drill.run.clone()
+        }
+    };
     if args.no_wait {
         let text = || format!("the drill of {id} has begun: `meshctl drill {id}` follows it");
-        context.output.either(&json!({ "ok": true }), text)?;
+        context.output.either(&json!({ "ok": true, "run": run }), text)?;
         return Ok(Exit::Ok);
     }
-    tokio::select! {
-        ended = until_ended(context, &mesh, id) => ended,
-        _ = tokio::signal::ctrl_c() => {
-            context.output.note(&format!("\nNo longer watching; the drill continues. To watch it again:\n  meshctl \
-                                          drill {id}"));
-            Ok(Exit::Interrupted)
-        }
-    }
+    until_ended(context, &mesh, id, &run).await
 }
 
-async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &Asked) -> Result<(), Failure> {
+async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &Asked) -> Result<RunId, Failure> {
     let id = &args.service;
     if args.rehearse {
-        return mesh.start_drill(id, Kind::Rehearse, args.to.as_ref(), args.within).await;
+        return request(mesh, args, Kind::Rehearse, args.to.as_ref()).await;
     }
     let to = match &args.to {
         Some(to) => to,
@@ -66,7 +60,12 @@ async fn start(context: &Context, mesh: &Mesh, service: &Service, args: &Asked) 
     context.output.note(&print_plans(mesh, &plans, false, context.output.paint).await);
     context.output.note(&render::way(service, to));
     ask(&plans, &format!("move {id} to {to} and back"), args.yes)?;
-    mesh.start_drill(id, Kind::Switchover, Some(to), args.within).await
+    request(mesh, args, Kind::Switchover, Some(to)).await
+}
+
+async fn request(mesh: &Mesh, args: &Asked, kind: Kind, to: Option<&RegionId>) -> Result<RunId, Failure> {
+    let until = View::of(mesh.status(false).await?)?.now.plus(args.within);
+    mesh.start_workflow(&args.service, &Workflow::Drill { kind, until }, to).await
 }
 
 fn only_other(service: &Service) -> Result<&RegionId, Failure> {
@@ -77,35 +76,20 @@ fn only_other(service: &Service) -> Result<&RegionId, Failure> {
     }
 }
 
-/// Follows each run of the drill.
-async fn until_ended(context: &Context, mesh: &Mesh, id: &ServiceId) -> Outcome {
-    let (mut seen, mut announced) = (0, false);
-    loop {
-        let service = find(mesh, id).await?;
-        let Some(drill) = service.drills.last() else {
-            return Err(Failure::failed(format!("the mesh knows no drill of {id}")));
-        };
-        if let Some(run) = drill.runs.get(seen) {
-            seen += 1;
-            context.output.note(&format!("{} is run {seen} of the drill", context.output.paint.bold(run.as_str())));
-            match follow(mesh, &context.output, std::slice::from_ref(run)).await? {
-                Followed::Interrupted => return Ok(Exit::Interrupted),
-                Followed::Settled(runs) if exit_of(&runs) == Exit::Held => {
-                    context.output.note(&format!("the drill waits for a person: `meshctl report {run}` shows why"));
-                    return Ok(Exit::Held);
-                }
-                Followed::Settled(_) => {}
-            }
-        } else if let Some(ended) = &drill.ended {
-            context.output.either(&shape(id, drill), || render::result(id, drill))?;
-            return Ok(if ended.result == Ended::Passed { Exit::Ok } else { Exit::Failed });
-        } else {
-            if drill.stage == Stage::Stay && !std::mem::replace(&mut announced, true) {
-                context.output.note(&format!("{id}: {}", render::stage(drill)));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+async fn until_ended(context: &Context, mesh: &Mesh, id: &ServiceId, run: &RunId) -> Outcome {
+    if let Followed::Interrupted = follow_workflow(mesh, &context.output, run, |_| false).await? {
+        return Ok(Exit::Interrupted);
     }
+    let service = find(mesh, id).await?;
+    let drill = service.drills.iter().find(|drill| drill.run == *run);
+    let drill = drill.ok_or_else(|| Failure::failed(format!("the mesh knows no drill {run} of {id}")))?;
+    let Some(ended) = &drill.ended else {
+        let held = drill.runs.last().unwrap_or(run);
+        context.output.note(&format!("the drill waits for a person: `meshctl report {held}` shows why"));
+        return Ok(Exit::Held);
+    };
+    context.output.either(&shape(id, drill), || render::result(id, drill))?;
+    Ok(if ended.result == Ended::Passed { Exit::Ok } else { Exit::Failed })
 }
 
 pub async fn drills(context: &Context, service: Option<&ServiceId>) -> Outcome {
@@ -127,6 +111,7 @@ fn shape(service: &ServiceId, drill: &Drill) -> serde_json::Value {
     let ended = drill.ended.as_ref();
     json!({
         "service": service,
+        "run": drill.run,
         "kind": drill.kind,
         "home": drill.home,
         "away": drill.away,

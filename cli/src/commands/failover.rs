@@ -110,26 +110,6 @@ pub(super) async fn run_plans(context: &Context, mesh: &Mesh, plans: &Plans, wha
     finish(context, plans, &ended)
 }
 
-/// Starts one wave and follows it to its end. Returns `None` if the person stopped watching.
-pub(super) async fn followed(
-    context: &Context,
-    mesh: &Mesh,
-    plans: &Plans,
-    what: &str,
-    how: &How<'_>,
-) -> Result<Option<Vec<Run>>, Failure> {
-    context.output.note(&print_plans(mesh, plans, how.verbose, context.output.paint).await);
-    if plans.planned.iter().any(|planned| planned.existing_run.is_none()) {
-        ask(plans, what, how.yes)?;
-    }
-    let planned: Vec<&Planned> = plans.planned.iter().collect();
-    let runs = start(context, mesh, &planned, &how.despite).await?;
-    match follow_move(mesh, &context.output, &runs).await? {
-        Followed::Settled(settled) => Ok(Some(settled)),
-        Followed::Interrupted => Ok(None),
-    }
-}
-
 pub(super) fn ask(plans: &Plans, what: &str, yes: bool) -> Result<(), Failure> {
     let names: Vec<&str> = plans.planned.iter().map(|planned| planned.plan.service.as_str()).collect();
     let (question, accepted) = match names.as_slice() {

@@ -73,6 +73,47 @@ pub async fn follow_move(mesh: &Mesh, output: &Output, runs: &[RunId]) -> Result
     follow_until(mesh, output, runs, |run| is_settled(run) || run.has_moved()).await
 }
 
+/// Follows the runs of a workflow in turn, until one needs a person or the workflow is settled or `is_over`. Returns the
+/// last of those runs, if any, and then the workflow.
+pub async fn follow_workflow(
+    mesh: &Mesh,
+    output: &Output,
+    id: &RunId,
+    is_over: fn(&Run) -> bool,
+) -> Result<Followed, Failure> {
+    let runs = async {
+        let (mut followed, mut last, mut announced) = (0, None, None);
+        loop {
+            let seen = mesh.see(id).await?;
+            let next = seen.run.started_runs().nth(followed).cloned();
+            if let Some(next) = next {
+                followed += 1;
+                output.note(&format!("{} is run {followed} of {id}", output.paint.bold(next.as_str())));
+                let Followed::Settled(mut runs) = follow_move(mesh, output, &[next]).await? else {
+                    return Ok(Followed::Interrupted);
+                };
+                last = runs.pop();
+            } else if is_settled(&seen.run) || is_over(&seen.run) || exit_of(last.as_slice()) == Exit::Held {
+                return Ok(Followed::Settled(last.into_iter().chain([seen.run]).collect()));
+            } else {
+                if let Some(wait) = seen.waits.first().filter(|wait| announced.as_ref() != Some(&wait.step)) {
+                    output.note(&format!("{id}: {}", wait.reason));
+                    announced = Some(wait.step.clone());
+                }
+                tokio::time::sleep(REDRAW_EVERY).await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        followed = runs => followed,
+        _ = tokio::signal::ctrl_c() => {
+            output.note(&come_back(std::slice::from_ref(id)));
+            Ok(Followed::Interrupted)
+        }
+    }
+}
+
 async fn follow_until(
     mesh: &Mesh,
     output: &Output,

@@ -1,19 +1,21 @@
 //! The way home: `protect`, `switchover`, and both as `failback`.
 
-use mesh_core::model::ids::{RegionId, ServiceId};
+use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::PlanKind;
+use mesh_core::plan::workflow::{MOVE, Workflow};
+use mesh_core::state::run::{Run, RunState, WorkState};
 use mesh_core::state::{self, Service};
 use serde_json::json;
 
 use super::Context;
-use super::failover::{How, ask, followed, later_services, run_plans};
-use super::follow::{Followed, exit_of, follow};
+use super::failover::{How, ask, later_services, run_plans};
+use super::follow::{Followed, exit_of, follow, follow_workflow};
 use super::plan::{nothing_to_do, print_plans};
 use crate::args::home::{Failback, Protect, Switchover};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::mesh::{Despite, Mesh, Plans};
+use crate::mesh::{Despite, Mesh, Order, Plans};
 use crate::prompt::confirm;
 use crate::render::status::View;
 use crate::render::text;
@@ -52,7 +54,7 @@ pub async fn switchover(context: &Context, args: &Switchover) -> Outcome {
     run_plans(context, &mesh, &plans, &format!("switch over to {}", target.to), &how).await
 }
 
-/// Both runs continue without this command. Running it again attaches to the active run.
+/// The coordinators carry the failback out. Running the command again attaches to it.
 pub async fn failback(context: &Context, args: &Failback) -> Outcome {
     let mesh = context.mesh()?;
     let id = &args.service;
@@ -62,49 +64,97 @@ pub async fn failback(context: &Context, args: &Failback) -> Outcome {
     if args.at == Some(When::Never) {
         return cancel(context, &mesh, &services, &home).await;
     }
-    let how = How::asking(args.yes);
-    let switches = match going(&mesh, &service).await? {
-        Some(kind) => kind == PlanKind::Switchover,
+    if args.at.is_none()
+        && let Some(run) = running_failback(&mesh, &service).await?
+    {
+        context.output.note(&format!("attached to {}", context.output.paint.bold(run.as_str())));
+        return follow_failback(context, &mesh, &run).await;
+    }
+    match going(&mesh, &service).await? {
+        Some(PlanKind::Switchover) if args.at.is_none() => {
+            let plans = mesh.plan(PlanKind::Switchover, Some(&home), None, &services).await?;
+            return run_plans(context, &mesh, &plans, &format!("switch over to {home}"), &How::asking(args.yes)).await;
+        }
         None if service.active == home => return say(context, id, &format!("is already at home, in {home}")),
-        None => false,
+        Some(_) | None => {}
+    }
+    // The lost writes of a region are known only when it is fenced, and a person confirms them.
+    if !args.yes && !until_closed(context, &mesh, &service, Some(&home)).await? {
+        return Ok(Exit::Interrupted);
+    }
+    let workflow = confirm_failback(context, &mesh, args, &home).await?;
+    let run = mesh.start_workflow(id, &workflow, None).await?;
+    context.output.note(&format!("started {}", context.output.paint.bold(run.as_str())));
+    follow_failback(context, &mesh, &run).await
+}
+
+/// The failback that is in progress and waits neither for a time nor for a person.
+async fn running_failback(mesh: &Mesh, service: &Service) -> Result<Option<RunId>, Failure> {
+    for id in &service.workflows {
+        let run = mesh.run(id).await?;
+        if run.state == RunState::Running && matches!(run.plan.workflow, Some(Workflow::Failback { at: None, .. })) {
+            return Ok(Some(run.id));
+        }
+    }
+    Ok(None)
+}
+
+/// Shows the plans as they would be now, with the lost writes that they rewind, and asks once.
+async fn confirm_failback(
+    context: &Context,
+    mesh: &Mesh,
+    args: &Failback,
+    home: &RegionId,
+) -> Result<Workflow, Failure> {
+    let (id, output) = (&args.service, &context.output);
+    let at = match &args.at {
+        Some(when) => Some(time_of(mesh, when).await?),
+        None => None,
     };
-    let mut scheduled_for = None;
-    if state::has_databases(&service) && !switches {
-        if let Some(when) = &args.at {
-            scheduled_for = Some(schedule_home(context, &mesh, id, &home, when, args.yes).await?);
-        }
-        if !until_closed(context, &mesh, &service, Some(&home)).await? {
-            return Ok(Exit::Interrupted);
-        }
-        let plans = mesh.plan(PlanKind::Protect, Some(&home), None, &services).await?;
-        let what = format!("make {home} a standby again");
-        let Some(runs) = followed(context, &mesh, &plans, &what, &how).await? else { return Ok(Exit::Interrupted) };
-        if exit_of(&runs) != Exit::Ok {
-            let lines: Vec<String> = runs.iter().map(crate::render::report::summary).collect();
-            let value = json!({ "ok": false, "runs": runs.iter().map(crate::render::json::run).collect::<Vec<_>>() });
-            context.output.either(&value, || lines.join("\n"))?;
-            return Ok(exit_of(&runs));
+    // Read before the plans are made, so that they show each of these entries.
+    let service = find(mesh, id).await?;
+    let confirmed = service.unreconciled().filter(|lost| lost.region == *home).map(|lost| lost.run.clone()).collect();
+    let rebuilds = state::has_databases(&service);
+    if !args.yes || service.closing.get(home).is_none_or(|closing| closing.again) {
+        for kind in rebuilds.then_some(PlanKind::Protect).into_iter().chain([PlanKind::Switchover]) {
+            let plans = mesh.plan(kind, Some(home), None, std::slice::from_ref(id)).await?;
+            output.note(&print_plans(mesh, &plans, false, output.paint).await);
+            // No switchover can be planned during that run.
+            if plans.planned.iter().any(|planned| planned.existing_run.is_some()) {
+                break;
+            }
         }
     }
-    if let Some(at) = scheduled_for {
-        if View::of(mesh.status(false).await?)?.now >= at {
-            let minute = text::minute(at);
-            return Err(Failure::failed(format!(
-                "{home} did not become a standby before {minute}, the time of the switchover"
-            ))
-            .hint(format!(
-                "`meshctl status {id}` shows whether the switchover has started; if not, `meshctl failback {id}` \
-                 starts it now"
-            )));
-        }
-        return scheduled(context, &[id], at, &[switches_over(id, &home, at)]);
+    let first = if rebuilds { format!("make {home} a standby again, then ") } else { String::new() };
+    let time = at.map(|at| format!(" at {}", text::minute(at))).unwrap_or_default();
+    let what = format!("{first}switch over to {home}{time}");
+    confirm(&format!("Type {id} or yes to {what}:"), &["yes", id.as_str()], args.yes, &what)?;
+    Ok(Workflow::Failback { at, confirmed, confirms_all: args.yes })
+}
+
+async fn follow_failback(context: &Context, mesh: &Mesh, id: &RunId) -> Outcome {
+    let Followed::Settled(runs) = follow_workflow(mesh, &context.output, id, |run| waits_until(run).is_some()).await?
+    else {
+        return Ok(Exit::Interrupted);
+    };
+    if let Some((plan, at)) = runs.last().and_then(|run| Some((&run.plan, waits_until(run)?))) {
+        return scheduled(context, &[&plan.service], at, &[switches_over(&plan.service, &plan.to, at)]);
     }
-    let plans = mesh.plan(PlanKind::Switchover, Some(&home), None, &services).await?;
-    nothing_to_do(&plans, &services)?;
-    if let Some(when) = &args.at {
-        return schedule(context, &mesh, &plans, when, false, args.yes).await;
-    }
-    run_plans(context, &mesh, &plans, &format!("switch over to {home}"), &how).await
+    let exit = exit_of(&runs);
+    let shown = runs.iter().filter(|run| run.id != *id || !matches!(run.state, RunState::Running | RunState::Done));
+    let values: Vec<_> = runs.iter().map(crate::render::json::run).collect();
+    let value = json!({ "ok": exit == Exit::Ok, "runs": values, "not_started": [], "skipped": [] });
+    context.output.either(&value, || shown.map(crate::render::report::summary).collect::<Vec<_>>().join("\n"))?;
+    Ok(exit)
+}
+
+/// The time of the switchover, if the failback waits for nothing else.
+fn waits_until(run: &Run) -> Option<Timestamp> {
+    let is_ready = run
+        .steps
+        .iter()
+        .all(|(id, step)| step.forward.state == if id.as_str() == MOVE { WorkState::Waiting } else { WorkState::Done });
+    run.plan.workflow.as_ref()?.scheduled_at().filter(|_| is_ready && run.state == RunState::Running)
 }
 
 /// Shows the plan as it would be now. The mesh makes it again when the time has come.
@@ -120,30 +170,11 @@ async fn schedule(context: &Context, mesh: &Mesh, plans: &Plans, when: &When, ve
     ask(plans, &format!("switch over at {minute}"), yes)?;
     let mut lines = Vec::new();
     for plan in plans.planned.iter().map(|planned| &planned.plan) {
-        mesh.schedule(&plan.service, &plan.to, Some(at)).await?;
+        mesh.start_workflow(&plan.service, &Workflow::ScheduledSwitchover { at }, Some(&plan.to)).await?;
         lines.push(switches_over(&plan.service, &plan.to, at));
     }
     let services: Vec<&ServiceId> = plans.planned.iter().map(|planned| &planned.plan.service).collect();
     scheduled(context, &services, at, &lines)
-}
-
-/// Schedules the move home before the old region is made a standby again, which can take hours, so that nobody has to
-/// watch. If the standby is not ready in time, the mesh notifies people.
-async fn schedule_home(
-    context: &Context,
-    mesh: &Mesh,
-    id: &ServiceId,
-    home: &RegionId,
-    when: &When,
-    yes: bool,
-) -> Result<Timestamp, Failure> {
-    let at = time_of(mesh, when).await?;
-    let what = format!("switch over to {home} at {}", text::minute(at));
-    let question = format!("{home} is made a standby first. Type {id} or yes to {what}:");
-    confirm(&question, &["yes", id.as_str()], yes, &what)?;
-    mesh.schedule(id, home, Some(at)).await?;
-    context.output.note(&switches_over(id, home, at));
-    Ok(at)
 }
 
 /// By the mesh's clock.
@@ -182,8 +213,8 @@ async fn cancel(context: &Context, mesh: &Mesh, services: &[ServiceId], to: &Reg
     if due.is_empty() {
         return Err(Failure::failed(format!("no switchover to {to} is scheduled: see `meshctl status`")));
     }
-    for id in &due {
-        mesh.schedule(id, to, None).await?;
+    for scheduled in due.iter().filter_map(|id| view.services.get(*id)?.scheduled.as_ref()) {
+        mesh.control(&scheduled.run, Order::Abort("cancelled with `--at never`".to_owned())).await?;
     }
     let lines =
         || due.iter().map(|id| format!("{id}: the switchover to {to} is cancelled")).collect::<Vec<_>>().join("\n");

@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::alerts::Item;
-use mesh_core::controller::drill;
 use mesh_core::controller::evaluation::JudgementRecord;
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::state::run::Run;
 use mesh_proto::v1;
-use mesh_proto::v1::control_drill_request::Order;
 
 use super::{Mesh, SLOW, all, present};
 use crate::failure::Failure;
@@ -108,44 +106,6 @@ impl Mesh {
         let answer = self.call(|mut client| {
             let request = request.clone();
             async move { client.acknowledge(request).await }
-        });
-        answer.await.map(drop)
-    }
-
-    /// Has the leader start a switchover at that time. None: cancels what is scheduled.
-    pub async fn schedule(&self, service: &ServiceId, to: &RegionId, at: Option<Timestamp>) -> Result<(), Failure> {
-        let at = at.map(Timestamp::as_millis);
-        let request = v1::ScheduleRequest { service: service.to_string(), to: to.to_string(), at };
-        let answer = self.call(|mut client| {
-            let request = request.clone();
-            async move { client.schedule(request).await }
-        });
-        answer.await.map(drop)
-    }
-
-    /// Starts a drill. Without `to`, it goes to the region that could take over. The service does not leave its region
-    /// later than `within` from now.
-    pub async fn start_drill(
-        &self,
-        service: &ServiceId,
-        kind: drill::Kind,
-        to: Option<&RegionId>,
-        within: Duration,
-    ) -> Result<(), Failure> {
-        let to = to.map(RegionId::to_string).unwrap_or_default();
-        let start = v1::DrillStart { kind: v1::DrillKind::from(kind).into(), to, within_ms: duration_millis(within) };
-        self.control_drill(service, Order::Start(start)).await
-    }
-
-    pub async fn end_drill(&self, service: &ServiceId, reason: &str) -> Result<(), Failure> {
-        self.control_drill(service, Order::End(reason.to_owned())).await
-    }
-
-    async fn control_drill(&self, service: &ServiceId, order: Order) -> Result<(), Failure> {
-        let request = v1::ControlDrillRequest { service: service.to_string(), order: Some(order) };
-        let answer = self.call(|mut client| {
-            let request = request.clone();
-            async move { client.control_drill(request).await }
         });
         answer.await.map(drop)
     }

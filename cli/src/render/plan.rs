@@ -163,7 +163,8 @@ pub fn action(action: &Action) -> String {
         Action::Approve { question } => {
             format!("hold the run until {} with enrolled keys: {}", question.whom(), question.text)
         }
-        Action::OtherRun { kind, to } => format!("start a {kind} to {to}, and wait until it is done"),
+        Action::Rehearse => "run the preflight checks of a failover".to_owned(),
+        Action::OtherRun { kind, to, .. } => format!("start a {kind} to {to}, and wait until it is done"),
         Action::HookFence { hook } => format!("run the agent's hook {hook} until its check says closed"),
         Action::HookUnfence { hook } => format!("run the agent's hook {hook} until its check says open"),
         Action::ApiGateway(step) => step.details(),

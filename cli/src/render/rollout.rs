@@ -69,6 +69,9 @@ pub fn status(service: &Service, kind: Option<PlanKind>, signals: &[&Signal], no
         out.push_str(&format!("  PAUSED by {} since {}", text::person(&pause.by), text::time(pause.at)));
         out.push_str(&format!(": meshctl rollout resume {id}\n"));
     }
+    if rollout.held {
+        out.push_str(&format!("  HELD: meshctl retry {}\n", rollout.run));
+    }
     if !rollout.note.is_empty() {
         out.push_str(&format!("  {}\n", rollout.note));
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mesh_core::alerts;
-use mesh_core::controller::drill::{Drill, Kind};
+use mesh_core::controller::drill::{Drill, Kind, Stage};
 use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleRecord, RuleState};
 use mesh_core::controller::readiness::{self, Protection};
 use mesh_core::controller::rollout::{Phase, Rollout};
@@ -70,6 +70,7 @@ fn sample_service() -> Service {
         authority: BTreeMap::new(),
         current_run: None,
         procedure: None,
+        workflows: Default::default(),
         closing: BTreeMap::new(),
         left_behind: Vec::new(),
         unconfirmed: false,
@@ -123,6 +124,7 @@ fn done(id: &StepId, seq: u64, start: u64, end: u64) -> StepRun {
         }),
     };
     let forward = Work {
+        gates: None,
         state: WorkState::Done,
         started_at: Some(at(start)),
         ended_at: Some(at(end)),
@@ -617,6 +619,8 @@ fn a_rollback_that_waits_for_another_run_says_which_and_how_to_let_traffic_go_ba
     let mut service = sample_service();
     service.current_run = Some(RunId::new("maip-g2").expect("a name"));
     service.rollout = Some(Rollout {
+        run: RunId::new("maip-w1").expect("a name"),
+        held: false,
         name: "lambda".to_owned(),
         by: "ann".to_owned(),
         started_at: at(0),
@@ -638,8 +642,18 @@ fn who_ends_a_drill_reads_whether_its_run_still_moves_the_service() {
     let mut service = sample_service();
     let (home, away) = (service.active.clone(), RegionId::new("us-west-2").expect("a region"));
     let out = RunId::new("maip-g2").expect("a name");
-    let mut drill = Drill::new(Kind::Switchover, &home, &away, "ann", at(0), at(900_000));
-    drill.runs.push(out.clone());
+    let drill = Drill {
+        run: RunId::new("maip-w1").expect("a name"),
+        kind: Kind::Switchover,
+        home,
+        away,
+        by: "ann".to_owned(),
+        started_at: at(0),
+        until: at(900_000),
+        stage: Stage::Out,
+        runs: vec![out.clone()],
+        ended: None,
+    };
     service.drills.push(drill);
     assert_eq!(drill::ended_early(&service), "the drill of maip is over: maip stays in us-east-1");
     service.current_run = Some(out);

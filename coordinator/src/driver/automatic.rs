@@ -13,7 +13,7 @@ use mesh_core::controller::engine::procedures;
 use mesh_core::controller::evaluation::next::may_command;
 use mesh_core::controller::evaluation::{self, Judgement};
 use mesh_core::controller::outage::Monitor;
-use mesh_core::controller::{ahead, drift, drill, rollout};
+use mesh_core::controller::{ahead, drift};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Command;
@@ -59,7 +59,7 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
         news.mark_unchanged();
         let began = Instant::now();
         let monitored = pass(&node, led_since, &mut editions, &mut monitor).await;
-        let due = due(&node, led_since).into_iter().chain(rolling(&node, led_since)).chain(gated(&node, led_since));
+        let due = due(&node, led_since).into_iter().chain(gated(&node, led_since));
         for command in due.chain(monitored) {
             proposals.propose_ahead(&node, command);
         }
@@ -87,7 +87,7 @@ pub async fn run(node: Arc<Node>, led_since: Timestamp) {
     }
 }
 
-/// Judges every service whose turn it is. Returns the commands for its alerts, fences, names and drill, which need the same evidence.
+/// Judges every service whose turn it is. Returns the commands for its alerts, fences and names, which need the same evidence.
 async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions, monitor: &mut Monitor) -> Vec<Command> {
     let mut commands = Vec::new();
     let mut services: BTreeSet<ServiceId> = node.signals.take_changed();
@@ -103,7 +103,6 @@ async fn pass(node: &Node, led_since: Timestamp, editions: &mut Editions, monito
             let (judgement, evidence) = judge_in(node, &seen, fleet, stored, None);
             commands.extend(monitor.due(fleet, &judgement, &evidence, &|plan| mesh_proto::plan_hash(plan)));
             commands.extend(drift::due(fleet, stored, &evidence, &|plan| mesh_proto::plan_hash(plan)));
-            commands.extend(drill::stay(stored, &evidence));
             Some(judgement)
         });
         match judgement {
@@ -139,26 +138,14 @@ fn expect(node: &Node, judgement: &Judgement) {
     node.signals.ripening.expect(&judgement.service, waits.unwrap_or_default());
 }
 
-/// The commands that rollouts make due. Their gates are checked as often as services are judged.
-fn rolling(node: &Node, led_since: Timestamp) -> Vec<Command> {
-    let going: Vec<ServiceId> = node.replica.with_fleet(|fleet| {
-        fleet.services.iter().filter(|(_, service)| service.rolling().is_some()).map(|(id, _)| id.clone()).collect()
-    });
-    if going.is_empty() {
-        return Vec::new();
-    }
-    let evidence = Snapshot::take(node, led_since).evidence(node, &going);
-    node.replica.with_fleet(|fleet| rollout::due(fleet, &evidence, &|plan| mesh_proto::plan_hash(plan)))
-}
-
-/// The commands that result from the checks that must pass while a procedure waits.
+/// The commands for procedures that depend on checks: gates, rollbacks and shifts.
 fn gated(node: &Node, led_since: Timestamp) -> Vec<Command> {
     let waiting = node.replica.with_fleet(procedures::gated);
     if waiting.is_empty() {
         return Vec::new();
     }
     let evidence = Snapshot::take(node, led_since).evidence(node, &waiting);
-    node.replica.with_fleet(|fleet| procedures::gates(fleet, &evidence))
+    node.replica.with_fleet(|fleet| procedures::due(fleet, &evidence, &|plan| mesh_proto::plan_hash(plan)))
 }
 
 /// The commands that the judgements make due.

@@ -158,6 +158,7 @@ mod tests {
             loss: PredictedLoss::Nothing,
             shares: Default::default(),
             procedure: None,
+            workflow: None,
         };
         let id: RunId = "maip-g7".parse().expect("a name");
         let mut run = Run::new(id, &plan, Hash32([0; 32]), "ann", &Cause::Asked, at(10));

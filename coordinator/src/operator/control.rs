@@ -10,6 +10,7 @@ use mesh_core::controller::engine;
 use mesh_core::model::ids::{AgentId, RunId};
 use mesh_core::model::time::{Timestamp, duration_millis};
 use mesh_core::plan::System;
+use mesh_core::state::run::Run;
 use mesh_core::state::{Command, Fleet};
 use mesh_proto::v1;
 use tokio::time::{Instant, timeout};
@@ -89,7 +90,11 @@ pub struct Halted {
 
 async fn pause(node: &Node, run: &RunId, by: String) -> Result<Halted, Status> {
     refusal::commit(node, Command::Pause { run: run.clone(), by }).await?;
-    Ok(halted(node, std::slice::from_ref(run), Instant::now()).await)
+    // A procedure pauses the runs that it waits for, too.
+    let runs: Vec<RunId> = node
+        .replica
+        .with_fleet(|fleet| fleet.runs.get(run).into_iter().flat_map(Run::children).chain([run]).cloned().collect());
+    Ok(halted(node, &runs, Instant::now()).await)
 }
 
 /// After the commit of a pause or a freeze: notifies every agent with an open intent of these runs. Pongs that follow

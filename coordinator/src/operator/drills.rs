@@ -1,24 +1,15 @@
-//! `ControlDrill`, and the obstacles to starting a drill.
-
-use std::time::Duration;
+//! The preconditions of a drill that only the leader knows.
 
 use mesh_core::alerts::{self, Kind as Attention};
-use mesh_core::auth::Identity;
-use mesh_core::controller::drill::{Kind, Outcome};
-use mesh_core::controller::readiness::{self, Protection};
+use mesh_core::controller::drill::Kind;
+use mesh_core::controller::readiness::Protection;
 use mesh_core::health::Verdict;
 use mesh_core::model::ids::{RegionId, ServiceId};
-use mesh_core::model::time::Timestamp;
-use mesh_core::state::Command;
-use mesh_proto::v1;
+use mesh_core::plan::Plan;
+use mesh_core::plan::workflow::Workflow;
 use tonic::Status;
-use v1::control_drill_request::Order;
 
-use super::reads;
 use crate::node::Node;
-use crate::refusal;
-
-const REASON_LEN_MAX: usize = 1024;
 
 /// Why the service cannot leave its region for a drill now.
 pub enum Obstacle {
@@ -27,66 +18,20 @@ pub enum Obstacle {
     NotKnown(String),
 }
 
-pub async fn control(
-    node: &Node,
-    caller: &Identity,
-    request: v1::ControlDrillRequest,
-) -> Result<v1::ControlDrillResponse, Status> {
-    let (service, by) = (reads::service_id(&request.service)?, caller.to_string());
-    match request.order.ok_or_else(|| Status::invalid_argument("order is missing"))? {
-        Order::Start(start) => {
-            let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
-            let kind = Kind::try_from(start.kind()).map_err(|error| invalid(&error))?;
-            let to = Some(start.to).filter(|to| !to.is_empty()).map(RegionId::new).transpose();
-            let until = node.now().plus(Duration::from_millis(start.within_ms));
-            begin(node, &service, kind, to.map_err(|error| invalid(&error))?, until, by).await?;
-        }
-        Order::End(reason) if reason.len() > REASON_LEN_MAX => {
-            return Err(Status::invalid_argument(format!("the reason is longer than {REASON_LEN_MAX} bytes")));
-        }
-        Order::End(reason) => {
-            let reason = if reason.is_empty() { "a person ended it".to_owned() } else { reason };
-            let command = Command::EndDrill { service, result: Outcome::EndedEarly, reason, by };
-            refusal::commit(node, command).await?;
-        }
-    }
-    Ok(v1::ControlDrillResponse {})
-}
-
-/// Commits that a drill begins, unless something certainly keeps the service from leaving its region.
-pub async fn begin(
-    node: &Node,
-    service: &ServiceId,
-    kind: Kind,
-    to: Option<RegionId>,
-    until: Timestamp,
-    by: String,
-) -> Result<(), Status> {
-    let to = match to {
-        Some(to) => to,
-        None => target(node, service)?,
-    };
-    if kind == Kind::Switchover
-        && let Some(Obstacle::Stands(why)) = obstacle(node, service)
+/// Refuses the plan of a drill if something certainly keeps the service from leaving its region.
+pub fn admit(node: &Node, plan: &Plan) -> Result<(), Status> {
+    if matches!(plan.workflow, Some(Workflow::Drill { kind: Kind::Switchover, .. }))
+        && let Some(Obstacle::Stands(why)) = obstacle(node, &plan.service)
     {
-        return Err(Status::failed_precondition(format!("no drill of {service} can start now: {why}")));
+        return Err(Status::failed_precondition(format!("no drill of {} can start now: {why}", plan.service)));
     }
-    refusal::commit(node, Command::StartDrill { service: service.clone(), kind, to, until, by }).await.map(drop)
+    Ok(())
 }
 
-/// The region that could take over according to the last check, or else the only other one.
-fn target(node: &Node, id: &ServiceId) -> Result<RegionId, Status> {
-    if let Some(Protection::Protected { by }) = node.judgements.protection(id).map(|watch| watch.protection) {
-        return Ok(by);
-    }
-    node.replica.with_fleet(|fleet| {
-        let service = fleet.services.get(id).ok_or_else(|| reads::no_service(id))?;
-        let mut others = readiness::targets(service);
-        match (others.next(), others.next()) {
-            (Some(only), None) => Ok(only.clone()),
-            _ => Err(Status::invalid_argument(format!("{id} has several other regions: name one with `--to`"))),
-        }
-    })
+/// The default target: the region that could take over according to the last readiness check.
+pub fn target(node: &Node, id: &ServiceId) -> Option<RegionId> {
+    let Protection::Protected { by } = node.judgements.protection(id)?.protection else { return None };
+    Some(by)
 }
 
 /// Returns an obstacle if a region is failing. A drill then moves the service neither away nor back.

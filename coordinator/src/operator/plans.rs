@@ -6,8 +6,8 @@ use mesh_core::auth::Identity;
 use mesh_core::controller::evaluation::RuleRecord;
 use mesh_core::controller::request::{self, FENCE_BEGINS, RunRequest};
 use mesh_core::model::ids::{Hash32, RegionId, RunId, ServiceId};
-use mesh_core::model::time::Timestamp;
 use mesh_core::plan::shift::Shares;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
 use mesh_core::state::run::Cause;
 use mesh_core::state::{Command, Fleet, Reply, Service, WAVE_SIZE};
@@ -16,7 +16,7 @@ use mesh_proto::v1;
 use tonic::{Code, Status};
 
 use super::writes::unexpected;
-use super::{approvals, reads};
+use super::{approvals, drills, reads};
 use crate::evidence::Snapshot;
 use crate::node::Node;
 use crate::refusal;
@@ -47,7 +47,10 @@ pub async fn make_plan(
     _: &Identity,
     request: v1::MakePlanRequest,
 ) -> Result<v1::MakePlanResponse, Status> {
-    let wanted = decode(request)?;
+    let mut wanted = decode(request)?;
+    if matches!(wanted.run.workflow, Some(Workflow::Drill { .. })) && wanted.run.to.is_none() {
+        wanted.run.to = wanted.services.first().and_then(|id| drills::target(node, id));
+    }
     let services: Vec<ServiceId> = node.replica.with_fleet(|fleet| fleet.services.keys().cloned().collect());
     let seen = seen(node, &services);
     node.replica.with_fleet(|fleet| {
@@ -141,6 +144,7 @@ pub async fn start_run(
         )));
     }
     node.replica.with_fleet(|fleet| refuse_altered(fleet, &plan))?;
+    drills::admit(node, &plan)?;
     let approvals = approvals::check_each(node, request.approvals)?;
     let (loss, safety) = measure(node, &plan);
     let by = caller.to_string();
@@ -154,33 +158,19 @@ pub async fn start_run(
     }
 }
 
-pub async fn schedule(
-    node: &Node,
-    caller: &Identity,
-    request: v1::ScheduleRequest,
-) -> Result<v1::ScheduleResponse, Status> {
-    let service = reads::service_id(&request.service)?;
-    let by = caller.to_string();
-    let command = match request.at {
-        None => Command::Unschedule { service, by },
-        Some(at) => {
-            let to = RegionId::new(&request.to).map_err(|error| Status::invalid_argument(error.to_string()))?;
-            Command::Schedule { service, to, at: Timestamp::from_millis(at), by }
-        }
-    };
-    refusal::commit(node, command).await?;
-    Ok(v1::ScheduleResponse {})
-}
-
 /// Plans and starts a run that is due automatically, under the same rules as a run that a person starts.
 pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionId, by: &str) -> Result<(), Status> {
-    let wanted = RunRequest::new(kind, Some(to.clone()));
+    start_requested(node, id, &RunRequest::new(kind, Some(to.clone())), by).await
+}
+
+pub async fn start_requested(node: &Node, id: &ServiceId, wanted: &RunRequest, by: &str) -> Result<(), Status> {
     let seen = seen(node, std::slice::from_ref(id));
     let planned = node.replica.with_fleet(|fleet| {
         let service = fleet.services.get(id).ok_or_else(|| reads::no_service(id))?;
-        plan_one(fleet, service, &wanted, &seen)
+        plan_one(fleet, service, wanted, &seen)
     })?;
     let Planned { plan, hash: plan_hash, .. } = planned;
+    drills::admit(node, &plan)?;
     let (loss, safety) = measure(node, &plan);
     let (by, cause, approvals) = (by.to_owned(), Cause::Asked, Vec::new());
     refusal::commit(node, Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals })
@@ -248,7 +238,13 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
     let region = |given: &str| -> Result<Option<RegionId>, Status> {
         if given.is_empty() { Ok(None) } else { RegionId::new(given).map(Some).map_err(invalid) }
     };
+    let workflow = request.workflow.map(Workflow::try_from).transpose();
+    let workflow = workflow.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if workflow.is_some() && (kind != PlanKind::Procedure || request.services.len() != 1) {
+        return Err(Status::invalid_argument("a workflow is a procedure of exactly one service"));
+    }
     let to = match kind {
+        PlanKind::Procedure if workflow.is_some() => region(&request.to)?,
         PlanKind::Fence => return Err(Status::invalid_argument(FENCE_BEGINS)),
         PlanKind::Switchover if request.to.is_empty() => {
             return Err(Status::invalid_argument("a switchover needs a target region"));
@@ -275,5 +271,5 @@ fn decode(request: v1::MakePlanRequest) -> Result<Wanted, Status> {
     let shares = if kind == PlanKind::Shift { Shares::new(request.shares) } else { Shares::read(request.shares) };
     let shares = shares.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let services = request.services.into_iter().map(ServiceId::new).collect::<Result<_, _>>().map_err(invalid)?;
-    Ok(Wanted { services, run: RunRequest { kind, to, from: region(&request.from)?, shares, procedure } })
+    Ok(Wanted { services, run: RunRequest { kind, to, from: region(&request.from)?, shares, procedure, workflow } })
 }

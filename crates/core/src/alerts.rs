@@ -109,7 +109,9 @@ pub fn of_service(fleet: &Fleet, id: &ServiceId, now: Timestamp) -> Vec<Item> {
 pub(crate) fn derived(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<Item> {
     // An abort reopens what was closed when a region returned. That run can be held, too.
     let beside = service.closing.values().map(|closing| &closing.run);
-    let runs = service.current_run.iter().chain(beside).chain(&service.procedure);
+    // A missed switchover has an item of its own.
+    let workflows = service.workflows.iter().filter(|run| !service.has_missed(run));
+    let runs = service.current_run.iter().chain(beside).chain(&service.procedure).chain(workflows);
     let runs = runs.filter_map(|run| fleet.runs.get(run));
     let mut items: Vec<Item> = runs.filter_map(|run| held::item(fleet, service, run, now)).collect();
     items.extend(unclosed::items(fleet, service, now));

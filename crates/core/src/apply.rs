@@ -12,7 +12,6 @@ mod alerts;
 mod aws_events;
 mod certificate;
 mod drift;
-mod drills;
 mod erasure;
 mod exclusive;
 mod guarded;
@@ -34,15 +33,15 @@ mod removal;
 mod replicas;
 mod restored;
 mod returns;
-mod rollouts;
 mod runs;
-mod schedule;
 mod shifts;
 mod steps;
 mod target;
 #[cfg(test)]
 mod tests;
+mod ttls;
 mod unheard;
+mod workflows;
 mod yields;
 
 pub use aws_events::report_of_aws_event;
@@ -105,6 +104,7 @@ impl Fleet {
         touched.extend(retired.iter().map(|run| Entity::Run(run.id.clone())));
         for service in self.services_of(&touched) {
             touched.extend(self.follow_other_runs(&service));
+            touched.extend(self.summarize_workflows(&service));
         }
         let concerned = match matches!(command, Command::Freeze { service: None, .. }) && !refused {
             true => self.services.keys().cloned().collect(),
@@ -196,15 +196,9 @@ impl Fleet {
             Command::Freeze { service, until, by, reason } => self.freeze(service.as_ref(), *until, by, reason),
             Command::Unfreeze { service, by } => self.unfreeze(service.as_ref(), by),
             Command::Acknowledge { service, by } => self.acknowledge(service, by),
-            Command::Schedule { service, to, at, by } => self.schedule(service, to, *at, by),
-            Command::Unschedule { service, by: _ } => self.unschedule(service),
-            Command::MissSchedule { service, at, reason } => self.miss_schedule(service, *at, reason),
             Command::SetTtls { service, short } => self.set_ttls(service, *short),
-            Command::StartDrill { service, kind, to, until, by } => self.start_drill(service, *kind, to, *until, by),
-            Command::EndDrill { service, result, reason, by: _ } => self.end_drill(service, *result, reason),
             Command::NoteOverdueDrill { service } => self.note_overdue_drill(service),
-            Command::RecordDrillChecks { service, result } => self.record_drill_checks(service, *result),
-            Command::RecordGates { run, step, result } => self.record_gates(run, step, *result),
+            Command::RecordGates { run, step, result, detail } => self.record_gates(run, step, *result, detail),
             Command::RaiseAlert { service, kind, subjects, to, text } => {
                 self.raise_alert(service, *kind, subjects, to, text)
             }
@@ -231,7 +225,6 @@ impl Fleet {
             Command::AcknowledgeNotices { service, by } => self.acknowledge_notices(service, by),
             Command::CloseNotice { service, seq, outcome } => self.close_notice(service, *seq, outcome),
             Command::Reconcile { run, note, by } => self.reconcile(run, note, by),
-            Command::Rollout { service, order, by, text } => self.rollout(service, *order, by, text),
             Command::NoteLoss { run, loss } => self.note_loss(run, loss),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::Restored { backup, made_at, lost_at, by: _ } => self.restored(*backup, *made_at, *lost_at),
@@ -289,14 +282,8 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::Freeze { service, by, .. } => (by.clone(), "freeze", service.clone(), None),
         Command::Unfreeze { service, by } => (by.clone(), "unfreeze", service.clone(), None),
         Command::Acknowledge { service, by } => (by.clone(), "acknowledge", Some(service.clone()), None),
-        Command::Schedule { service, by, .. } => (by.clone(), "schedule", Some(service.clone()), None),
-        Command::Unschedule { service, by } => (by.clone(), "unschedule", Some(service.clone()), None),
-        Command::MissSchedule { service, .. } => (mesh(), "miss-schedule", Some(service.clone()), None),
         Command::SetTtls { service, .. } => (mesh(), "set-ttls", Some(service.clone()), None),
-        Command::StartDrill { service, by, .. } => (by.clone(), "start-drill", Some(service.clone()), None),
-        Command::EndDrill { service, by, .. } => (by.clone(), "end-drill", Some(service.clone()), None),
         Command::NoteOverdueDrill { service } => (mesh(), "note-overdue-drill", Some(service.clone()), None),
-        Command::RecordDrillChecks { service, .. } => (mesh(), "record-drill-checks", Some(service.clone()), None),
         Command::RecordGates { run, .. } => (mesh(), "record-gates", None, Some(run.clone())),
         Command::RaiseAlert { service, .. } => (mesh(), "raise-alert", Some(service.clone()), None),
         Command::NoteAutomatic { service, .. } => (mesh(), "note-automatic", Some(service.clone()), None),
@@ -312,7 +299,6 @@ fn describe(command: &Command) -> (String, &'static str, Option<ServiceId>, Opti
         Command::AcknowledgeNotices { service, by } => (by.clone(), "acknowledge-notices", Some(service.clone()), None),
         Command::CloseNotice { service, .. } => (mesh(), "close-notice", Some(service.clone()), None),
         Command::Reconcile { run, by, .. } => (by.clone(), "reconcile", None, Some(run.clone())),
-        Command::Rollout { service, order, by, .. } => (by.clone(), order.name(), Some(service.clone()), None),
         Command::NoteLoss { run, .. } => (mesh(), "note-loss", None, Some(run.clone())),
         Command::RaiseLevel { .. } => (mesh(), "raise-level", None, None),
         Command::Restored { by, .. } => (by.clone(), "restored", None, None),

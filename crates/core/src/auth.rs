@@ -140,13 +140,10 @@ pub const TABLE: &[(&str, &[Role])] = {
         ("/mesh.v1.Operator/WhyNot", READ),
         ("/mesh.v1.Operator/Freeze", OPERATE),
         ("/mesh.v1.Operator/Unfreeze", OPERATE),
-        ("/mesh.v1.Operator/ControlRollout", OPERATE),
         ("/mesh.v1.Operator/Acknowledge", OPERATE),
         ("/mesh.v1.Operator/TestNotices", OPERATE),
         ("/mesh.v1.Operator/AcknowledgeNotices", OPERATE),
         ("/mesh.v1.Operator/Reconcile", OPERATE),
-        ("/mesh.v1.Operator/Schedule", OPERATE),
-        ("/mesh.v1.Operator/ControlDrill", OPERATE),
         ("/mesh.v1.Operator/MakeWebLink", READ),
         (AGENT_SESSION, &[Agent]),
         ("/mesh.v1.AgentPeer/Promise", &[Agent]),
@@ -340,7 +337,6 @@ mod tests {
                 "reeze",
                 "Acknowledge",
                 "Reconcile",
-                "Schedule",
                 "TestNotices",
             ];
             if changes.iter().any(|word| path.contains(word)) {

@@ -13,12 +13,14 @@ use crate::model::ids::{Generation, RegionId, ServiceId, StepId};
 use crate::model::text::words;
 use crate::model::time::{Timestamp, duration_millis};
 use crate::plan::shift::Shares;
+use crate::plan::workflow::Workflow;
 
 pub mod clients;
 mod database;
 pub mod job;
 mod role;
 pub mod shift;
+pub mod workflow;
 
 pub use crate::kinds::api_gateway::StageStep;
 pub use crate::kinds::dns::DnsStep;
@@ -71,6 +73,9 @@ pub struct Plan {
     pub shares: Shares,
     /// The name of the manifest's procedure that this plan runs.
     pub procedure: Option<String>,
+    /// Set if the procedure is built into the mesh.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow: Option<Workflow>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +97,7 @@ pub enum PlanKind {
     /// Closes `from`, which lost its write authority without proof that it accepts no more writes (invariant
     /// FenceOnReturn). The mesh begins it; no client can.
     Fence,
-    /// A user-defined runbook that moves nothing. It runs alongside the other runs of the service.
+    /// A user-defined runbook, or a [`Workflow`]. It runs alongside the other runs of the service.
     Procedure,
 }
 
@@ -228,7 +233,15 @@ pub enum Action {
     /// Waits until people approve that the run continues.
     Approve { question: Question },
     /// Another run of the service, which the coordinators start and follow. The step is done when that run is.
-    OtherRun { kind: PlanKind, to: RegionId },
+    OtherRun {
+        kind: PlanKind,
+        to: RegionId,
+        /// Empty unless the run is a shift.
+        #[serde(default, skip_serializing_if = "Shares::is_empty")]
+        shares: Shares,
+    },
+    /// The leader has agents run the preflight checks of a failover to the step's region.
+    Rehearse,
     /// An action that a module of [`crate::kinds`] defines for its resource.
     Kind { act: Act },
     /// One request to a webhook, or one e-mail. Never part of a plan: it is sent independently of runs.
@@ -304,6 +317,11 @@ impl Step {
 }
 
 impl Action {
+    /// A step that is a run of its own, other than a shift.
+    pub fn other_run(kind: PlanKind, to: &RegionId) -> Self {
+        Self::OtherRun { kind, to: to.clone(), shares: Shares::default() }
+    }
+
     /// Stable name of the action's type, as used in logs, JSON and the audit.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -322,6 +340,7 @@ impl Action {
             Self::Wait { .. } => "wait",
             Self::Approve { .. } => "approve",
             Self::OtherRun { .. } => "other-run",
+            Self::Rehearse => "rehearse",
             Self::Kind { act } => act.facts().name,
             Self::Notify { .. } => "notify",
         }
@@ -361,7 +380,8 @@ impl Action {
             Self::RunProgram { program } => format!("program/{region}/{}", program.name),
             Self::Wait { .. } => "wait".to_owned(),
             Self::Approve { .. } => "approve".to_owned(),
-            Self::OtherRun { kind, to } => format!("{kind}/{to}"),
+            Self::Rehearse => "rehearse".to_owned(),
+            Self::OtherRun { kind, to, .. } => format!("{kind}/{to}"),
             Self::Kind { act } => act.thing(region),
             Self::Notify { outlet, .. } => format!("{}/{}", outlet.name(), outlet.secret()),
         }
@@ -380,7 +400,7 @@ impl Action {
             Self::SnsNotify { .. } => "the topic exists",
             Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => "none",
             Self::RunProgram { .. } => "the agent's configuration allows this command",
-            Self::Wait { .. } | Self::Approve { .. } => "none",
+            Self::Wait { .. } | Self::Approve { .. } | Self::Rehearse => "none",
             Self::OtherRun { .. } => "no other run changes the service",
             Self::Kind { act } => act.facts().precondition,
             Self::Notify { .. } => "the agent has the channel's secret",
@@ -408,6 +428,7 @@ impl Action {
             Self::Wait { .. } => "the mesh's time, and the checks that must pass",
             Self::Approve { .. } => "the approvals of enrolled keys",
             Self::OtherRun { .. } => "that run is done",
+            Self::Rehearse => "the results of the preflight checks",
             Self::Kind { act } => act.facts().read_back,
             Self::Notify { .. } => "the receiver's answer",
         }
@@ -437,6 +458,22 @@ impl Plan {
         self.kind == PlanKind::Procedure && self.procedure.as_deref() == Some(MIGRATION)
     }
 
+    pub const fn is_rollout(&self) -> bool {
+        matches!(self.workflow, Some(Workflow::Rollout { .. }))
+    }
+
+    pub const fn is_drill(&self) -> bool {
+        matches!(self.workflow, Some(Workflow::Drill { .. }))
+    }
+
+    /// The shares that an abort of this rollout restores.
+    pub fn rollback_shares(&self) -> Option<&Shares> {
+        let Action::OtherRun { kind: PlanKind::Shift, shares, .. } = self.steps.first()?.undo.as_ref()? else {
+            return None;
+        };
+        Some(shares)
+    }
+
     pub fn step(&self, id: &StepId) -> Option<&Step> {
         self.steps.iter().find(|step| step.id == *id)
     }
@@ -450,6 +487,12 @@ impl Plan {
         }
         if self.steps.len() > STEPS_MAX {
             return Err(format!("a plan has at most {STEPS_MAX} steps, this one has {}", self.steps.len()));
+        }
+        if let Some(workflow) = &self.workflow {
+            let is_procedure = self.kind == PlanKind::Procedure && self.procedure.as_deref() == Some(workflow.name());
+            if !is_procedure || self.steps.iter().any(|step| step.action.role() != Role::Pause) {
+                return Err("a workflow is a procedure that only waits and starts other runs".to_owned());
+            }
         }
         let mut seen: BTreeMap<&StepId, &Step> = BTreeMap::new();
         for step in &self.steps {

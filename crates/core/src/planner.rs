@@ -29,6 +29,7 @@ mod protect;
 mod shift;
 mod switchover;
 pub mod validation;
+mod workflows;
 mod writers;
 
 pub use custom::{custom_steps, in_words, misplaced, plan_procedure};
@@ -37,6 +38,7 @@ pub use names::{plan_traffic_repair, plan_traffic_setup};
 pub use protect::{plan_protect, plan_rejoin};
 pub use shift::plan_shift;
 pub use switchover::{LAG_MAX, advice, plan_switchover, reopens_within};
+pub use workflows::plan_workflow;
 use writers::Moved;
 
 /// Recent measurements, for the predicted loss.
@@ -165,6 +167,7 @@ pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
         loss: PredictedLoss::Nothing,
         shares: Shares::default(),
         procedure: None,
+        workflow: None,
     };
     let mut plan = closing_plan(&moved);
     plan.steps.retain(|step| step.action.snapshot().is_none());
@@ -183,7 +186,10 @@ pub fn is_genuine(service: &Service, plan: &Plan) -> Result<bool, PlanError> {
         PlanKind::Rejoin => plan_rejoin(service, &plan.to)?,
         PlanKind::Protect => plan_protect(service, Some(&plan.to))?,
         PlanKind::Procedure if plan.is_migration() => plan_migration(service, &plan.to)?,
-        PlanKind::Procedure => plan_procedure(service, plan.procedure.as_deref().unwrap_or_default())?,
+        PlanKind::Procedure => match &plan.workflow {
+            Some(workflow) => plan_workflow(service, workflow, Some(&plan.to))?,
+            None => plan_procedure(service, plan.procedure.as_deref().unwrap_or_default())?,
+        },
         PlanKind::Fence => return Ok(false),
     };
     Ok(made.steps == plan.steps && made.from == plan.from && made.to == plan.to && made.shares == plan.shares)
@@ -455,6 +461,7 @@ fn finish(
         loss,
         shares: Shares::default(),
         procedure: None,
+        workflow: None,
     };
     plan.check().map_err(unfit)?;
     Ok(plan)

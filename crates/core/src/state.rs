@@ -13,7 +13,7 @@ use self::rollout::Rollout;
 use self::spent::SpentApprovals;
 use crate::auth::denied::{Denied, Holder};
 use crate::lease::{AskList, MergedAsks, Proof};
-use crate::manifest::{Manifest, drills, promotes};
+use crate::manifest::{Manifest, promotes};
 use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId};
 use crate::model::time::Timestamp;
 use crate::plan::shift::Shares;
@@ -122,6 +122,9 @@ pub struct Service {
     pub current_run: Option<RunId>,
     /// The procedure that has not ended, if any. It runs alongside the current run; a move of the service holds it.
     pub procedure: Option<RunId>,
+    /// The workflows that have not ended: at most a rollout, a drill and a planned move. They run alongside all other runs.
+    /// A move of the service ends those that do not wait for it.
+    pub workflows: BTreeSet<RunId>,
     /// Regions that lost their authority without proof that they accept no more writes (invariant FenceOnReturn).
     pub closing: BTreeMap<RegionId, Closing>,
     /// Writes that closed regions accepted and their successors lack, oldest first. Kept until a person has reviewed
@@ -159,6 +162,7 @@ pub struct Service {
     /// When a person last acknowledged the automatic actions, which ends the cool-down.
     pub acknowledged_at: Option<Timestamp>,
     pub freeze: Option<Freeze>,
+    /// Like `rollout` and `drills`, a summary that is computed from the run of a workflow.
     pub scheduled: Option<Scheduled>,
     pub ttls: Ttls,
     /// The current and past conditions that people are notified of.
@@ -551,54 +555,18 @@ pub enum Command {
         service: ServiceId,
         by: String,
     },
-    /// Schedules a switchover, which the leader starts at `at`.
-    Schedule {
-        service: ServiceId,
-        to: RegionId,
-        at: Timestamp,
-        by: String,
-    },
-    Unschedule {
-        service: ServiceId,
-        by: String,
-    },
-    /// Leader: the switchover that was scheduled for `at` could not start in time.
-    MissSchedule {
-        service: ServiceId,
-        at: Timestamp,
-        reason: String,
-    },
     /// Leader: lowers the TTLs of the service's names before a scheduled switchover, or raises them some time after it.
     SetTtls {
         service: ServiceId,
         short: bool,
     },
-    /// Starts a drill.
-    StartDrill {
-        service: ServiceId,
-        kind: drills::Kind,
-        to: RegionId,
-        /// The drill does not move the service out of its region after this time.
-        until: Timestamp,
-        by: String,
-    },
-    /// Ends a drill, because the leader knows its result or a person stops it.
-    EndDrill {
-        service: ServiceId,
-        result: drill::Outcome,
-        reason: String,
-        by: String,
-    },
-    /// Leader: the checks of the region in which a drill stays have this result.
-    RecordDrillChecks {
-        service: ServiceId,
-        result: GateResult,
-    },
-    /// Leader: the gates of a step that waits have this result.
+    /// Leader: the gates of a step that waits have this result, or a rehearsal has passed.
     RecordGates {
         run: RunId,
         step: StepId,
         result: GateResult,
+        /// The check that does not pass, and why.
+        detail: String,
     },
     /// Leader: opens or updates an alert of [`crate::controller::outage`]. [`Command::EndEpisode`] resolves it.
     RaiseAlert {
@@ -710,14 +678,6 @@ pub enum Command {
         note: String,
         by: String,
     },
-    /// A person or the leader gives an order to a rollout.
-    Rollout {
-        service: ServiceId,
-        order: rollout::Order,
-        by: String,
-        /// Depending on `order`: the rollout's name, a reason, or the result of a gate.
-        text: String,
-    },
     /// Leader: the expected loss has grown since the run's approvals were given.
     NoteLoss {
         run: RunId,
@@ -756,7 +716,7 @@ impl Fleet {
     pub fn live_runs(&self) -> impl Iterator<Item = (&Service, &Run)> {
         self.services.values().flat_map(|service| {
             let ids = service.current_run.iter().chain(service.closing.values().map(|closing| &closing.run));
-            let ids = ids.chain(&service.procedure);
+            let ids = ids.chain(&service.procedure).chain(&service.workflows);
             let runs = ids.filter_map(|id| self.runs.get(id)).filter(|run| !run.state.is_terminal());
             runs.map(move |run| (service, run))
         })

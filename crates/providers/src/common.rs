@@ -65,7 +65,11 @@ impl Common {
             | Action::Kind { .. }
             | Action::ResolversAnswer { .. }
             | Action::SnsNotify { .. } => job.region == self.region,
-            Action::Grant | Action::Wait { .. } | Action::Approve { .. } | Action::OtherRun { .. } => {
+            Action::Grant
+            | Action::Wait { .. }
+            | Action::Approve { .. }
+            | Action::OtherRun { .. }
+            | Action::Rehearse => {
                 return Some(format!(
                     "a {} is committed by the coordinators; no agent carries it out",
                     job.action.name()
@@ -98,7 +102,11 @@ impl Common {
             Action::Rds(_) | Action::Postgres(_) | Action::Dns(_) | Action::ApiGateway(_) | Action::Kind { .. } => {
                 Observation::blocked(format!("no provider is registered for {}", job.action.name()))
             }
-            Action::Grant | Action::Wait { .. } | Action::Approve { .. } | Action::OtherRun { .. } => {
+            Action::Grant
+            | Action::Wait { .. }
+            | Action::Approve { .. }
+            | Action::OtherRun { .. }
+            | Action::Rehearse => {
                 Observation::blocked(format!("a {} is committed, not carried out", job.action.name()))
             }
         }
@@ -116,6 +124,7 @@ impl Common {
             | Action::Wait { .. }
             | Action::Approve { .. }
             | Action::OtherRun { .. }
+            | Action::Rehearse
             | Action::Grant
             | Action::Rds(_)
             | Action::Postgres(_)

@@ -3,6 +3,7 @@ use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
 use mesh_core::manifest::RecordSet;
 use mesh_core::manifest::steps::Soak;
 use mesh_core::model::time::duration_millis;
+use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{Action, DnsStep, FormerInstance, PostgresStep, RdsStep, SecurityGroupPurpose, StageStep};
 
 use crate::DecodeError;
@@ -73,9 +74,12 @@ impl From<&Action> for v1::Action {
             Action::RunProgram { program } => Wire::RunProgram((&program).into()),
             Action::Wait { lasting, gates } => Wire::Soak((&Soak { lasting, gates }).into()),
             Action::Approve { question } => Wire::Question((&question).into()),
-            Action::OtherRun { kind, to } => {
-                Wire::OtherRun(v1::OtherRun { kind: v1::PlanKind::from(kind).into(), to: to.to_string() })
-            }
+            Action::Rehearse => Wire::Rehearse(v1::Nothing {}),
+            Action::OtherRun { kind, to, shares } => Wire::OtherRun(v1::OtherRun {
+                kind: v1::PlanKind::from(kind).into(),
+                to: to.to_string(),
+                shares: shares.weights().clone(),
+            }),
             Action::HookUnfence { hook } => Wire::HookUnfence(hook),
             Action::ApiGateway(StageStep::Close { api, stage }) => {
                 Wire::ApiGatewayClose(v1::ApiGatewayStage { api, stage, rate: 0, burst: 0 })
@@ -243,9 +247,14 @@ impl TryFrom<v1::Action> for Action {
                 Ok(Self::Wait { lasting, gates })
             }
             Wire::Question(question) => Ok(Self::Approve { question: Fields("Action").nested("question", question)? }),
-            Wire::OtherRun(v1::OtherRun { kind, to }) => {
+            Wire::Rehearse(v1::Nothing {}) => Ok(Self::Rehearse),
+            Wire::OtherRun(v1::OtherRun { kind, to, shares }) => {
                 const F: Fields = Fields("OtherRun");
-                Ok(Self::OtherRun { kind: F.enumeration::<v1::PlanKind, _>("kind", kind)?, to: F.name("to", to)? })
+                Ok(Self::OtherRun {
+                    kind: F.enumeration::<v1::PlanKind, _>("kind", kind)?,
+                    to: F.name("to", to)?,
+                    shares: Shares::read(shares).map_err(|error| F.refuse("shares", error.to_string()))?,
+                })
             }
             Wire::HookFence(hook) => Ok(Self::HookFence { hook: Fields("Action").text("hook_fence", hook)? }),
             Wire::HookUnfence(hook) => Ok(Self::HookUnfence { hook: Fields("Action").text("hook_unfence", hook)? }),

@@ -1,7 +1,6 @@
 use mesh_core::controller::drill::{Drill, DrillPolicy, Ended, Kind, Outcome, Stage};
 
 use super::prelude::*;
-use super::soak::SOAK;
 
 enums! {
     v1::DrillKind, "DrillKind" => Kind { Rehearse, Switchover }
@@ -11,6 +10,6 @@ enums! {
 
 messages! {
     DrillPolicy => DrillPolicy { every as every_ms, window, kind, required_within as required_within_ms, stay as stay_ms };
-    Drill => Drill { kind, home, away, by, started_at, until, stage, since, soak: SOAK, runs, ended };
+    Drill => Drill { run, kind, home, away, by, started_at, until, stage, runs, ended };
     Ended => DrillEnded { at, result, reason: COMPOSED, left_away };
 }

@@ -37,7 +37,7 @@ messages! {
         active,
         authority,
         current_run,
-        procedure,
+        procedure, workflows,
         closing,
         left_behind,
         unreplicated,

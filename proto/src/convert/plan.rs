@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use mesh_core::plan::shift::Shares;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, Retry, Reversibility, STEPS_MAX, Step};
 
 use super::prelude::*;
@@ -24,13 +25,19 @@ messages! {
         warnings: COMPOSED,
         loss,
         shares,
-        procedure,
+        procedure, workflow,
     } check(check_plan);
     Step => Step { id, title: COMPOSED, region, action, after, timeout as timeout_ms, retry, reversibility, undo };
     Retry => Retry { attempts_max, backoff_min as backoff_min_ms, backoff_max as backoff_max_ms };
 }
 
 oneofs! {
+    Workflow => workflow::Kind in Workflow.kind {
+        Rollout(name),
+        Drill { kind, until } in DrillWorkflow,
+        ScheduledSwitchover(at),
+        Failback { at, confirmed, confirms_all } in FailbackWorkflow,
+    };
     PredictedLoss => predicted_loss::Loss in PredictedLoss.loss {
         Nothing,
         Lag { lag as lag_ms: MEASURED, age as age_ms: MEASURED, observer, signal, measured_at } in LagLoss,

@@ -13,7 +13,7 @@ flag!(RuleScope { false => Service, true => Mesh });
 messages! {
     SafetyRule => SafetyRule { name, scope as mesh, rule };
     Freeze => Freeze { until, by, reason, at };
-    Scheduled => Scheduled { to, at, by, missed };
+    Scheduled => Scheduled { run, to, at, by, missed: COMPOSED };
     Release => Release { keys, at };
 }
 

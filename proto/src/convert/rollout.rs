@@ -1,4 +1,4 @@
-use mesh_core::controller::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
+use mesh_core::controller::rollout::{Phase, Rollout, RolloutSpec, Stage};
 
 use super::prelude::*;
 use super::soak::SOAK;
@@ -12,9 +12,6 @@ const PERCENT: Custom<u32, u32> = Custom {
 };
 
 enums! {
-    v1::RolloutOrder, "RolloutOrder" => Order {
-        Start, Pause, Resume, Abort, GatesPass, GatesFail, GatesUnknown, GatesUnobserved, Next, RollBack
-    }
     v1::RolloutPhase, "RolloutPhase" => Phase {
         Shifting, Soaking, Failing, Unknown, RollingBack, Done, RolledBack, Ended
     }
@@ -23,5 +20,5 @@ enums! {
 messages! {
     RolloutSpec => RolloutSpec { name, to, steps, gates, rollback };
     Stage => RolloutStage { percent: PERCENT, soak as soak_ms };
-    Rollout => Rollout { name, by, started_at, before, stage, phase, since, soak: SOAK, paused, note: COMPOSED };
+    Rollout => Rollout { run, name, by, started_at, before, stage, phase, since, soak: SOAK, paused, held, note: COMPOSED };
 }

@@ -1,4 +1,4 @@
-use mesh_core::state::soak::{GateResult, SoakTimer};
+use mesh_core::state::soak::{GateReport, GateResult, SoakTimer};
 
 use super::prelude::*;
 
@@ -14,4 +14,5 @@ enums! {
 
 messages! {
     SoakTimer => SoakTimer { passed as passed_ms: MEASURED, since };
+    GateReport => GateReport { result, detail: COMPOSED };
 }

@@ -19,7 +19,7 @@ enums! {
 
 messages! {
     StepRun => StepRun { forward, undo };
-    Work => Work { state, started_at, ended_at, intents: HISTORY, stall, retried_at, runs, soak: SOAK };
+    Work => Work { state, started_at, ended_at, intents: HISTORY, stall, retried_at, runs, soak: SOAK, gates };
     Intent => Intent { seq, key, generation, agent, opened_at, closed_at, outcome };
     // The sender cuts what is above its bound: an outcome that nobody accepts would be reported for ever.
     Outcome => Outcome {

@@ -4,6 +4,7 @@ use mesh_core::manifest::{Manifest, Steer, TrafficRecord};
 use mesh_core::model::ids::{AgentId, IntentSeq, KeyId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::CallResult;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::state::run::Work;
 use mesh_core::state::{AgentRecord, Command, EnrolledKey, Service};
 use mesh_proto::{DecodeError, call_ended, log_command, plan_hash, v1};
@@ -80,6 +81,16 @@ fn every_entity_comes_back_as_it_was() {
     round_trip::<_, v1::KeyEntity>(&values::key());
     round_trip::<_, v1::ServiceEntity>(&Service { procedure: Some(id("maip-g8")), ..values::service() });
     round_trip::<_, v1::ServiceEntity>(&values::drilled());
+    round_trip::<_, v1::ServiceEntity>(&Service { workflows: [id("maip-w8")].into(), ..values::service() });
+    let at = values::service().applied_at;
+    round_trip::<_, v1::Workflow>(&Workflow::Rollout { name: "lambda".to_owned() });
+    round_trip::<_, v1::Workflow>(&Workflow::Drill { kind: Default::default(), until: at });
+    round_trip::<_, v1::Workflow>(&Workflow::ScheduledSwitchover { at });
+    round_trip::<_, v1::Workflow>(&Workflow::Failback {
+        at: Some(at),
+        confirmed: [id("maip-g7")].into(),
+        confirms_all: true,
+    });
     let named = <(ServiceId, Service)>::try_from(v1::NamedService::from((&id("maip"), &values::service())));
     assert_eq!(named, Ok((id("maip"), values::service())));
     let named = <(AgentId, AgentRecord)>::try_from(v1::NamedAgent::from((&id("use1-a"), &values::agent())));

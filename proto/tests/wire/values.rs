@@ -12,7 +12,7 @@ use mesh_core::auth::denied::{Denial, Holder};
 use mesh_core::controller::drill::{self, Drill, DrillPolicy};
 use mesh_core::controller::evaluation::{Conclusion, JudgementRecord, RuleRecord, RuleState};
 use mesh_core::controller::readiness::{self, Protection};
-use mesh_core::controller::rollout::{Order, Phase, Rollout, RolloutSpec, Stage};
+use mesh_core::controller::rollout::{Phase, Rollout, RolloutSpec, Stage};
 use mesh_core::controller::schedule::{Scheduled, Ttls};
 use mesh_core::diagnostics::shares::Measure;
 use mesh_core::diagnostics::{
@@ -49,7 +49,7 @@ use mesh_core::state::run::{
     Approval, Cause, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Pause, Release, Run, RunState, Stall,
     StallKind, StepRun, TimelineEntry, Unwind, Work, WorkState,
 };
-use mesh_core::state::soak::{GateResult, SoakTimer};
+use mesh_core::state::soak::{GateReport, GateResult, SoakTimer};
 use mesh_core::state::{
     AgentRecord, Authority, AuthorityState, Closing, Command, EnrolledKey, Freeze, LeftBehind, NewerHeard, OpenCall,
     Reconciled, Refusal, RefusalCode, Reply, Service,
@@ -210,8 +210,7 @@ pub fn drilled() -> Service {
         started_at: at(6_001),
         until: at(6_002),
         stage,
-        since: at(6_003),
-        soak: SoakTimer { passed: ms(6_005), since: Some(at(6_006)) },
+        run: id("maip-w6"),
         runs: vec![id("maip-g7"), id("maip-g8")],
         ended,
     };
@@ -368,7 +367,9 @@ pub fn custom_actions() -> Vec<Action> {
         Action::RunProgram { program: undo },
         Action::Wait { lasting: ms(86_400_001), gates: vec!["errors".to_owned()] },
         Action::Approve { question: question() },
-        Action::OtherRun { kind: PlanKind::Switchover, to: region("us-west-2") },
+        Action::other_run(PlanKind::Switchover, &region("us-west-2")),
+        Action::OtherRun { kind: PlanKind::Shift, to: region("us-west-2"), shares: Shares::whole("us-west-2") },
+        Action::Rehearse,
     ]
 }
 
@@ -782,6 +783,7 @@ pub fn plan() -> Plan {
         loss: losses().remove(1),
         shares: Shares::default(),
         procedure: None,
+        workflow: None,
     }
 }
 
@@ -862,6 +864,7 @@ pub fn works() -> Vec<Work> {
         retried_at: None,
         runs: Vec::new(),
         soak: SoakTimer::default(),
+        gates: Some(GateReport { result: GateResult::Failing, detail: "errors: 1.3 is above 1".to_owned() }),
     };
     states.into_iter().map(work).chain([Work::default()]).collect()
 }
@@ -1056,6 +1059,7 @@ pub fn service() -> Service {
         authority: authorities,
         current_run: Some(id("maip-g7")),
         procedure: None,
+        workflows: Default::default(),
         closing: BTreeMap::from([(
             region("us-east-1"),
             Closing { run: id("maip-g6-fence"), since: at(3_000), again: false },
@@ -1075,6 +1079,7 @@ pub fn service() -> Service {
         acknowledged_at: Some(at(4_004)),
         freeze: Some(freeze()),
         scheduled: Some(Scheduled {
+            run: id("maip-w7"),
             to: region("us-west-2"),
             at: at(4_005),
             by: "spiffe://demo/region/us-east-1/operator/ann".to_owned(),
@@ -1100,6 +1105,8 @@ pub fn service() -> Service {
 
 fn rollout() -> Rollout {
     Rollout {
+        run: id("maip-w8"),
+        held: true,
         name: "lambda".to_owned(),
         by: "ada".to_owned(),
         started_at: at(5_001),
@@ -1237,6 +1244,7 @@ pub fn services() -> Vec<Service> {
             authority: BTreeMap::new(),
             current_run: None,
             procedure: None,
+            workflows: Default::default(),
             closing: BTreeMap::new(),
             left_behind: Vec::new(),
             unconfirmed: false,
@@ -1464,32 +1472,15 @@ pub fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("unfreeze", Command::Unfreeze { service: None, by: by.clone() }),
         ("acknowledge", Command::Acknowledge { service: id("maip"), by: by.clone() }),
-        ("schedule", Command::Schedule { service: id("maip"), to: region("us-west-2"), at: at(9_000), by: by.clone() }),
-        ("unschedule", Command::Unschedule { service: id("maip"), by: by.clone() }),
-        (
-            "start-drill",
-            Command::StartDrill {
-                service: id("maip"),
-                kind: drill::Kind::Switchover,
-                to: region("us-west-2"),
-                until: at(9_000),
-                by: by.clone(),
-            },
-        ),
-        (
-            "end-drill",
-            Command::EndDrill {
-                service: id("maip"),
-                result: drill::Outcome::EndedEarly,
-                reason: "a release".to_owned(),
-                by: by.clone(),
-            },
-        ),
         ("note-overdue-drill", Command::NoteOverdueDrill { service: id("maip") }),
-        ("record-drill-checks", Command::RecordDrillChecks { service: id("maip"), result: GateResult::Passing }),
         (
             "record-gates",
-            Command::RecordGates { run: id("maip-g7"), step: id("watch"), result: GateResult::Unobserved },
+            Command::RecordGates {
+                run: id("maip-g7"),
+                step: id("watch"),
+                result: GateResult::Unobserved,
+                detail: "errors: no data".to_owned(),
+            },
         ),
         (
             "raise-alert",
@@ -1502,10 +1493,6 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         ("set-ttls", Command::SetTtls { service: id("maip"), short: true }),
-        (
-            "miss-schedule",
-            Command::MissSchedule { service: id("maip"), at: at(9_000), reason: "us-east-1 is down".to_owned() },
-        ),
         (
             "note-automatic",
             Command::NoteAutomatic { service: id("maip"), to: region("us-west-2"), text: "it would move".to_owned() },
@@ -1592,10 +1579,6 @@ pub fn commands() -> Vec<(&'static str, Command)> {
             },
         ),
         ("reconcile", Command::Reconcile { run: run.clone(), note: "entered again".to_owned(), by: by.clone() }),
-        (
-            "rollout",
-            Command::Rollout { service: id("maip"), order: Order::Start, by: by.clone(), text: "lambda".to_owned() },
-        ),
         ("note-replicas", Command::NoteReplicas { differing: [2, 3].into(), unclear: true }),
         ("raise-level", Command::RaiseLevel { level: 3 }),
         ("note-loss", Command::NoteLoss { run: run.clone(), loss: losses().remove(1) }),

@@ -13,7 +13,7 @@ use mesh_core::state::{Command, Fleet};
 use crate::people::verb;
 use crate::world::{Link, World};
 
-pub const FEATURES: [&str; 20] = [
+pub const FEATURES: [&str; 21] = [
     "failover",
     "switchover",
     "automatic",
@@ -24,6 +24,7 @@ pub const FEATURES: [&str; 20] = [
     "procedure",
     "drill",
     "schedule",
+    "failback",
     "emergency",
     "freeze",
     "undo",
@@ -93,7 +94,11 @@ impl Coverage {
             add("automatic", matches!(run.cause, Cause::Automatic { .. }));
             add("protect", matches!(run.plan.kind, PlanKind::Protect | PlanKind::Rejoin));
             add("migration", run.plan.is_migration());
-            add("procedure", run.plan.kind == PlanKind::Procedure && !run.plan.is_migration());
+            add(
+                "procedure",
+                run.plan.kind == PlanKind::Procedure && !run.plan.is_migration() && run.plan.workflow.is_none(),
+            );
+            add("failback", run.plan.procedure.as_deref() == Some("failback"));
             add("undo", run.unwind.is_some());
             add("freeze", run.paused.is_some());
         }

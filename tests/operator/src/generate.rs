@@ -166,7 +166,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
     let (current, procedure) = (service.current_run.as_ref().and_then(run), service.procedure.as_ref().and_then(run));
     let migrates = procedure.is_some_and(|run| run.plan.is_migration());
     let has_gate = migrates || service.rolling().is_some();
-    let conditions: [(bool, &[(u64, &str)]); 17] = [
+    let conditions: [(bool, &[(u64, &str)]); 20] = [
         (true, &[(1, "wait 30s")]),
         (
             current.is_some(),
@@ -191,6 +191,15 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             &[(1, "meshctl rollout pause {s}"), (1, "meshctl rollout resume {s}"), (2, "meshctl rollout abort {s}")],
         ),
         (service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some()), &[(12, "meshctl rollout resume {s}")]),
+        (
+            !service.workflows.is_empty(),
+            &[(1, "meshctl pause WORKFLOW:{s}"), (1, "meshctl retry WORKFLOW:{s}"), (1, "meshctl abort WORKFLOW:{s}")],
+        ),
+        (simulation.fleet.workflows(service).any(|run| run.paused.is_some()), &[(8, "meshctl resume WORKFLOW:{s}")]),
+        (
+            service.manifest.primary() != Some(&service.active),
+            &[(1, "meshctl failback {s} --yes"), (1, "meshctl failback {s} --in 90s")],
+        ),
         (service.drill().is_some(), &[(1, "meshctl drill {s} --end")]),
         (service.scheduled.is_some(), &[(1, "meshctl switchover {s} --cancel")]),
         (service.unreconciled().next().is_some(), &[(2, "meshctl reconcile {s}")]),

@@ -78,7 +78,7 @@ impl Judges {
     pub fn record_commit(&mut self, command: &Command, touched: &[Entity], fleet: &Fleet, world: &World) {
         self.fence_stays.record_commit(command, fleet);
         self.truthful.record_commit(command, touched, fleet, world, &mut self.violations);
-        self.no_silent_outage.record_commit(command, world);
+        self.no_silent_outage.record_commit(command, fleet, world);
     }
 
     /// Call it before the mesh decides anything at the new time.

@@ -15,11 +15,11 @@ use mesh_core::controller::evaluation::{self, Judgement, last_look};
 use mesh_core::health::{self, Evidence};
 
 use mesh_core::alerts::notification::{self, Telling};
+use mesh_core::controller::drift;
 use mesh_core::controller::engine::{self, AgentPresence, View, procedures};
 use mesh_core::controller::leases::Ledger;
 use mesh_core::controller::leases::continuity::Continuity;
 use mesh_core::controller::outage::Monitor;
-use mesh_core::controller::{drift, drill, rollout};
 use mesh_core::model::ids::{Hash32, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Action, Plan};
@@ -105,13 +105,11 @@ impl Simulation {
         let acting: Vec<&Judgement> =
             judgements.iter().filter(|one| evaluation::may_command(&self.fleet, one)).collect();
         let mut due = evaluation::commands(&self.fleet, &acting, evidence, &hash);
-        due.extend(rollout::due(&self.fleet, evidence, &hash));
-        due.extend(procedures::gates(&self.fleet, evidence));
+        due.extend(procedures::due(&self.fleet, evidence, &hash));
         let leader = self.leader.as_mut().expect("it leads");
         for (judgement, service) in judgements.iter().zip(self.fleet.services.values()) {
             due.extend(leader.monitor.due(&self.fleet, judgement, evidence, &hash));
             due.extend(drift::due(&self.fleet, service, evidence, &hash));
-            due.extend(drill::stay(service, evidence));
         }
         leader.judgements = judgements.into_iter().map(|one| (one.service.clone(), one)).collect();
         due.into_iter().for_each(|command| self.propose(command));

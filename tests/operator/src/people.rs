@@ -8,11 +8,11 @@ mod advice;
 use std::time::Duration;
 
 use mesh_core::auth;
-use mesh_core::controller::drill::{Kind, Outcome};
+use mesh_core::controller::drill::Kind;
 use mesh_core::controller::request::RunRequest;
-use mesh_core::controller::rollout::Order;
 use mesh_core::model::ids::{KeyId, RunId, StepId};
 use mesh_core::plan::shift::Shares;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{MIGRATION, Plan, PlanKind};
 use mesh_core::policy::migration;
 use mesh_core::state::run::{Approval, Cause, Need, Run, RunState};
@@ -31,8 +31,6 @@ pub struct People {
     manifests: [Setup; 3],
     saved_plan: Option<Plan>,
     backup: Option<Fleet>,
-    /// The run that `meshctl failback` waits for before it starts the switchover.
-    failback: Option<RunId>,
 }
 
 /// A command line, split into words.
@@ -44,7 +42,7 @@ struct Line<'l> {
 
 impl People {
     pub const fn new(setup: Setup) -> Self {
-        Self { refusal: String::new(), manifests: [setup; 3], saved_plan: None, backup: None, failback: None }
+        Self { refusal: String::new(), manifests: [setup; 3], saved_plan: None, backup: None }
     }
 }
 
@@ -67,13 +65,15 @@ impl Simulation {
         let line = Line { service: named.unwrap_or(ORDERS), region: region_in(text), words };
         let (service, by, now) = (service_id(line.service), BY.to_owned(), self.now());
         let (reason, in_an_hour) = (|| "a reason".to_owned(), now.plus(Duration::from_secs(3600)));
-        let rollout =
-            |order| Command::Rollout { service: service.clone(), order, by: by.clone(), text: "west".to_owned() };
+        let (known, soon) = (self.service(line.service), now.plus(Duration::from_secs(90)));
+        let rollout = known.and_then(|it| it.rolling()).map(|(rollout, _)| rollout).ok_or("no rollout is in progress");
         let command = match verb(text) {
-            "switchover" if line.has("--cancel") => Command::Unschedule { service, by },
+            "switchover" if line.has("--cancel") || line.has("never") => {
+                let scheduled = known.and_then(|it| it.scheduled.as_ref()).ok_or("nothing is scheduled")?;
+                Command::Abort { run: scheduled.run.clone(), by, reason: reason() }
+            }
             "switchover" if line.has("--in") => {
-                let at = now.plus(Duration::from_secs(90));
-                Command::Schedule { service, to: region_id(line.region.ok_or("no region")?), at, by }
+                return self.workflow(&line, Workflow::ScheduledSwitchover { at: soon });
             }
             "failover" => return self.request(&line, PlanKind::Failover, None),
             "switchover" => return self.request(&line, PlanKind::Switchover, None),
@@ -88,7 +88,12 @@ impl Simulation {
                 let plan = self.people.saved_plan.clone().ok_or("no plan was saved")?;
                 return self.start(plan, BY, Cause::Asked);
             }
-            "failback" => return self.failback(line.service),
+            "failback" => {
+                let confirmed =
+                    known.into_iter().flat_map(|it| it.unreconciled()).map(|lost| lost.run.clone()).collect();
+                let (at, confirms_all) = (line.has("--in").then_some(soon), line.has("--yes"));
+                return self.workflow(&line, Workflow::Failback { at, confirmed, confirms_all });
+            }
             "emergency" => return self.order_emergency(line.region.ok_or("no region")?, line.has("--give-up")),
             "approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
             "migrate cutover" => return self.answer(line.service, migration::CUTOVER),
@@ -105,16 +110,18 @@ impl Simulation {
                 let run = lost.map(|it| it.run.clone()).ok_or("no lost writes are listed")?;
                 Command::Reconcile { run, note: reason(), by }
             }
-            "rollout start" => rollout(Order::Start),
-            "rollout pause" => rollout(Order::Pause),
-            "rollout resume" => rollout(Order::Resume),
-            "rollout abort" => rollout(Order::Abort),
+            "rollout start" => return self.workflow(&line, Workflow::Rollout { name: "west".to_owned() }),
+            "rollout pause" => Command::Pause { run: rollout?.run.clone(), by },
+            "rollout resume" if rollout?.held => Command::Retry { run: rollout?.run.clone(), by },
+            "rollout resume" => Command::Resume { run: rollout?.run.clone(), by },
+            "rollout abort" => Command::Abort { run: rollout?.run.clone(), by, reason: reason() },
             "drill" if line.has("--end") => {
-                Command::EndDrill { service, result: Outcome::EndedEarly, reason: reason(), by }
+                let drill = known.and_then(|it| it.drill()).ok_or("no drill is in progress")?;
+                Command::Abort { run: drill.run.clone(), by, reason: reason() }
             }
             "drill" => {
                 let kind = if line.has("--rehearse") { Kind::Rehearse } else { Kind::Switchover };
-                Command::StartDrill { service, kind, to: region_id(line.region.unwrap_or(1)), until: in_an_hour, by }
+                return self.workflow(&line, Workflow::Drill { kind, until: in_an_hour });
             }
             "freeze" => Command::Freeze { service: named.map(service_id), until: in_an_hour, by, reason: reason() },
             "unfreeze" => Command::Unfreeze { service: named.map(service_id), by },
@@ -143,23 +150,10 @@ impl Simulation {
         self.start(plan, BY, if line.has("--despite-freeze") { despite_freeze } else { Cause::Asked })
     }
 
-    fn failback(&mut self, service: usize) -> Result<(), String> {
-        let name = SERVICES[service];
-        if !self.service(service).is_some_and(mesh_core::state::has_databases) {
-            return self.command(&format!("switchover {name} --to us-east-1"));
-        }
-        self.command(&format!("protect {name} --in us-east-1"))?;
-        self.people.failback = self.service(service).and_then(|service| service.current_run.clone());
-        Ok(())
-    }
-
-    pub fn continue_failback(&mut self) {
-        let Some(run) = self.people.failback.as_ref().and_then(|run| self.fleet.runs.get(run)) else { return };
-        if run.state != RunState::Running {
-            let next = (run.state == RunState::Done).then(|| format!("switchover {} --to us-east-1", run.plan.service));
-            self.people.failback = None;
-            next.into_iter().for_each(|line| drop(self.command(&line)));
-        }
+    fn workflow(&mut self, line: &Line<'_>, workflow: Workflow) -> Result<(), String> {
+        let wanted = RunRequest::of_workflow(workflow, Some(region_id(line.region.unwrap_or(1))));
+        let plan = self.plan(&service_id(line.service), &wanted)?;
+        self.start(plan, BY, Cause::Asked)
     }
 
     fn migration(&self, service: usize) -> Result<&Run, &'static str> {

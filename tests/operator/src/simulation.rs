@@ -5,7 +5,6 @@
 //! further apart, so that an hour costs a dozen of them.
 
 use mesh_core::controller::drift;
-use mesh_core::controller::rollout::Order;
 use mesh_core::model::ids::{JournalId, RunId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::{Command, Fleet, Reply, Service};
@@ -133,7 +132,6 @@ impl Simulation {
         self.publish_name();
         self.conduct_emergency();
         self.run_agents();
-        self.continue_failback();
         self.coverage.record_round(&self.fleet, &self.world, self.emergency.is_some());
         let has_agent = [0, 1, 2].map(|region| self.agents_of(region).any(|agent| self.is_connected(agent)));
         let runs_agent =
@@ -165,12 +163,7 @@ impl Simulation {
         }
         self.plant_in_state();
         // The checkpoints of a soak time would otherwise keep the rounds a second apart.
-        self.is_busy |= !matches!(
-            command,
-            Command::RecordGates { .. }
-                | Command::RecordDrillChecks { .. }
-                | Command::Rollout { order: Order::GatesPass, .. }
-        );
+        self.is_busy |= !matches!(command, Command::RecordGates { .. });
         self.trace(|| format!("{}: {}", applied.note.kind, applied.note.text));
         self.coverage.record_command(&command);
         if let Some(active) = self.service(ORDERS).map(|orders| region_of(&orders.active)) {

@@ -19,6 +19,7 @@ fn to_west() -> v1::MakePlanRequest {
         from: String::new(),
         shares: Default::default(),
         procedure: String::new(),
+        workflow: None,
     }
 }
 

@@ -12,7 +12,7 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
     Some(Item {
         kind: Kind::Missed,
         service: id.clone(),
-        subject: scheduled.at.to_string(),
+        subject: scheduled.run.to_string(),
         to: to.clone(),
         since: now,
         text: format!(

@@ -27,7 +27,7 @@ pub(super) fn remedies(service: &Service, alert: &Episode) -> Vec<Remedy> {
 pub(super) fn of_blocked_rollback(service: &Service) -> Vec<Remedy> {
     let id = &service.manifest.service;
     let mut remedies = vec![Remedy::new("See its checks and its traffic", format!("meshctl rollout status {id}"))];
-    if service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some()) {
+    if service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some() || rollout.held) {
         remedies.push(Remedy::new("Let the traffic go back", format!("meshctl rollout resume {id}")));
     }
     remedies.extend(service.current_run.iter().map(|run| Remedy::new("See the run", format!("meshctl report {run}"))));

@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::engine;
 use crate::health::SILENCE_MAX;
+use crate::manifest::steps::Soak;
 use crate::model::ids::StepId;
 use crate::model::text::{quoted, words};
 use crate::model::time::{Timestamp, countdown};
 use crate::plan::{Action, Direction, Step};
 use crate::policy::progress::consent::consents_missing;
 use crate::policy::progress::fence::closes_old_region;
-use crate::policy::progress::predecessors_settled;
+use crate::policy::progress::{predecessors_settled, timing};
 use crate::state::run::{OutcomeResult, Run, RunState, Stall, StallKind, Work, WorkState};
 use crate::state::{AuthorityState, Fleet, Service};
 
@@ -131,8 +132,8 @@ fn wait(
                 (format!("{}; it will be retried", quoted(reason)), failed, limit, Then::NeedsDecision)
             }
             WorkState::Waiting => {
-                if let Action::Wait { gates, .. } = &step.action {
-                    let over = engine::wait_ends_at(run, step, work, now)?;
+                if let Some(Soak { gates, .. }) = timing::soak(&service.manifest, run, step) {
+                    let over = engine::wait_ends_at(&service.manifest, run, step, now)?;
                     let is_counting = gates.is_empty() || work.soak.since.is_some();
                     let reason = match (is_counting, gates.is_empty()) {
                         (true, true) => format!("{} waits until {over}", step.id),
@@ -154,15 +155,21 @@ fn wait(
                         then: Then::GoesOn,
                     });
                 }
-                if let Action::OtherRun { .. } | Action::Approve { .. } = &step.action {
-                    let other = service.current_run.as_ref().filter(|_| step.action.name() == "other-run")?;
-                    let reason = format!("{other} must end first");
+                if matches!(step.action, Action::Approve { .. }) {
+                    return None;
+                }
+                if let Action::OtherRun { .. } | Action::Rehearse = &step.action {
+                    let until = timing::window(run, &step.id).map(|(opens, _)| opens).filter(|opens| *opens > now);
+                    let reason = match until {
+                        Some(opens) => format!("{} is scheduled for {opens}", step.id),
+                        None => engine::starts::blocker(fleet, service, run, &step.region, now)?,
+                    };
                     return Some(Wait {
                         step: step.id.clone(),
                         direction,
                         reason,
                         since: ready,
-                        until: None,
+                        until,
                         then: Then::GoesOn,
                     });
                 }

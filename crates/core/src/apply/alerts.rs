@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::notices::changed;
-use super::{Outcome, invalid};
+use super::{Outcome, conflict, invalid};
+use crate::alerts::drills::unnoted;
 use crate::alerts::notification;
 use crate::model::ids::{RegionId, RunId, ServiceId};
 use crate::model::text::{quoted, words};
@@ -42,6 +43,14 @@ impl Fleet {
             None => notification::begin(service, kind, Episode::new(kind, now, &subject, to, text, &service.manifest)),
         }
         Ok(changed(id, text.to_owned()))
+    }
+
+    pub(super) fn note_overdue_drill(&mut self, id: &ServiceId) -> Outcome {
+        if !unnoted(self, self.now).contains(id) {
+            return Err(conflict(format!("no drill of {id} is overdue, or people were notified already")));
+        }
+        // The episode is derived from the state, which is evaluated again after this change.
+        Ok(changed(id, format!("a drill of {id} is overdue")))
     }
 
     /// Pages people if the mesh takes a share of the traffic back outside a rollout.

@@ -212,6 +212,7 @@ fn new_run(service: &mut Service, region: &RegionId, now: Timestamp) -> Result<R
         loss: PredictedLoss::Nothing,
         shares: Shares::default(),
         procedure: None,
+        workflow: None,
     };
     service.intent = number;
     service.closing.insert(region.clone(), Closing { run: id.clone(), since: now, again: true });

@@ -245,6 +245,7 @@ fn adopted(manifest: &Manifest, removed: Removed) -> Result<Service, Refusal> {
         authority,
         current_run: None,
         procedure: None,
+        workflows: Default::default(),
         closing: BTreeMap::new(),
         left_behind: Vec::new(),
         unreplicated: BTreeMap::new(),

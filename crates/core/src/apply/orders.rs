@@ -34,23 +34,42 @@ impl Fleet {
             run.paused = Some(Pause { by: by.to_owned(), at: now });
             note(run, now, None, format!("paused by {by}"));
         }
-        Ok(changed(id, format!("run {id} paused")))
+        let children = self.order_children(id, |_| true, |fleet, child| fleet.pause(child, by));
+        Ok(changed(id, children, format!("run {id} paused")))
     }
 
     pub(super) fn resume(&mut self, id: &RunId, by: &str) -> Outcome {
         let now = self.now;
         let run = self.live_run(id)?;
-        if run.paused.take().is_none() {
+        let pause = run.paused.take();
+        if pause.is_none() {
             return Err(precondition(format!("run {id} is not paused")));
         }
         begin_windows(run, now);
         note(run, now, None, format!("resumed by {by}"));
-        Ok(changed(id, format!("run {id} resumed")))
+        let children = self.order_children(id, |child| child.paused == pause, |fleet, child| fleet.resume(child, by));
+        Ok(changed(id, children, format!("run {id} resumed")))
+    }
+
+    /// Passes an order for a procedure on to the runs that it waits for. Returns the changes of those that accept it.
+    fn order_children(
+        &mut self,
+        id: &RunId,
+        applies: impl Fn(&Run) -> bool,
+        order: impl Fn(&mut Self, &RunId) -> Outcome,
+    ) -> Vec<Entity> {
+        let children = self.runs.get(id).into_iter().flat_map(Run::children);
+        let children: Vec<RunId> =
+            children.filter(|child| self.runs.get(*child).is_some_and(&applies)).cloned().collect();
+        children.iter().filter_map(|child| order(self, child).ok()).flat_map(|change| change.touched).collect()
     }
 
     /// Undoes the reversible steps, at a new generation. After a promotion, the run cannot be undone.
     pub(super) fn abort(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
         let now = self.now;
+        if self.runs.get(id).is_some_and(|run| run.plan.workflow.is_some()) {
+            return self.abort_workflow(id, by, reason);
+        }
         self.check_not_moving(id)?;
         let own_move = self.own_move(id);
         let taken_over = self.taken_over(id);
@@ -126,6 +145,9 @@ impl Fleet {
         if kind.moves() && self.services.get(&service_id).is_some_and(regained) {
             reopened = self.reopen(id, generation);
         }
+        // The undo waits for the runs that were paused with this one.
+        let pause = self.live_run(id)?.paused.clone();
+        let resumed = self.order_children(id, |child| child.paused == pause, |fleet, child| fleet.resume(child, by));
         let run = self.live_run(id)?;
         run.unwind = Some(Unwind { generation, by: by.to_owned(), reason: reason.to_owned(), at: now });
         run.state = RunState::Unwinding;
@@ -146,6 +168,7 @@ impl Fleet {
         let mut touched = self.settle(id);
         touched.extend(stopped.into_iter().flat_map(|change| change.touched));
         touched.extend(reopened);
+        touched.extend(resumed);
         touched.push(Entity::Service(service_id));
         let text = format!("run {id} aborted, unwinding at generation {generation}: {reason}");
         Ok(Change { reply: Reply::Ok, touched, text })
@@ -208,7 +231,7 @@ impl Fleet {
 
     /// Lets a person give up an undo that cannot succeed (its resource is gone, say), so that it does not hold the
     /// service forever. The old region got its authority back with the abort, and the new one never had a writer.
-    fn give_up_unwinding(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
+    pub(super) fn give_up_unwinding(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Held { .. }) || run.open_intents().next().is_some() {
             return Err(precondition(format!("run {id} is already being undone")));
@@ -254,8 +277,13 @@ impl Fleet {
         if self.runs.get(id).is_some_and(migration::has_cut_over) {
             self.check_in_target(id)?;
         }
+        self.live_run(id)?;
+        let mut touched = self.order_children(id, |_| by != BY_MESH, |fleet, child| fleet.retry(child, by));
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Held { .. }) {
+            if !touched.is_empty() {
+                return Ok(changed(id, touched, format!("the run that {id} waits for is retried")));
+            }
             return Err(precondition(format!("run {id} is {}, not held: there is nothing to retry", run.state.name())));
         }
         let unwinding = run.unwind.is_some();
@@ -270,7 +298,7 @@ impl Fleet {
             let work = if unwinding { step.undo.as_mut() } else { Some(&mut step.forward) };
             let Some(work) = work else { continue };
             if matches!(work.state, WorkState::Failed { .. }) {
-                if by != BY_MESH && programs.contains(id) && !hides_a_doubt(work) {
+                if by != BY_MESH && (programs.contains(id) || run.plan.workflow.is_some()) && !hides_a_doubt(work) {
                     work.retried_at = Some(now);
                 }
                 work.state = WorkState::Waiting;
@@ -281,7 +309,7 @@ impl Fleet {
         run.state = if unwinding { RunState::Unwinding } else { RunState::Running };
         begin_windows(run, now);
         note(run, now, None, format!("retried by {by}"));
-        let touched = self.settle(id);
+        touched.extend(self.settle(id));
         Ok(Change { reply: Reply::Ok, touched, text: format!("run {id} retried") })
     }
 
@@ -487,8 +515,9 @@ fn refuse_to_stop(run: &Run) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn changed(id: &RunId, text: String) -> Change {
-    Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text }
+fn changed(id: &RunId, mut touched: Vec<Entity>, text: String) -> Change {
+    touched.push(Entity::Run(id.clone()));
+    Change { reply: Reply::Ok, touched, text }
 }
 
 /// Schedules an undo for every reversible step that may have had an effect, and drops the rest. A check that is still

@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 
 use super::runs::note;
-use crate::model::ids::{RegionId, RunId, ServiceId, StepId};
+use crate::model::ids::{RunId, ServiceId, StepId};
+use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, Plan, PlanKind, STEPS_MAX};
 use crate::policy::progress::other_runs::{Wanted, wanted};
-use crate::state::run::{Run, RunState, WorkState};
+use crate::policy::progress::timing;
+use crate::state::run::{BY_MESH, Run, RunState, WorkState};
 use crate::state::{Entity, Fleet, Service, drill};
 
 /// Runs that one step remembers: enough to see what happened last.
@@ -18,15 +20,34 @@ const RUNS_KEPT: usize = 8;
 /// A change in the run that a step follows.
 enum News {
     Begins(RunId),
-    /// The service is already active in the target.
+    /// The run would have nothing to do.
     Needless,
     Done,
     Failed(String),
+    /// A person has aborted the run, and the workflow ends with it.
+    Cancelled(String),
 }
 
 /// Whether the run would have nothing to do: the active region needs neither a switchover nor to become a replica.
-fn is_there(service: &Service, kind: PlanKind, to: &RegionId) -> bool {
-    matches!(kind, PlanKind::Switchover | PlanKind::Protect) && service.active == *to
+fn is_there(service: &Service, wanted: &Wanted<'_>) -> bool {
+    matches!(wanted.kind, PlanKind::Switchover | PlanKind::Protect) && service.active == *wanted.to
+        || wanted.kind == PlanKind::Shift && service.shares_now() == *wanted.shares
+}
+
+/// Whether a step of the procedure would adopt a run of this plan.
+pub(super) fn awaits(procedure: &Run, plan: &Plan, now: Timestamp) -> bool {
+    wanted(procedure)
+        .any(|it| *it.state != WorkState::Open && it.matches(plan) && !timing::is_early(procedure, it.step, now))
+}
+
+/// The consequence for the procedure of a run that has ended without success.
+fn after_failure(procedure: &Run, run: &Run) -> News {
+    let (outcome, reason) = drill::why_not_done(run);
+    let is_cancelled = match &procedure.plan.workflow {
+        Some(workflow) if workflow.is_planned_move() => run.unwind.as_ref().is_none_or(|unwind| unwind.by != BY_MESH),
+        Some(_) | None => procedure.plan.is_drill() && outcome == drill::Outcome::EndedEarly,
+    };
+    if is_cancelled { News::Cancelled(reason) } else { News::Failed(reason) }
 }
 
 /// The steps of an aborted run that are runs of their own and have started. A step that prepares the way back is
@@ -45,9 +66,7 @@ impl Fleet {
     /// Does a procedure of the service wait for this run? Then the run does not hold it.
     pub(super) fn is_awaited(&self, plan: &Plan) -> bool {
         let procedure = self.services.get(&plan.service).and_then(|service| self.runs.get(service.procedure.as_ref()?));
-        let wants =
-            |wanted: Wanted<'_>| *wanted.state != WorkState::Open && (wanted.kind, wanted.to) == (plan.kind, &plan.to);
-        procedure.is_some_and(|run| wanted(run).any(wants))
+        procedure.is_some_and(|run| awaits(run, plan, self.now))
     }
 
     /// The run that a step of this procedure waits for, if it moves the service.
@@ -62,60 +81,55 @@ impl Fleet {
         others.into_iter().find(moves).cloned()
     }
 
-    /// Brings the steps of the service's procedure up to date with the service's other runs.
+    /// Brings the steps of the service's procedures up to date with the service's other runs.
     pub(super) fn follow_other_runs(&mut self, service: &ServiceId) -> Vec<Entity> {
         let mut touched = Vec::new();
         // Each round settles a step.
         for _ in 0..STEPS_MAX {
             let Some((procedure, step, direction, news)) = self.news_of_other_runs(service) else { break };
-            self.take_news(&procedure, &step, direction, news);
-            touched.extend(self.settle(&procedure));
+            touched.extend(self.take_news(&procedure, &step, direction, news));
         }
         touched
     }
 
     fn news_of_other_runs(&self, id: &ServiceId) -> Option<(RunId, StepId, Direction, News)> {
         let service = self.services.get(id)?;
-        let procedure = self.runs.get(service.procedure.as_ref()?).filter(|run| !run.state.is_terminal())?;
-        let changing = self.changing(service);
-        wanted(procedure)
-            .find_map(|wanted| {
-                let news = if *wanted.state == WorkState::Open {
-                    let Some(run) = wanted.run.and_then(|run| self.runs.get(run)) else {
-                        return Some((
-                            wanted.step.clone(),
-                            wanted.direction,
-                            News::Failed("its run is no longer known".to_owned()),
-                        ));
-                    };
-                    match &run.state {
-                        RunState::Done => News::Done,
-                        RunState::Running if run.has_moved() => News::Done,
-                        RunState::Compensated | RunState::Refused { .. } => News::Failed(drill::why_not_done(run).1),
-                        RunState::Running | RunState::Unwinding | RunState::Held { .. } => return None,
-                    }
-                } else {
-                    match changing {
-                        Some(run)
-                            if (run.plan.kind, &run.plan.to) == (wanted.kind, wanted.to) && run.unwind.is_none() =>
-                        {
-                            News::Begins(run.id.clone())
-                        }
-                        Some(_) => return None,
-                        None if is_there(service, wanted.kind, wanted.to) => News::Needless,
-                        None => return None,
-                    }
-                };
-                Some((wanted.step.clone(), wanted.direction, news))
+        let procedures = service.procedure.iter().chain(&service.workflows).filter_map(|run| self.runs.get(run));
+        procedures.filter(|run| !run.state.is_terminal()).find_map(|procedure| {
+            wanted(procedure).find_map(|wanted| {
+                let news = self.news_of_step(service, procedure, &wanted)?;
+                Some((procedure.id.clone(), wanted.step.clone(), wanted.direction, news))
             })
-            .map(|(step, direction, news)| (procedure.id.clone(), step, direction, news))
+        })
     }
 
-    fn take_news(&mut self, procedure: &RunId, step: &StepId, direction: Direction, news: News) {
+    fn news_of_step(&self, service: &Service, procedure: &Run, wanted: &Wanted<'_>) -> Option<News> {
+        // A drill passes only if each of its runs was carried out to its end, including the drain of clients.
+        let is_drill = procedure.plan.is_drill();
+        if *wanted.state != WorkState::Open {
+            return match self.changing(service) {
+                _ if timing::is_early(procedure, wanted.step, self.now) => None,
+                Some(run) => (wanted.matches(&run.plan) && run.unwind.is_none()).then(|| News::Begins(run.id.clone())),
+                None => (!is_drill && is_there(service, wanted)).then_some(News::Needless),
+            };
+        }
+        let Some(run) = wanted.run.and_then(|run| self.runs.get(run)) else {
+            return Some(News::Failed("its run is no longer known".to_owned()));
+        };
+        match &run.state {
+            RunState::Done => Some(News::Done),
+            RunState::Running if run.has_moved() && !is_drill => Some(News::Done),
+            RunState::Compensated | RunState::Refused { .. } => Some(after_failure(procedure, run)),
+            RunState::Running | RunState::Unwinding | RunState::Held { .. } => None,
+        }
+    }
+
+    fn take_news(&mut self, procedure: &RunId, step: &StepId, direction: Direction, news: News) -> Vec<Entity> {
         let now = self.now;
-        let Some(run) = self.runs.get_mut(procedure) else { return };
-        let Ok(work) = super::steps::work_mut(run, step, direction) else { return };
+        let Some(run) = self.runs.get_mut(procedure) else { return Vec::new() };
+        let Ok(work) = super::steps::work_mut(run, step, direction) else { return Vec::new() };
         let text = match news {
+            News::Cancelled(reason) => return self.end_workflow(procedure, &reason),
             News::Begins(other) => {
                 work.started_at = Some(now);
                 work.state = WorkState::Open;
@@ -127,7 +141,7 @@ impl Fleet {
             }
             News::Needless => {
                 work.state = WorkState::Done;
-                "the service is already in the target region".to_owned()
+                "its run would have nothing to do".to_owned()
             }
             News::Done => {
                 work.state = WorkState::Done;
@@ -140,5 +154,6 @@ impl Fleet {
         };
         work.ended_at = work.state.is_settled().then_some(now);
         note(run, now, Some(step.clone()), text);
+        self.settle(procedure)
     }
 }

@@ -89,7 +89,10 @@ impl Fleet {
     fn current_runs(&self, service: Option<&ServiceId>) -> Vec<RunId> {
         let meant = |id: &ServiceId| service.is_none_or(|service| service == id);
         let services = self.services.iter().filter(|(id, _)| meant(id));
-        services.flat_map(|(_, known)| known.current_run.iter().chain(&known.procedure)).cloned().collect()
+        services
+            .flat_map(|(_, known)| known.current_run.iter().chain(&known.procedure).chain(&known.workflows))
+            .cloned()
+            .collect()
     }
 
     fn touched_by_freeze(&self, service: Option<&ServiceId>) -> Vec<Entity> {

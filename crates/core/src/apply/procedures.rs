@@ -7,57 +7,83 @@ use super::runs::note;
 use super::steps::{may_open, work_mut};
 use super::{Change, Outcome, conflict, invalid, precondition};
 use crate::controller::engine;
+use crate::manifest::Manifest;
 use crate::manifest::steps::{OnFailure, Question};
 use crate::model::ids::{RunId, ServiceId, StepId};
 use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, PlanKind, Step};
 use crate::policy::progress::consent::Approved;
-use crate::policy::progress::{due, predecessors_settled, questions};
+use crate::policy::progress::{due, predecessors_settled, questions, timing};
 use crate::state::run::{Need, Run, RunState, Work, WorkState};
-use crate::state::soak::GateResult;
+use crate::state::soak::{GateReport, GateResult};
 use crate::state::{Entity, Fleet, Refusal, Reply};
 
 impl Fleet {
     pub(super) fn finish_wait(&mut self, id: &RunId, step_id: &StepId) -> Outcome {
         let now = self.now;
-        self.refuse_held_back(id, step_id, Direction::Forward)?;
-        let run = self.live_run(id)?;
-        let step = may_open(run, step_id, Direction::Forward, now)?.clone();
-        let times = run.work(step_id, Direction::Forward).and_then(|work| {
-            Some((engine::ready_at(run, &step, Direction::Forward, work), engine::wait_ends_at(run, &step, work, now)?))
-        });
-        let Some((began, ends)) = times else {
-            return Err(invalid(format!("step {step_id} of {id} does not wait for a time")));
-        };
+        let ends = self.read_wait(id, step_id, |manifest, run, step| engine::wait_ends_at(manifest, run, step, now))?;
+        self.check_may_finish(id, step_id)?;
         if ends > now {
             return Err(conflict(format!("step {step_id} of {id} waits until {ends}")));
         }
-        let work = work_mut(run, step_id, Direction::Forward)?;
-        work.state = WorkState::Done;
-        work.started_at.get_or_insert(began);
-        work.ended_at = Some(now);
-        note(run, now, Some(step_id.clone()), "the time has passed".to_owned());
-        let touched = self.settle(id);
-        Ok(Change { reply: Reply::Ok, touched, text: format!("{step_id}: the time has passed") })
+        let gates = &work_mut(self.live_run(id)?, step_id, Direction::Forward)?.gates;
+        if gates.as_ref().is_some_and(|report| report.result != GateResult::Passing) {
+            return Err(conflict(format!("the gates of step {step_id} of {id} do not pass")));
+        }
+        self.finish_step(id, step_id, "the time has passed")
     }
 
-    pub(super) fn record_gates(&mut self, id: &RunId, step_id: &StepId, result: GateResult) -> Outcome {
+    pub(super) fn record_gates(&mut self, id: &RunId, step_id: &StepId, result: GateResult, detail: &str) -> Outcome {
         let now = self.now;
-        let run = self.live_run(id)?;
-        let Some(&Action::Wait { lasting, .. }) = run.plan.step(step_id).map(|step| &step.action) else {
-            return Err(invalid(format!("step {step_id} of {id} does not wait for a time")));
-        };
-        let work = work_mut(run, step_id, Direction::Forward)?;
-        if work.state != WorkState::Waiting {
-            return Err(conflict(format!("step {step_id} of {id} is {} already", work.state.name())));
+        let report = Some(GateReport { result, detail: detail.to_owned() });
+        let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };
+        let is_rehearsal = self.live_run(id)?.plan.step(step_id).is_some_and(|step| step.action == Action::Rehearse);
+        if is_rehearsal && result == GateResult::Passing {
+            self.check_may_finish(id, step_id)?;
+            work_mut(self.live_run(id)?, step_id, Direction::Forward)?.gates = report;
+            return self.finish_step(id, step_id, &format!("the preflight checks pass{detail}"));
         }
+        let lasting = self.read_wait(id, step_id, timing::soak)?.lasting;
+        let run = self.live_run(id)?;
+        if !due(run).any(|(step, _)| step.id == *step_id) {
+            return Err(conflict(format!("step {step_id} of {id} does not wait now")));
+        }
+        let work = work_mut(run, step_id, Direction::Forward)?;
         let is_checkpoint = result == GateResult::Passing && work.soak.since.is_some();
         work.soak.record(result, lasting, now);
+        work.gates = report;
+        let text = format!("{}{detail}", result.consequence());
         if !is_checkpoint {
-            note(run, now, Some(step_id.clone()), result.consequence().to_owned());
+            note(run, now, Some(step_id.clone()), text.clone());
         }
-        let text = format!("{step_id}: {}", result.consequence());
-        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text })
+        Ok(Change { reply: Reply::Ok, touched: vec![Entity::Run(id.clone())], text: format!("{step_id}: {text}") })
+    }
+
+    fn read_wait<T>(
+        &self,
+        id: &RunId,
+        step: &StepId,
+        read: impl Fn(&Manifest, &Run, &Step) -> Option<T>,
+    ) -> Result<T, Refusal> {
+        let read = |run: &Run| read(&self.services.get(&run.plan.service)?.manifest, run, run.plan.step(step)?);
+        self.runs.get(id).and_then(read).ok_or_else(|| invalid(format!("step {step} of {id} does not wait for a time")))
+    }
+
+    fn check_may_finish(&mut self, id: &RunId, step: &StepId) -> Result<(), Refusal> {
+        let now = self.now;
+        self.refuse_held_back(id, step, Direction::Forward)?;
+        may_open(self.live_run(id)?, step, Direction::Forward, now).map(drop)
+    }
+
+    fn finish_step(&mut self, id: &RunId, step_id: &StepId, text: &str) -> Outcome {
+        let now = self.now;
+        let run = self.live_run(id)?;
+        let began =
+            run.step(step_id).map(|(step, work)| engine::ready_at(run, step, Direction::Forward, &work.forward));
+        let work = work_mut(run, step_id, Direction::Forward)?;
+        (work.state, work.started_at, work.ended_at) = (WorkState::Done, began, Some(now));
+        note(run, now, Some(step_id.clone()), text.to_owned());
+        Ok(Change { reply: Reply::Ok, touched: self.settle(id), text: format!("{step_id}: {text}") })
     }
 
     /// Holds the procedure of a service that moves, so that a person decides whether the remaining steps still make

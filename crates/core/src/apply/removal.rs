@@ -16,6 +16,7 @@ impl Fleet {
         self.removed.version = self.removed.version.max(service.version);
         self.removed.generation = self.removed.generation.max(Generation(service.generation.0.saturating_add(1)));
         self.removed.intent = self.removed.intent.max(service.intent);
+        self.end_workflows(id, "its service was removed", |_| true);
         self.services.remove(id);
         let text = format!("{id} is removed");
         Ok(Change { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })

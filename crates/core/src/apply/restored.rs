@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::steps::calls_left_open;
 use super::{CALL_LIFETIME, Change, Outcome, invalid, not_found, precondition};
-use crate::controller::{drill, routing};
+use crate::controller::routing;
 use crate::lease::Proof;
 use crate::manifest::WriterMode;
 use crate::model::ids::{AgentId, Generation, Hash32, IntentSeq, NameError, RegionId, RunId, ServiceId};
@@ -42,7 +42,7 @@ impl Fleet {
         let mut touched = Vec::new();
         let mut ended = Vec::new();
         for (id, service) in &mut self.services {
-            ended.extend(service.begin_unconfirmed("the mesh was restored from a backup", now));
+            ended.extend(service.begin_unconfirmed());
             service.newer = None;
             // These may have been resolved at the receivers since the backup. The leader raises them again if they hold.
             service.episodes.retain(|kind, _| !OBSERVED.contains(kind) && !Kind::OF_VERDICT.contains(kind));
@@ -81,6 +81,7 @@ impl Fleet {
         run.paused = None;
         run.ended_at = Some(now);
         super::runs::note(run, now, None, reason.to_owned());
+        self.summarize(id);
     }
 }
 
@@ -104,7 +105,7 @@ impl Fleet {
             "agent {agent} has seen generation {generation} of {id}, but this mesh knows only {known}: {until}"
         );
         let mut touched = vec![Entity::Service(id.clone())];
-        let ended = service.begin_unconfirmed(&text, now);
+        let ended = service.begin_unconfirmed();
         // Also for a `multi` service: its next run must start from where its clients are, at a generation above any
         // that agents know.
         service.unconfirmed = true;
@@ -232,18 +233,15 @@ impl Fleet {
 
 impl Service {
     /// Marks the writing region as unknown. Returns the runs that cannot continue.
-    fn begin_unconfirmed(&mut self, reason: &str, now: Timestamp) -> Vec<RunId> {
+    fn begin_unconfirmed(&mut self) -> Vec<RunId> {
         self.armed = false;
         // Agents direct clients according to this state, and the service may have moved since.
         self.unconfirmed = self.manifest.writer == WriterMode::Single || routing::follows_health(&self.manifest);
         self.named = false;
         self.unheard = None;
-        // The scheduled switchover may have been cancelled or carried out since.
-        self.scheduled = None;
-        // The progress of a rollout or drill is unknown.
-        self.end_rollout(reason.to_owned(), now);
-        self.end_drill(drill::Outcome::EndedEarly, reason.to_owned(), now);
         let mut ended: Vec<RunId> = self.current_run.take().into_iter().chain(self.procedure.take()).collect();
+        // A workflow may have advanced or been cancelled since.
+        ended.extend(std::mem::take(&mut self.workflows));
         // A region that was being closed may have become the writer again.
         ended.extend(std::mem::take(&mut self.closing).into_values().map(|closing| closing.run));
         ended

@@ -13,7 +13,7 @@ use crate::policy::progress::fence::{closes_old_region, leaves_old_region, unans
 use crate::state::run::{
     Approval, Cause, Need, Run, RunState, TIMELINE_FIRST_KEPT, TIMELINE_MAX, TimelineEntry, WorkState, run_id,
 };
-use crate::state::{Entity, Fleet, Refusal, Reply};
+use crate::state::{Entity, Fleet, Refusal, Reply, Service};
 
 /// What the leader measured for a start.
 #[derive(Clone, Copy)]
@@ -33,6 +33,12 @@ impl Fleet {
         approvals: &[Approval],
     ) -> Outcome {
         plan.check().map_err(invalid)?;
+        if let Some(workflow) = &plan.workflow {
+            if *cause != Cause::Asked || !approvals.is_empty() {
+                return Err(invalid(format!("a {} overrides neither a freeze nor a safety rule", workflow.name())));
+            }
+            return self.start_workflow(workflow, plan, plan_hash, by);
+        }
         let id = &plan.service;
         let service =
             self.services.get(id).ok_or_else(|| not_found(format!("no service {id}: see `meshctl status`")))?;
@@ -56,12 +62,7 @@ impl Fleet {
                  then repeat this command"
             )));
         }
-        if !service.armed {
-            return Err(precondition(format!(
-                "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl arm \
-                 {id}`"
-            )));
-        }
+        check_armed(service)?;
         if plan.kind.moves() && plan.to == service.active {
             return Err(precondition(format!("{id} is active in {} already: nothing to do", plan.to)));
         }
@@ -76,19 +77,7 @@ impl Fleet {
         if !service.manifest.regions.contains_key(&plan.to) {
             return Err(invalid(format!("{id} has no region {}", plan.to)));
         }
-        if plan.manifest_version != service.version
-            || plan.generation != service.generation.next()
-            || plan.from != service.active
-        {
-            return Err(conflict(format!(
-                "the plan is out of date: it was made for version {} and generation {} of {id}, and now it would be \
-                 version {} and generation {}. Make the plan again",
-                plan.manifest_version,
-                plan.generation,
-                service.version,
-                service.generation.next()
-            )));
-        }
+        check_current(service, plan)?;
         check_loss(plan, measured.loss)?;
         self.check_closed(service, plan)?;
         if let Some(reason) = third_writer(service, &plan.from, &plan.to).filter(|_| plan.kind.moves()) {
@@ -98,6 +87,7 @@ impl Fleet {
         self.check_start(service, plan, cause)?;
         let overrides = self.check_safety(service, plan, plan_hash, measured.safety, approvals)?;
         let run = run_id(id, plan.generation).map_err(|error| invalid(error.to_string()))?;
+        let preempted = self.preempt_workflows(&run, plan);
         let given_up = self.give_way(id, &run, plan);
         let holds = plan.kind.moves() && !self.is_awaited(plan);
         let held = if holds { self.hold_procedure(id, &run) } else { None };
@@ -114,6 +104,7 @@ impl Fleet {
             text.push_str(&format!(", despite the freeze: {reason}"));
         }
         let mut touched = vec![Entity::Service(id.clone()), Entity::Run(run.clone())];
+        touched.extend(preempted);
         touched.extend(given_up);
         touched.extend(held.map(Entity::Run));
         if plan.kind == PlanKind::Procedure {
@@ -138,12 +129,9 @@ impl Fleet {
                 service.procedure = Some(run.id.clone());
             } else {
                 service.current_run = Some(run.id.clone());
-                service.override_rollout(&run.id, &run.plan, self.now);
             }
-            service.drill_sees_start(&run.id, &run.plan, self.now);
+            service.update_left_away(&run);
             service.sees_names_written(run.plan.kind);
-            // Any move of the service cancels a scheduled switchover.
-            service.scheduled.take_if(|_| run.plan.kind.moves());
             if !run.plan.kind.moves() {
                 service.write_on_at(run.plan.generation);
             }
@@ -163,7 +151,9 @@ impl Fleet {
 
     /// Takes the oldest ended runs of the service of `started` out of the state.
     pub(super) fn retire_runs(&mut self, started: &RunId) -> Vec<Run> {
-        let Some(service) = self.runs.get(started).map(|run| run.plan.service.clone()) else { return Vec::new() };
+        let Some(started) = self.runs.get(started) else { return Vec::new() };
+        // Workflows are counted apart: daily rehearsals must not displace the last move, which automatic `protect` reads.
+        let (service, is_workflow) = (started.plan.service.clone(), started.plan.workflow.is_some());
         // Keep the failovers of regions that are still closing: the writes left behind are measured against them.
         let closing: Vec<RunId> = self
             .services
@@ -176,6 +166,7 @@ impl Fleet {
             .runs
             .values()
             .filter(of_service)
+            .filter(|run| run.plan.workflow.is_some() == is_workflow)
             .map(|run| (run.ended_at, run.plan.generation, run.id.clone()))
             .collect();
         ended.sort();
@@ -189,8 +180,13 @@ impl Fleet {
         let mut touched = vec![Entity::Run(id.clone())];
         self.note_closed(id);
         let Some(run) = self.runs.get_mut(id) else { return touched };
+        // A drill is a test: a failure is its result, and nobody has to decide about it.
+        if let Some((_, reason)) = run.failed_step().filter(|_| run.plan.is_drill()) {
+            let reason = reason.to_owned();
+            return self.end_workflow(id, &reason);
+        }
         let service = self.services.get(&run.plan.service);
-        let unproven = service.and_then(crate::state::Service::ending).is_some();
+        let unproven = run.plan.workflow.is_none() && service.and_then(Service::ending).is_some();
         super::procedures::keep_repeats(run, now);
         let unclosed = service.is_some_and(|service| service.unclosed().any(|(_, closing)| closing.run == *id));
         crate::policy::progress::measured::measure(run, service, now);
@@ -268,16 +264,17 @@ impl Fleet {
         if let Some(service) = self.services.get_mut(&service_id) {
             service.current_run.take_if(|current| current == id);
             service.procedure.take_if(|current| current == id);
+            service.workflows.remove(id);
             service.closing.retain(|_, closing| closing.run != *id);
             if let Some(shares) = shares {
                 service.take_shares(shares);
             }
             if let Some(run) = self.runs.get(id) {
-                service.rollout_after(run, now);
-                service.drill_sees_end(run, now);
+                service.update_left_away(run);
                 service.protection_sees_end(run);
             }
         }
+        self.summarize(id);
         Entity::Service(service_id)
     }
 
@@ -288,6 +285,35 @@ impl Fleet {
         }
         Ok(run)
     }
+}
+
+pub(super) fn check_armed(service: &Service) -> Result<(), Refusal> {
+    let id = &service.manifest.service;
+    if !service.armed {
+        return Err(precondition(format!(
+            "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl arm \
+             {id}`"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn check_current(service: &Service, plan: &Plan) -> Result<(), Refusal> {
+    let id = &plan.service;
+    if plan.manifest_version != service.version
+        || plan.generation != service.generation.next()
+        || plan.from != service.active
+    {
+        return Err(conflict(format!(
+            "the plan is out of date: it was made for version {} and generation {} of {id}, and now it would be \
+             version {} and generation {}. Make the plan again",
+            plan.manifest_version,
+            plan.generation,
+            service.version,
+            service.generation.next()
+        )));
+    }
+    Ok(())
 }
 
 /// People decide based on the loss in the plan, so that loss must not be smaller than the leader expects.
@@ -302,7 +328,7 @@ fn check_loss(plan: &Plan, expected: &PredictedLoss) -> Result<(), Refusal> {
     )))
 }
 
-fn service_is_in(service: Option<&crate::state::Service>, region: &RegionId) -> bool {
+fn service_is_in(service: Option<&Service>, region: &RegionId) -> bool {
     service.is_some_and(|service| service.active == *region)
 }
 
@@ -327,14 +353,7 @@ fn leave_out(run: &mut Run, now: Timestamp) {
 
 fn settle_forward(run: &mut Run, unproven: bool, now: Timestamp) -> bool {
     leave_out(run, now);
-    let failed = run.plan.steps.iter().find_map(|step| match &run.steps.get(&step.id)?.forward.state {
-        WorkState::Failed { reason } => Some((step.id.clone(), reason.clone())),
-        WorkState::Waiting
-        | WorkState::Open
-        | WorkState::Backoff { .. }
-        | WorkState::Done
-        | WorkState::Skipped { .. } => None,
-    });
+    let failed = run.failed_step().map(|(step, reason)| (step.clone(), reason.to_owned()));
     if let Some((step, reason)) = failed {
         hold(run, &step, &reason, unproven, now);
         return false;

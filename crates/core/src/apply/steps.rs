@@ -9,7 +9,7 @@ use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, Service
 use crate::model::time::Timestamp;
 pub use crate::plan::CALL_LIFETIME;
 use crate::plan::{Action, Direction, PlanKind, Step, System};
-use crate::policy::progress::predecessors_settled;
+use crate::policy::progress::{predecessors_settled, timing};
 use crate::policy::safety;
 use crate::state::run::{
     INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, Work, WorkState, effect_key,
@@ -271,6 +271,9 @@ impl Fleet {
         require_moving(run, step_id, direction)?;
         if run.is_endless(direction) {
             return Err(precondition(format!("run {id} continues until {} is closed", run.plan.from)));
+        }
+        if timing::window(run, step_id).is_some_and(|(_, closes)| now <= closes) {
+            return Err(conflict(format!("step {step_id} of {id} can still start")));
         }
         let step = run.plan.step(step_id).cloned();
         let is_look = step.as_ref().is_some_and(|step| step.action.looks_at_name());

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use super::orders::may_have_had_effect;
 use super::runs::note;
-use crate::controller::drill;
 use crate::model::ids::{RunId, ServiceId, StepId};
-use crate::plan::{Action, Plan, PlanKind, Role, Step};
+use crate::plan::{Action, Plan, Role, Step};
 use crate::state::run::{Run, RunState, WorkState};
 use crate::state::{Entity, Fleet, Service};
 
@@ -42,10 +41,6 @@ impl Fleet {
         };
         let holding_up: BTreeSet<String> =
             run.plan.steps.iter().filter(holds_up).map(|step| step.action.resource(&step.region)).collect();
-        if let Some(known) = self.services.get_mut(service).filter(|_| plan.kind == PlanKind::Failover) {
-            let reason = format!("run {by} ({} to {}) took its place", plan.kind, plan.to);
-            known.end_drill(drill::Outcome::EndedEarly, reason, now);
-        }
         let touched = vec![Entity::Run(id.clone()), self.end_run(&id, None)];
         let calls = self.services.get_mut(service).into_iter().flat_map(|service| &mut service.open_calls);
         for call in calls.filter(|call| call.generation == forward || call.generation == newest) {

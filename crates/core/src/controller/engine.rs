@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::manifest::Manifest;
 use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::model::time::Timestamp;
 use crate::plan::job::{Job, NOTICE_LOSS};
@@ -15,7 +16,7 @@ use crate::policy::guard::{self, Decision, Health};
 use crate::policy::progress::consent::consents_missing;
 use crate::policy::progress::fence::was_given_up;
 use crate::policy::progress::standby::has_next_standby;
-use crate::policy::progress::{is_held_back, predecessors_settled};
+use crate::policy::progress::{is_held_back, predecessors_settled, timing};
 use crate::state::health::Verdict;
 use crate::state::run::{
     INTENTS_MAX, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Run, RunState, Work, WorkState,
@@ -25,6 +26,7 @@ use crate::state::{Authority, AuthorityState, Command, Fleet, OpenCall, Service}
 pub mod first_change;
 pub mod gives_back;
 pub mod procedures;
+pub mod starts;
 
 /// A target without a connected agent is not given write authority for this long, if there is another standby: the leader needs a
 /// few seconds to see that the target is lost, and after the grant the run can only go forward.
@@ -96,7 +98,8 @@ pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
     let mut times = Vec::new();
     for (service, run) in fleet.live_runs() {
         times.extend(run.open_intents().map(|(_, _, intent)| view.heard(intent).plus(view.agent_silence)));
-        if run.paused.is_some() {
+        // The steps of a workflow have no timeouts.
+        if run.paused.is_some() || run.plan.workflow.is_some() {
             continue;
         }
         times.extend(gives_back::at(run));
@@ -348,9 +351,9 @@ fn due_step(
     if action.lets_write() && !service.lets_write(&step.region, generation) {
         return None;
     }
-    if let Action::Wait { lasting, gates } = &step.action {
+    if let Action::Wait { lasting, .. } = &step.action {
         // If the wait has gates, the leader evaluates them and ends the wait elsewhere.
-        let over = gates.is_empty() && ready_at(run, step, direction, work).plus(*lasting) <= view.now;
+        let over = !timing::has_timer(run, step) && ready_at(run, step, direction, work).plus(*lasting) <= view.now;
         return over.then(|| Command::FinishWait { run: run.id.clone(), step: step.id.clone() });
     }
     // Nothing to propose: the commit that makes a question due holds the run, and the leader starts other runs
@@ -500,11 +503,11 @@ pub(crate) fn deadline(fleet: &Fleet, service: &Service, run: &Run, step: &Step,
 }
 
 /// When a wait step can end at the earliest. With gates, only time in which they pass counts.
-pub(crate) fn wait_ends_at(run: &Run, step: &Step, work: &Work, now: Timestamp) -> Option<Timestamp> {
-    let Action::Wait { lasting, gates } = &step.action else { return None };
-    Some(match gates.is_empty() {
-        true => ready_at(run, step, Direction::Forward, work).plus(*lasting),
-        false => now.plus(work.soak.left(*lasting, now)),
+pub(crate) fn wait_ends_at(manifest: &Manifest, run: &Run, step: &Step, now: Timestamp) -> Option<Timestamp> {
+    let (lasting, work) = (timing::soak(manifest, run, step)?.lasting, run.work(&step.id, Direction::Forward)?);
+    Some(match timing::has_timer(run, step) {
+        true => now.plus(work.soak.left(lasting, now)),
+        false => ready_at(run, step, Direction::Forward, work).plus(lasting),
     })
 }
 

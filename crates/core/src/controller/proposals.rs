@@ -90,8 +90,6 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         Command::FinishWait { run, step } => ("finish-wait", work(run, step, Direction::Forward)),
         Command::Recheck { run, step, direction } => ("recheck", work(run, step, *direction)),
         Command::RecordGates { run, step, .. } => ("record-gates", work(run, step, Direction::Forward)),
-        Command::RecordDrillChecks { service, .. } => ("record-drill-checks", format!("{service}/drill")),
-        Command::EndDrill { service, .. } => ("end-drill", format!("{service}/drill")),
         Command::RaiseAlert { service, kind, .. } => ("raise-alert", format!("{service}/{}/raise", kind.name())),
         Command::StartRun { plan, .. } => ("start-run", format!("{}/start", plan.service)),
         Command::NoteAutomatic { service, .. } => ("note-automatic", format!("{service}/note")),
@@ -108,7 +106,6 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         }
         Command::NoteLoss { run, .. } => ("note-loss", format!("{run}/loss")),
         Command::ChangeTarget { run, .. } => ("change-target", format!("{run}/target")),
-        Command::Rollout { service, order, .. } => (order.name(), format!("{service}/rollout")),
         Command::Abort { run, .. } => ("abort", format!("{run}/order")),
         Command::Retry { run, .. } => ("retry", format!("{run}/order")),
         Command::Revoke { run } => ("revoke", format!("{run}/revoke")),
@@ -150,11 +147,7 @@ fn describe(command: &Command) -> (&'static str, Option<String>) {
         | Command::AcknowledgeNotices { .. }
         | Command::NoteAwsEvent { .. }
         | Command::Acknowledge { .. }
-        | Command::Schedule { .. }
-        | Command::Unschedule { .. }
-        | Command::MissSchedule { .. }
         | Command::SetTtls { .. }
-        | Command::StartDrill { .. }
         | Command::NoteOverdueDrill { .. } => return ("not the engine's", None),
     };
     (kind, Some(subject))

@@ -8,6 +8,7 @@ use crate::health::loss;
 use crate::model::ids::RegionId;
 use crate::model::time::Timestamp;
 use crate::plan::shift::Shares;
+use crate::plan::workflow::Workflow;
 use crate::plan::{MIGRATION, Plan, PlanKind, PredictedLoss};
 use crate::planner::{self, Evidence, PlanError};
 use crate::policy::safety;
@@ -29,6 +30,7 @@ pub struct RunRequest {
     /// The traffic shares, for a shift.
     pub shares: Shares,
     pub procedure: Option<String>,
+    pub workflow: Option<Workflow>,
 }
 
 #[derive(Debug)]
@@ -40,7 +42,11 @@ pub enum Planned<'f> {
 
 impl RunRequest {
     pub fn new(kind: PlanKind, to: Option<RegionId>) -> Self {
-        Self { kind, to, from: None, shares: Shares::default(), procedure: None }
+        Self { kind, to, from: None, shares: Shares::default(), procedure: None, workflow: None }
+    }
+
+    pub fn of_workflow(workflow: Workflow, to: Option<RegionId>) -> Self {
+        Self { workflow: Some(workflow), ..Self::new(PlanKind::Procedure, to) }
     }
 }
 
@@ -52,6 +58,10 @@ pub fn plan<'f>(
 ) -> Result<Planned<'f>, Refusal> {
     if let Some(from) = wanted.from.as_ref().filter(|from| service.active != **from) {
         return Err(precondition(format!("it is active in {}, not in {from}", service.active)));
+    }
+    if let Some(workflow) = &wanted.workflow {
+        let plan = planner::plan_workflow(service, workflow, wanted.to.as_ref()).map_err(|error| refusal(&error))?;
+        return Ok(Planned::New(Box::new(plan)));
     }
     let procedure = service.procedure.as_ref().filter(|_| wanted.kind == PlanKind::Procedure);
     if let Some(run) = procedure.or(service.current_run.as_ref()).and_then(|run| fleet.runs.get(run)) {

@@ -1,7 +1,4 @@
-//! A switchover that people have scheduled: the mesh starts it at that time, and never later than [`LATE_MAX`].
-//!
-//! Whether the service can move is decided when it is due: by the planner, the verdicts and the rules of that moment. If the
-//! switchover cannot start in time, people are notified and it is not tried again.
+//! Lowers the TTLs of a service's names before a scheduled switchover, and restores them after it.
 
 use std::time::Duration;
 
@@ -12,10 +9,7 @@ use crate::state::run::Run;
 use crate::state::schedule::is_changed;
 use crate::state::{Fleet, Service};
 
-pub use crate::state::schedule::{LATE_MAX, Scheduled, Ttls};
-
-/// How far ahead a switchover may be scheduled. People would forget an older one.
-pub const AHEAD_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+pub use crate::state::schedule::{Scheduled, Ttls};
 
 /// How long before a scheduled switchover the TTLs are lowered: longer than almost any TTL.
 pub const TTLS_AHEAD: Duration = Duration::from_secs(24 * 3600);
@@ -59,20 +53,4 @@ pub fn unwritten(fleet: &Fleet, now: Timestamp) -> Vec<(ServiceId, RegionId)> {
     free.filter(|(id, service)| service.ttls.unwritten && fleet.frozen(id, now).is_none())
         .map(|(id, service)| (id.clone(), service.active.clone()))
         .collect()
-}
-
-/// The switchovers to start now.
-pub fn due(fleet: &Fleet, now: Timestamp) -> Vec<(ServiceId, Scheduled)> {
-    waiting(fleet, |scheduled| scheduled.at <= now && !scheduled.is_over(now))
-}
-
-/// The switchovers that did not start in time. People have to be notified of them.
-pub fn late(fleet: &Fleet, now: Timestamp) -> Vec<(ServiceId, Scheduled)> {
-    waiting(fleet, |scheduled| scheduled.is_over(now))
-}
-
-fn waiting(fleet: &Fleet, is_wanted: impl Fn(&Scheduled) -> bool) -> Vec<(ServiceId, Scheduled)> {
-    let scheduled = fleet.services.iter().filter_map(|(id, service)| Some((id, service.scheduled.as_ref()?)));
-    let wanted = scheduled.filter(|(_, scheduled)| scheduled.missed.is_none() && is_wanted(scheduled));
-    wanted.map(|(id, scheduled)| (id.clone(), scheduled.clone())).collect()
 }

@@ -118,7 +118,7 @@ name!(/// A step of a plan, unique in that plan.
     StepId, "step");
 name!(/// An agent. Never reused after its record is lost.
     AgentId, "agent");
-name!(/// One execution of a plan: `<service>-g<generation>`.
+name!(/// One execution of a plan: `<service>-g<generation>`, or `<service>-w<number>` for a workflow.
     RunId, "run");
 name!(/// An enrolled approval key.
     KeyId, "key");

@@ -69,6 +69,7 @@ impl Action {
             | Self::Wait { .. }
             | Self::Approve { .. }
             | Self::OtherRun { .. }
+            | Self::Rehearse
             | Self::Notify { .. } => None,
         }
     }

@@ -56,14 +56,16 @@ impl Action {
             Self::SnsNotify { .. } | Self::Notify { .. } => Role::Notify,
             Self::RunProgram { program } if program.run.is_empty() => Role::CustomCheck,
             Self::RunProgram { .. } => Role::Custom,
-            Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } => Role::Pause,
+            Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } | Self::Rehearse => Role::Pause,
             Self::Kind { act } => act.facts().role,
         }
     }
 
     pub const fn system(&self) -> System {
         match self {
-            Self::Grant | Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } => System::Mesh,
+            Self::Grant | Self::Wait { .. } | Self::Approve { .. } | Self::OtherRun { .. } | Self::Rehearse => {
+                System::Mesh
+            }
             Self::Rds(_) => System::Rds,
             Self::Dns(step) => step.system(),
             Self::ResolversAnswer { .. } => System::Dns,

@@ -155,7 +155,7 @@ impl Phases<'_> {
         ahead: Duration,
     ) -> Result<BTreeSet<StepId>, PlanError> {
         let title = "give the names the TTLs of the manifest".to_owned();
-        let action = Action::OtherRun { kind: PlanKind::TrafficRepair, to: from.clone() };
+        let action = Action::other_run(PlanKind::TrafficRepair, from);
         let set = self.push(of_mesh("ttl.records", title, from, action, Duration::ZERO, after.clone())?);
         let title = format!("wait {}, until resolvers have forgotten the old TTLs", in_words(ahead));
         let action = Action::Wait { lasting: ahead, gates: Vec::new() };
@@ -177,7 +177,7 @@ impl Phases<'_> {
         let go = of_mesh(CUTOVER, title, from, Action::Approve { question }, Duration::ZERO, ready)?;
         let go = self.push(go);
         let title = format!("switch over from {from} to {to}, in a run of its own");
-        let move_to = |region: &RegionId| Action::OtherRun { kind: PlanKind::Switchover, to: region.clone() };
+        let move_to = |region: &RegionId| Action::other_run(PlanKind::Switchover, region);
         let step = of_mesh(MOVE, title, to, move_to(to), Duration::ZERO, BTreeSet::from([go]))?;
         let step = Step { reversibility: Reversibility::Reversible, undo: Some(move_to(from)), ..step };
         Ok(BTreeSet::from([self.push(step)]))
@@ -195,7 +195,7 @@ impl Phases<'_> {
         let mut over = BTreeSet::new();
         if promotes(manifest) {
             let title = format!("make the databases of {from} replicas again, in a run of its own");
-            let action = Action::OtherRun { kind: PlanKind::Protect, to: from.clone() };
+            let action = Action::other_run(PlanKind::Protect, from);
             let step = of_mesh("watch.way-back", title, from, action.clone(), Duration::ZERO, moved.clone())?;
             // A rollback needs this step first, whether or not it was done by then.
             let step = Step { reversibility: Reversibility::Reversible, undo: Some(action), ..step };

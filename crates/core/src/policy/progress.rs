@@ -15,6 +15,7 @@ pub mod fence;
 pub(crate) mod measured;
 pub(crate) mod other_runs;
 pub mod standby;
+pub mod timing;
 mod yields;
 
 /// Does a person's approval that is still wanted, or a safety rule, hold the step back?
@@ -79,6 +80,10 @@ pub(crate) fn essential_left(run: &Run) -> bool {
 /// the fence (which has its own consent), the grant and the promotion. Nor can they skip a question, the move of a
 /// migration, the copy of a fenced region's last writes, or the purpose of a rebuild. Check this before suggesting a skip.
 pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
+    // Without one of its steps, the result of a workflow would be untrue.
+    if run.plan.workflow.is_some() {
+        return false;
+    }
     // In a closing run, people state that the resource to be closed is gone.
     if run.is_endless(Direction::Forward) {
         return run.plan.step(id).is_some();

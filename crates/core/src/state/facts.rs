@@ -45,6 +45,9 @@ fn strip(work: &mut Work) {
         }
         WorkState::Waiting | WorkState::Open | WorkState::Done => {}
     }
+    if let Some(gates) = &mut work.gates {
+        gates.detail.clear();
+    }
     if let Some(stall) = &mut work.stall {
         stall.reason.clear();
     }
@@ -64,6 +67,9 @@ impl Service {
             }
         }
         service.left_behind.iter_mut().for_each(|left| left.copies.clear());
+        if let Some(missed) = service.scheduled.as_mut().and_then(|scheduled| scheduled.missed.as_mut()) {
+            missed.clear();
+        }
         if let Some(rollout) = &mut service.rollout {
             rollout.note.clear();
         }

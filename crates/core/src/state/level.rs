@@ -71,14 +71,8 @@ impl Command {
             | Self::Freeze { .. }
             | Self::Unfreeze { .. }
             | Self::Acknowledge { .. }
-            | Self::Schedule { .. }
-            | Self::Unschedule { .. }
-            | Self::MissSchedule { .. }
             | Self::SetTtls { .. }
-            | Self::StartDrill { .. }
-            | Self::EndDrill { .. }
             | Self::NoteOverdueDrill { .. }
-            | Self::RecordDrillChecks { .. }
             | Self::RecordGates { .. }
             | Self::RaiseAlert { .. }
             | Self::NoteAutomatic { .. }
@@ -97,7 +91,6 @@ impl Command {
             | Self::NoteCertificate { .. }
             | Self::NoteStall { .. }
             | Self::Reconcile { .. }
-            | Self::Rollout { .. }
             | Self::RaiseLevel { .. }
             | Self::Restored { .. } => 0,
         }

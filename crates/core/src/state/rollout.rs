@@ -1,10 +1,11 @@
-//! A service's rollout, as the replicated state keeps it. [`crate::controller::rollout`] decides what is due.
+//! The summary of a service's newest rollout. It is computed from the rollout's run, and outlives it.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::rollouts::RolloutSpec;
+use crate::model::ids::RunId;
 use crate::model::time::Timestamp;
 use crate::plan::PlanKind;
 use crate::plan::shift::Shares;
@@ -15,6 +16,8 @@ use crate::state::soak::SoakTimer;
 /// The newest rollout of a service. It stays when it has ended, until the next begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
+    /// The run of the workflow.
+    pub run: RunId,
     pub name: String,
     pub by: String,
     pub started_at: Timestamp,
@@ -30,6 +33,8 @@ pub struct Rollout {
     pub soak: SoakTimer,
     /// While the rollout is paused, traffic is not changed, not even rolled back.
     pub paused: Option<Pause>,
+    /// A shift was aborted or cannot be planned, and the rollout waits for a retry.
+    pub held: bool,
     /// Why the next stage does not begin though nobody paused it; or why the rollout ended.
     pub note: String,
 }
@@ -75,58 +80,6 @@ impl Phase {
     }
 }
 
-/// An order to a rollout, from a person or from the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Order {
-    /// `text` is the rollout's name in the manifest.
-    Start,
-    Pause,
-    Resume,
-    /// Traffic goes back to where it was. `text`: why.
-    Abort,
-    /// Leader: the result of the gates has changed, or a checkpoint is due. `text` names the gate and the reason.
-    GatesPass,
-    GatesFail,
-    GatesUnknown,
-    /// Leader: an earlier leader committed the last checkpoint of the soak time.
-    GatesUnobserved,
-    /// Leader: the soak time is over.
-    Next,
-    /// Leader: a check of `rollback` fails.
-    RollBack,
-}
-
-impl Order {
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Start => "rollout-start",
-            Self::Pause => "rollout-pause",
-            Self::Resume => "rollout-resume",
-            Self::Abort => "rollout-abort",
-            Self::GatesPass => "rollout-gates-pass",
-            Self::GatesFail => "rollout-gates-fail",
-            Self::GatesUnknown => "rollout-gates-unknown",
-            Self::GatesUnobserved => "rollout-gates-unobserved",
-            Self::Next => "rollout-next",
-            Self::RollBack => "rollout-roll-back",
-        }
-    }
-
-    /// Whether only the leader gives this order.
-    pub const fn is_of_leader(self) -> bool {
-        match self {
-            Self::Start | Self::Pause | Self::Resume | Self::Abort => false,
-            Self::GatesPass
-            | Self::GatesFail
-            | Self::GatesUnknown
-            | Self::GatesUnobserved
-            | Self::Next
-            | Self::RollBack => true,
-        }
-    }
-}
-
 impl Service {
     /// The rollout that has not ended, with its description.
     pub fn rolling(&self) -> Option<(&Rollout, &RolloutSpec)> {
@@ -158,7 +111,7 @@ impl Rollout {
 }
 
 /// Gives `percent` to `to`, and the rest to the destination that had the traffic before.
-fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
+pub(crate) fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
     match before.weights().keys().find(|name| *name != to) {
         Some(rest) => Shares::split(to, percent, rest),
         None => Shares::whole(to),

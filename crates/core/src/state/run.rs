@@ -13,7 +13,7 @@ use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, Plan, PlanKind, PredictedLoss, Reversibility, Role, Step};
 use crate::state::evaluation::Conclusion;
 use crate::state::evaluation::record::JudgementRecord;
-use crate::state::soak::SoakTimer;
+use crate::state::soak::{GateReport, SoakTimer};
 
 /// Most intents one direction of one step may use, whatever its retry says: a bound on the log.
 pub const INTENTS_MAX: usize = 64;
@@ -192,6 +192,9 @@ pub struct Work {
     /// For a wait with gates: for how long they have passed.
     #[serde(default, skip_serializing_if = "SoakTimer::is_unused")]
     pub soak: SoakTimer,
+    /// The last committed result of those gates, or of a rehearsal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gates: Option<GateReport>,
 }
 
 /// An open intent that makes no progress at its provider.
@@ -445,6 +448,25 @@ impl Run {
     pub fn only_asks(&self) -> bool {
         let asks = matches!(self.state, RunState::Held { need: Need::Approval { .. }, .. });
         asks && self.plan.kind == PlanKind::Procedure && self.unwind.is_none()
+    }
+
+    /// The runs that the steps of this procedure wait for now.
+    pub fn children(&self) -> impl Iterator<Item = &RunId> {
+        let works = self.steps.keys().filter_map(|step| self.work(step, self.direction()));
+        works.filter(|work| work.state == WorkState::Open).filter_map(|work| work.runs.last())
+    }
+
+    /// The runs of this procedure's forward steps so far, in the order of its plan.
+    pub fn started_runs(&self) -> impl Iterator<Item = &RunId> {
+        self.plan.steps.iter().filter_map(|step| self.steps.get(&step.id)).flat_map(|step| &step.forward.runs)
+    }
+
+    /// The first step that has failed in the forward direction, with the reason.
+    pub fn failed_step(&self) -> Option<(&StepId, &str)> {
+        self.plan.steps.iter().find_map(|step| {
+            let WorkState::Failed { reason } = &self.steps.get(&step.id)?.forward.state else { return None };
+            Some((&step.id, reason.as_str()))
+        })
     }
 
     /// Must a person approve before this step is opened?

@@ -1,34 +1,25 @@
-//! A service's scheduled move and the TTLs of its names, as the replicated state keeps them. [`crate::controller::schedule`] decides what is due.
+//! The summary of a service's scheduled move, and the TTLs of its names.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::{RecordData, Steer};
-use crate::model::ids::RegionId;
+use crate::model::ids::{RegionId, RunId};
 use crate::model::time::Timestamp;
 use crate::plan::PlanKind;
 use crate::state::Service;
 
-/// Longest wait for a switchover that cannot start at its time. Later, people may have come to work, or clients may be back.
-pub const LATE_MAX: Duration = Duration::from_secs(15 * 60);
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scheduled {
+    /// The run of the workflow.
+    pub run: RunId,
     pub to: RegionId,
     pub at: Timestamp,
     /// The SPIFFE id of the person who scheduled it. The run is started in that name.
     pub by: String,
     /// Why it did not start. It stays until people schedule another one, cancel this one, or move the service.
     pub missed: Option<String>,
-}
-
-impl Scheduled {
-    /// Is it too late to start it?
-    pub fn is_over(&self, now: Timestamp) -> bool {
-        now.since(self.at) > LATE_MAX
-    }
 }
 
 /// How long resolvers may cache the answers for a service's names.
@@ -41,6 +32,11 @@ pub struct Ttls {
 }
 
 impl Service {
+    /// Whether this workflow is held because its switchover did not start in time.
+    pub(crate) fn has_missed(&self, run: &RunId) -> bool {
+        self.scheduled.as_ref().is_some_and(|scheduled| scheduled.run == *run && scheduled.missed.is_some())
+    }
+
     /// The service with the TTLs that its names are published with now.
     pub fn published(&self) -> Cow<'_, Self> {
         let Some(most) = self.manifest.policy.ttl_before_move.filter(|_| self.ttls.short) else {

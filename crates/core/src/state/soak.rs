@@ -35,6 +35,13 @@ pub enum GateResult {
     Unobserved,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GateReport {
+    pub result: GateResult,
+    /// The check that does not pass, and why.
+    pub detail: String,
+}
+
 impl SoakTimer {
     pub fn is_unused(&self) -> bool {
         *self == Self::default()

@@ -47,6 +47,7 @@ mod switchover;
 mod targets;
 mod walk;
 mod wording;
+mod workflows;
 mod yields;
 
 pub fn outcome(result: OutcomeResult) -> Outcome {

@@ -71,7 +71,7 @@ const MESSAGES: &[Check] = &[
     round_trip::<v1::FreezeResponse>,
     round_trip::<v1::UnfreezeRequest>,
     round_trip::<v1::AcknowledgeRequest>,
-    round_trip::<v1::ScheduleRequest>,
+    round_trip::<v1::Workflow>,
     round_trip::<v1::LogCommand>,
     round_trip::<v1::RaftEntry>,
     round_trip::<v1::RaftSnapshotMeta>,

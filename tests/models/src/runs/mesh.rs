@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mesh_core::agent::execute::{self, Next};
 use mesh_core::auth::{loss_subject, step_subject};
-use mesh_core::controller::engine::procedures::{self, Start};
+use mesh_core::controller::engine::starts::{self, Start};
 use mesh_core::controller::engine::{self, AgentPresence, View};
 use mesh_core::controller::leases::{Ledger, due};
 use mesh_core::health::Verdict;
@@ -401,7 +401,7 @@ impl Mesh {
             self.last_heard.insert(agent.id.clone(), self.now);
         }
         self.lease();
-        for Start { kind, to, by, .. } in procedures::to_start(&self.fleet, Timestamp::from_millis(self.now)) {
+        for Start { kind, to, by, .. } in starts::to_start(&self.fleet, Timestamp::from_millis(self.now)) {
             // A refused one is asked for again in the next turn.
             self.ask_for(by, |service| match kind == PlanKind::Switchover {
                 true => planner::plan_switchover(service, &to).expect("a plan"),

@@ -1,9 +1,8 @@
 //! NoSilentOutage: if a region that has clients fails its health check, or is left fenced, a person is paged. An automatic failover is a
 //! page too, and the rollback of a rollout is a notification.
 
-use mesh_core::controller::rollout::Order;
-use mesh_core::state::run::Cause;
-use mesh_core::state::{Command, Service};
+use mesh_core::state::run::{BY_MESH, Cause};
+use mesh_core::state::{Command, Fleet, Service};
 
 use super::{Round, Since, Violation, Violations};
 use crate::setup::{ORDERS, region_of, service_of};
@@ -24,13 +23,13 @@ pub struct Judge {
 }
 
 impl Judge {
-    pub fn record_commit(&mut self, command: &Command, world: &World) {
+    pub fn record_commit(&mut self, command: &Command, fleet: &Fleet, world: &World) {
         match command {
             Command::StartRun { plan, cause: Cause::Automatic { .. }, .. } => {
                 self.failed_over_at[service_of(&plan.service)] = Some(world.now);
             }
-            Command::Rollout { service, order: Order::RollBack, .. } => {
-                self.rolled_back_at[service_of(service)] = Some(world.now);
+            Command::Abort { run, by, .. } if by == BY_MESH && fleet.runs[run].plan.is_rollout() => {
+                self.rolled_back_at[service_of(&fleet.runs[run].plan.service)] = Some(world.now);
             }
             Command::Restored { .. } | Command::RemoveService { .. } => *self = Self::default(),
             _ => {}

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use mesh_core::controller::drill::{Kind, Outcome, Stage};
-use mesh_core::controller::rollout::{Order, Phase};
+use mesh_core::controller::rollout::Phase;
 use mesh_core::model::ids::RunId;
 use mesh_core::plan::PlanKind;
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::state::run::{MeasuredLoss, Run, RunState, WorkState};
 use mesh_core::state::{Command, Entity, Fleet, LeftBehind};
 
@@ -52,9 +53,13 @@ impl Judge {
                 let from = region_of(&fleet.runs[run].plan.from);
                 self.at_grant.insert(run.clone(), (world.stored(from), world.regions[from].opened_by_hand));
             }
-            Command::Rollout { service, order: order @ (Order::Start | Order::Next), .. } => {
-                let soaked = std::mem::take(&mut self.soaked[service_of(service)]);
-                if *order == Order::Next && soaked + GATE_DELAY < SOAK * SECOND {
+            // A repeated request changes only the time of the mesh.
+            Command::StartRun { plan, .. } if plan.is_rollout() && touched != [Entity::Mesh] => {
+                self.soaked[service_of(&plan.service)] = 0;
+            }
+            Command::FinishWait { run, .. } if fleet.runs[run].plan.is_rollout() => {
+                let soaked = std::mem::take(&mut self.soaked[service_of(&fleet.runs[run].plan.service)]);
+                if soaked + GATE_DELAY < SOAK * SECOND {
                     report("a stage of a rollout passes, and its gate did not pass for the soak time");
                 }
             }
@@ -103,6 +108,10 @@ impl Judge {
             let has_cleaned_up = clean_up.any(|(_, step)| step.forward.state == WorkState::Done);
             let is_untrue = run.state == RunState::Done && has_cleaned_up && service.active != plan.to;
             return is_untrue.then_some("a migration is done, and the service has not moved");
+        }
+        if plan.workflow.as_ref().is_some_and(Workflow::is_planned_move) {
+            let is_untrue = run.state == RunState::Done && service.active != plan.to;
+            return is_untrue.then_some("a failback or a scheduled switchover is done, and the service has not moved");
         }
         let drill =
             service.drills.last().filter(|drill| drill.kind == Kind::Switchover && drill.runs.last() == Some(&run.id));

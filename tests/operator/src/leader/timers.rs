@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::alerts::drills::unnoted;
-use mesh_core::controller::drill::{self, Due, Kind, Outcome};
-use mesh_core::controller::engine::procedures::{self, Start};
+use mesh_core::controller::drill::{self, Kind};
+use mesh_core::controller::engine::starts::{self, Requires, Starter};
 use mesh_core::controller::readiness::{self, Again, Fitness, Looks, Protection, Seen, Watch};
 use mesh_core::controller::request::{self, Planned, RunRequest};
 use mesh_core::controller::schedule;
@@ -14,9 +14,11 @@ use mesh_core::health::{Evidence, Verdict};
 use mesh_core::model::ids::{Generation, IntentSeq, RegionId, ServiceId, Token};
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{Job, Observation};
+use mesh_core::plan::workflow::Workflow;
 use mesh_core::plan::{Direction, Plan, PlanKind, Step};
 use mesh_core::planner;
 use mesh_core::state::run::{BY_MESH, Cause, run_id};
+use mesh_core::state::soak::GateResult;
 use mesh_core::state::{Command, Service};
 
 use super::hash;
@@ -29,14 +31,10 @@ use crate::world::SECOND;
 const CHECK_EVERY: u64 = 300 * SECOND;
 const CHECK_SOON: u64 = 60 * SECOND;
 
-/// A step of a procedure fails if its run cannot start for this long.
-const START_WITHIN: u64 = 60 * SECOND;
-
 #[derive(Default)]
 pub struct Timers {
     readiness: BTreeMap<ServiceId, Readiness>,
-    /// Since when the run of a procedure's step has been refused.
-    refused_since: BTreeMap<ServiceId, u64>,
+    starter: Starter,
 }
 
 struct Readiness {
@@ -96,37 +94,25 @@ impl Simulation {
         for (id, active) in schedule::unwritten(&self.fleet, now) {
             self.start_due(&id, PlanKind::TrafficRepair, &active, BY_MESH).ok();
         }
-        for (id, scheduled) in schedule::due(&self.fleet, now) {
-            self.start_due(&id, PlanKind::Switchover, &scheduled.to, &scheduled.by).ok();
-        }
-        for (service, scheduled) in schedule::late(&self.fleet, now) {
-            self.propose(Command::MissSchedule { service, at: scheduled.at, reason: "it was refused".to_owned() });
-        }
     }
 
     fn run_drills(&mut self, evidence: &Evidence) {
-        let (now, by) = (self.now(), || BY_MESH.to_owned());
+        let now = self.now();
         for (service, kind, until) in drill::scheduled(&self.fleet, now) {
             let to = self.standby(&service).filter(|_| kind == Kind::Rehearse || self.is_healthy(&service));
-            to.into_iter().for_each(|to| {
-                self.propose(Command::StartDrill { service: service.clone(), kind, to, until, by: by() });
-            });
+            if to.is_some()
+                && let Ok(plan) = self.plan(&service, &RunRequest::of_workflow(Workflow::Drill { kind, until }, to))
+            {
+                self.start(plan, BY_MESH, Cause::Asked).ok();
+            }
         }
-        for (service, drill, due) in drill::due(&self.fleet, now) {
-            let result = match due {
-                Due::Start { kind, to } => {
-                    let is_ready = !drill.stage.is_first() || self.standby(&service).is_some();
-                    if kind != PlanKind::Switchover || is_ready && self.is_healthy(&service) {
-                        self.start_due(&service, kind, &to, &drill.by).ok();
-                    }
-                    continue;
-                }
-                Due::Look { to } if self.fitness(&self.fleet.services[&service], &to, evidence) == Fitness::Fit => {
-                    Outcome::Passed
-                }
-                _ => Outcome::Failed,
-            };
-            self.propose(Command::EndDrill { service, result, reason: String::new(), by: by() });
+        if let Some((service, run, step)) = starts::to_rehearse(&self.fleet, now) {
+            let passes = self.fitness(service, &step.region, evidence) == Fitness::Fit;
+            let (run, step) = (run.id.clone(), step.id.clone());
+            self.propose(match passes {
+                true => Command::RecordGates { run, step, result: GateResult::Passing, detail: String::new() },
+                false => Command::FailStep { run, step, direction: Direction::Forward, reason: "not ready".to_owned() },
+            });
         }
         for service in unnoted(&self.fleet, now) {
             self.propose(Command::NoteOverdueDrill { service });
@@ -151,14 +137,22 @@ impl Simulation {
     }
 
     fn start_runs_of_procedures(&mut self) {
-        let (due, now) = (procedures::to_start(&self.fleet, self.now()), self.world.now);
-        self.timers().refused_since.retain(|id, _| due.iter().any(|start| start.service == *id));
-        for Start { procedure, step, direction, service, kind, to, by } in due {
-            let Err(reason) = self.start_due(&service, kind, &to, &by) else { continue };
-            if now - *self.timers().refused_since.entry(service).or_insert(now) >= START_WITHIN {
-                self.propose(Command::FailStep { run: procedure, step, direction, reason });
+        let (mut starter, now) = (std::mem::take(&mut self.timers().starter), self.now());
+        starter.failures(&self.fleet, now).into_iter().for_each(|command| self.propose(command));
+        for due in starter.due(&self.fleet, now) {
+            if !starts::to_start(&self.fleet, now).contains(&due) {
+                continue;
             }
+            let started = match due.requires {
+                Requires::Health | Requires::Readiness if !self.is_healthy(&due.service) => {
+                    Err("a region fails".to_owned())
+                }
+                Requires::Readiness if self.standby(&due.service).is_none() => Err("no standby is ready".to_owned()),
+                _ => self.start_due(&due.service, due.kind, &due.to, &due.by),
+            };
+            started.unwrap_or_else(|reason| starter.record_refusal(&due, &reason, now));
         }
+        self.timers().starter = starter;
     }
 
     fn check_readiness(&mut self, id: &ServiceId, evidence: &Evidence) {

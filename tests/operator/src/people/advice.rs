@@ -71,6 +71,7 @@ impl Simulation {
         let role = match service {
             Some(service) if service.procedure.as_ref() == Some(&run.id) => "PROCEDURE",
             Some(service) if service.closing.values().any(|closing| closing.run == run.id) => "FENCE",
+            Some(service) if service.workflows.contains(&run.id) => "WORKFLOW",
             _ => "RUN",
         };
         format!("{role}:{}", run.plan.service)
@@ -80,6 +81,7 @@ impl Simulation {
         let service = self.service(line.service).ok_or("no such service")?;
         let id = match line.words.get(1).and_then(|word| word.split(':').next()) {
             Some("PROCEDURE") => service.procedure.as_ref(),
+            Some("WORKFLOW") => service.workflows.last(),
             Some("FENCE") => service.closing.values().next().map(|closing| &closing.run),
             _ => service.current_run.as_ref(),
         };

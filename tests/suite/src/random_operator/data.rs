@@ -22,7 +22,9 @@ impl Testbed {
     /// Adds the runs to the history. A move is added when it is done and its target can be read.
     pub(super) async fn record_runs(&self, runs: &[Value]) -> Result<(), String> {
         let log = &self.observers.log;
-        for run in runs.iter().filter(|run| run["kind"] != "fence") {
+        // Only the runs that a drill or a failback starts change the service, and so excuse an outage.
+        let is_procedure = |run: &Value| run["kind"].as_str().is_some_and(|kind| kind.starts_with("procedure"));
+        for run in runs.iter().filter(|run| run["kind"] != "fence" && !is_procedure(run)) {
             let name = run["run"].as_str().unwrap_or_default();
             let time = |key: &str| Some(Duration::from_millis(run[key].as_u64()?).saturating_sub(self.epoch));
             let (started, ended) = (time("started_at").unwrap_or_default(), time("ended_at").unwrap_or(Duration::MAX));

@@ -94,6 +94,26 @@ async fn failback_brings_a_service_home_with_one_command() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failback_ends_after_meshctl_is_killed() {
+    let rig = Rig::raise().await;
+    failed_over(&rig).await;
+    let hangs = json!({ "service": "rds", "region": EAST, "operation": "CreateDBInstanceReadReplica", "kind": "throttle", "count": 0 });
+    let fault = rig.post("faults", &hangs).await["id"].to_string();
+    // Dropping the future kills the process.
+    tokio::select! {
+        said = rig.ctl(&["failback", "maip", "--yes"]) => panic!("it ended without a standby: {}", said.stderr),
+        () = rig.until_fired(&fault) => {}
+    }
+    rig.release(&fault).await;
+
+    let runs = rig.mesh().runs(None, 10).await.expect("the history");
+    let failback = runs.iter().find(|line| line.kind == "procedure failback").expect("the failback");
+    let run = rig.until_settled(&RunId::new(&*failback.run).expect("a run's name")).await;
+    assert_eq!(run.state, RunState::Done, "{}", describe(&run));
+    assert_one_writer(&rig, EAST, WEST).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_switchover_that_cannot_take_over_opens_the_old_region_again() {
     let rig = Rig::raise().await;
     let promote = json!({ "service": "rds", "region": WEST, "operation": "PromoteReadReplica", "kind": "error",

@@ -3,7 +3,7 @@
 
 use super::is_healthy;
 use crate::controller::evaluation::Judgement;
-use crate::controller::rollout::{Order, Phase};
+use crate::controller::rollout::Phase;
 use crate::manifest::AutomaticMode;
 use crate::model::ids::{Hash32, RegionId};
 use crate::plan::shift::Shares;
@@ -37,11 +37,10 @@ pub(super) fn take_back(
     let is_usable = |destination: &String| manifest.region_of(destination).is_some_and(|it| is_healthy(judgement, it));
     if let Some((rollout, _)) = service.rolling() {
         let may_go_back = rollout.paused.is_none() && rollout.phase != Phase::RollingBack;
-        return (may_go_back && rollout.before.weights().keys().all(is_usable)).then(|| Command::Rollout {
-            service: id.clone(),
-            order: Order::RollBack,
+        return (may_go_back && rollout.before.weights().keys().all(is_usable)).then(|| Command::Abort {
+            run: rollout.run.clone(),
             by: BY_MESH.to_owned(),
-            text: format!("{dead} is down"),
+            reason: format!("{dead} is down"),
         });
     }
     // If a person has aborted the attempt of this outage, people take over.

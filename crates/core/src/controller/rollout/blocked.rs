@@ -56,6 +56,9 @@ fn obstacle(
     if !service.armed {
         return Some(format!("{id} is not armed"));
     }
+    if rollout.held {
+        return Some(format!("run {} is held", rollout.run));
+    }
     let mut destinations = rollout.before.weights().keys().filter_map(|name| service.manifest.region_of(name));
     let failing = destinations.find_map(|region| {
         let verdict = health.get(region)?.verdict;

@@ -137,6 +137,11 @@ impl Service {
 }
 
 impl Fleet {
+    /// The workflows of the service that have not ended.
+    pub fn workflows<'f>(&'f self, service: &'f Service) -> impl Iterator<Item = &'f Run> {
+        service.workflows.iter().filter_map(|id| self.runs.get(id))
+    }
+
     /// The run that changes something for the service now. One that only watches clients does not.
     pub(crate) fn changing(&self, service: &Service) -> Option<&Run> {
         self.runs.get(service.current_run.as_ref()?).filter(|run| !run.has_moved())
@@ -152,6 +157,6 @@ impl Fleet {
     pub fn stopped(&self, now: Timestamp) -> impl Iterator<Item = &RunId> {
         let halted = self.live_runs().map(|(_, run)| run).filter(move |run| self.halted(run, now).is_some());
         let ended = self.runs.values().filter(|run| run.state.is_terminal() && run.open_intents().next().is_some());
-        halted.chain(ended).map(|run| &run.id)
+        halted.filter(|run| run.plan.workflow.is_none()).chain(ended).map(|run| &run.id)
     }
 }

@@ -77,7 +77,13 @@ fn cause(fleet: &mut Fleet, kind: Kind) {
         }
         Kind::Missed => {
             let missed = Some("a freeze".to_owned());
-            maip(fleet).scheduled = Some(Scheduled { to: region(WEST), at: at(1), by: "ann".to_owned(), missed });
+            maip(fleet).scheduled = Some(Scheduled {
+                run: "maip-w1".parse().expect("a name"),
+                to: region(WEST),
+                at: at(1),
+                by: "ann".to_owned(),
+                missed,
+            });
         }
         Kind::Drill => {
             let every = Duration::from_secs(60);

@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use super::probes::{Probes, check};
+use super::workflows::{self, Order, late, next, order};
 use super::{accepted, all_done, outcome, play, refused};
 use crate::alerts::drills::unnoted;
 use crate::alerts::{self, Kind as Attention};
-use crate::controller::drill::{
-    Drill, DrillPolicy, Due, Kind, Outcome, STAGE_WAIT_MAX, Stage, due, has_room, scheduled, stay, stay_time,
-};
+use crate::controller::drill::{Drill, DrillPolicy, Kind, Outcome, Stage, has_room, scheduled, stay_time};
+use crate::controller::engine::procedures;
+use crate::controller::engine::starts::{BLOCKED_MAX, Start, to_rehearse, to_start as due};
 use crate::controller::evaluation::rules::replicated;
 use crate::fixtures::{EAST, HASH, WEST, at, region, service, start};
 use crate::manifest::AutomaticMode;
-use crate::plan::{Action, PlanKind, RdsStep};
-use crate::planner::{plan_protect, plan_switchover};
-use crate::state::run::{Cause, OutcomeResult};
+use crate::plan::workflow::Workflow;
+use crate::plan::{Action, Direction, PlanKind, RdsStep};
+use crate::state::run::OutcomeResult;
+use crate::state::soak::GateResult;
 use crate::state::{Command, Fleet, RefusalCode, Service, WAVE_SIZE};
 
 const ANN: &str = "spiffe://demo/region/us-east-1/operator/ann";
@@ -32,19 +34,31 @@ fn evaluate(fleet: &mut Fleet, probes: &Probes, from: u64, seconds: u64) -> u64 
         if maip(fleet).drill().is_none_or(|drill| drill.stage != Stage::Stay) {
             return second;
         }
-        if let Some(command) = stay(maip(fleet), &probes.evidence(fleet, second)) {
+        for command in procedures::due(fleet, &probes.evidence(fleet, second), &|_| HASH) {
             accepted(fleet, at(second), &command);
         }
     }
     from + seconds
 }
 
-fn drill(kind: Kind, to: &str, until: u64) -> Command {
-    Command::StartDrill { service: service("maip"), kind, to: region(to), until: at(until), by: ANN.to_owned() }
+fn drill(fleet: &mut Fleet, second: u64, kind: Kind, to: &str, until: u64) -> Result<(), RefusalCode> {
+    workflows::start(fleet, second, Workflow::Drill { kind, until: at(until) }, to)
 }
 
-fn end(result: Outcome) -> Command {
-    Command::EndDrill { service: service("maip"), result, reason: "a release".to_owned(), by: ANN.to_owned() }
+/// The command that ends the drill with this result at its first step.
+fn ending(fleet: &Fleet, result: Outcome) -> Command {
+    let (run, reason) = (last(fleet).run.clone(), "a release".to_owned());
+    let step = fleet.runs[&run].plan.steps[0].id.clone();
+    match result {
+        Outcome::Passed => Command::RecordGates { run, step, result: GateResult::Passing, detail: String::new() },
+        Outcome::Failed => Command::FailStep { run, step, direction: Direction::Forward, reason },
+        Outcome::EndedEarly => Command::Abort { run, by: ANN.to_owned(), reason },
+    }
+}
+
+fn end(fleet: &mut Fleet, second: u64, result: Outcome) {
+    let command = ending(fleet, result);
+    accepted(fleet, at(second), &command);
 }
 
 fn maip(fleet: &Fleet) -> &Service {
@@ -61,26 +75,8 @@ fn result(fleet: &Fleet) -> Option<Outcome> {
 
 fn begun() -> Fleet {
     let mut fleet = fleet();
-    accepted(&mut fleet, at(1), &drill(Kind::Switchover, WEST, 1000));
+    drill(&mut fleet, 1, Kind::Switchover, WEST, 1000).expect("it starts");
     fleet
-}
-
-/// What the leader proposes for the run that is due.
-fn next(fleet: &Fleet, second: u64) -> Option<Command> {
-    let Due::Start { kind, to } = due(fleet, at(second)).pop()?.2 else { return None };
-    let plan = match kind {
-        PlanKind::Switchover => plan_switchover(maip(fleet), &to),
-        _ => plan_protect(maip(fleet), Some(&to)),
-    };
-    Some(Command::StartRun {
-        plan: Box::new(plan.expect("a plan")),
-        plan_hash: HASH,
-        by: ANN.to_owned(),
-        cause: Cause::Asked,
-        loss: None,
-        safety: Vec::new(),
-        approvals: Vec::new(),
-    })
 }
 
 /// Runs that are due, until `stages` are done or none is left.
@@ -127,7 +123,7 @@ fn a_drill_whose_checks_never_pass_in_the_other_region_fails() {
     let ended = last(&fleet).ended.clone().expect("it ended");
     assert!(ended.result == Outcome::Failed && ended.reason.contains("access denied"), "{ended:?}");
     let mut unchecked = crate::fixtures::fleet();
-    assert_eq!(refused(&mut unchecked, at(1), &drill(Kind::Switchover, WEST, 1000)), RefusalCode::Precondition);
+    assert_eq!(drill(&mut unchecked, 1, Kind::Switchover, WEST, 1000), Err(RefusalCode::Precondition));
 }
 
 #[test]
@@ -148,7 +144,7 @@ fn a_drill_goes_out_and_home_and_leaves_both_regions_as_they_were() {
     let mut fleet = begun();
     let mut kinds = Vec::new();
     let mut second = 2;
-    while let Some((_, _, Due::Start { kind, to })) = due(&fleet, at(second)).pop() {
+    while let Some(Start { kind, to, .. }) = due(&fleet, at(second)).pop() {
         kinds.push((kind, to.to_string()));
         second = go_on(&mut fleet, second, 1);
     }
@@ -204,13 +200,13 @@ fn a_failover_in_the_middle_of_a_drill_ends_it_and_is_a_failover_like_any_other(
 #[test]
 fn a_drill_that_cannot_leave_in_time_is_given_up_and_one_that_is_away_brings_the_service_home_later() {
     let mut fleet = begun();
-    assert_eq!(due(&fleet, at(1001)).pop().expect("due").2, Due::GiveUp);
-    let second = go_on(&mut fleet, 2, 1);
-    let late = second.max(1001) + 60;
-    assert!(matches!(due(&fleet, at(late)).pop().expect("due").2, Due::Start { kind: PlanKind::Protect, .. }));
-    let over = late + STAGE_WAIT_MAX.as_secs();
-    assert_eq!(due(&fleet, at(over)).pop().expect("due").2, Due::GiveUp, "people bring it home, and are notified");
-    accepted(&mut fleet, at(over), &end(Outcome::Failed));
+    assert_eq!((due(&fleet, at(1001)).len(), late(&fleet, at(1001)).len()), (0, 1));
+    let second = go_on(&mut fleet, 2, 1).max(1001) + 60;
+    assert_eq!((due(&fleet, at(second))[0].kind, late(&fleet, at(second))), (PlanKind::Protect, vec![]));
+    let over = second + BLOCKED_MAX.as_secs();
+    let failure = late(&fleet, at(over)).pop().expect("people bring it home, and are notified");
+    accepted(&mut fleet, at(over), &failure);
+    assert_eq!(result(&fleet), Some(Outcome::Failed));
     let items = alerts::items(&fleet, at(over));
     assert_eq!(items.iter().map(|item| item.kind).collect::<Vec<_>>(), [Attention::Drill]);
     assert_eq!(items[0].remedies[0].command, "meshctl failback maip");
@@ -221,20 +217,21 @@ fn a_drill_that_cannot_leave_in_time_is_given_up_and_one_that_is_away_brings_the
 fn a_person_can_end_a_drill_at_any_time_and_nothing_more_is_begun() {
     let mut fleet = begun();
     let second = go_on(&mut fleet, 2, 1);
-    accepted(&mut fleet, at(second), &end(Outcome::EndedEarly));
+    end(&mut fleet, second, Outcome::EndedEarly);
     assert_eq!((next(&fleet, second), result(&fleet)), (None, Some(Outcome::EndedEarly)));
-    assert_eq!(refused(&mut fleet, at(second), &end(Outcome::EndedEarly)), RefusalCode::Precondition);
+    let command = ending(&fleet, Outcome::EndedEarly);
+    assert_eq!(refused(&mut fleet, at(second), &command), RefusalCode::Precondition);
 }
 
 #[test]
-fn no_drill_waits_for_more_than_one_rehearsal() {
+fn a_rehearsal_starts_no_run_and_does_not_pass_while_it_is_paused() {
     let mut fleet = fleet();
-    accepted(&mut fleet, at(1), &drill(Kind::Rehearse, WEST, 1000));
-    let rehearses = maip(&fleet).clone();
-    fleet.services.insert(service("billing"), rehearses);
-    fleet.services.insert(service("web"), maip(&begun()).clone());
-    let due = due(&fleet, at(2));
-    assert_eq!(due.iter().map(|(id, ..)| id.as_str()).collect::<Vec<_>>(), ["web", "billing"]);
+    drill(&mut fleet, 1, Kind::Rehearse, WEST, 1000).expect("it starts");
+    assert_eq!(due(&fleet, at(2)), [], "no move waits for a rehearsal");
+    order(&mut fleet, 2, Order::Pause);
+    let passed = ending(&fleet, Outcome::Passed);
+    assert!(to_rehearse(&fleet, at(2)).is_none());
+    assert_eq!(refused(&mut fleet, at(2), &passed), RefusalCode::Precondition);
 }
 
 #[test]
@@ -244,7 +241,7 @@ fn a_run_that_goes_on_after_its_drill_decides_whether_people_bring_the_service_h
         let second = go_on(&mut fleet, 2, stages);
         let start = next(&fleet, second).expect("a run is due");
         accepted(&mut fleet, at(second), &start);
-        accepted(&mut fleet, at(second + 1), &end(Outcome::EndedEarly));
+        end(&mut fleet, second + 1, Outcome::EndedEarly);
         let second = play(&mut fleet, second + 2, &[], &mut all_done) + 1;
         let kinds: Vec<Attention> = alerts::items(&fleet, at(second)).iter().map(|item| item.kind).collect();
         (maip(&fleet).active.to_string(), kinds)
@@ -275,23 +272,22 @@ fn people_bring_the_service_home_if_the_way_out_is_aborted_after_its_promotion()
 #[test]
 fn a_drill_begins_only_while_nothing_else_is_done_for_the_service() {
     let mut fleet = begun();
-    let again = drill(Kind::Switchover, WEST, 2000);
-    accepted(&mut fleet, at(2), &again);
+    drill(&mut fleet, 2, Kind::Switchover, WEST, 2000).expect("it starts");
     assert_eq!((maip(&fleet).drills.len(), last(&fleet).until), (1, at(1000)), "the same order may arrive twice");
-    let another = drill(Kind::Rehearse, WEST, 2000);
-    assert_eq!(refused(&mut fleet, at(2), &another), RefusalCode::Conflict, "one at a time");
-    assert_eq!(refused(&mut fleet, at(2), &end(Outcome::Passed)), RefusalCode::Invalid, "only its runs say so");
+    assert_eq!(drill(&mut fleet, 2, Kind::Rehearse, WEST, 2000), Err(RefusalCode::Conflict), "one at a time");
+    let command = ending(&fleet, Outcome::Passed);
+    assert_eq!(refused(&mut fleet, at(2), &command), RefusalCode::Invalid, "only its runs say so");
 
     let mut fleet = self::fleet();
-    assert_eq!(refused(&mut fleet, at(2), &drill(Kind::Switchover, EAST, 2000)), RefusalCode::Precondition);
-    assert_eq!(refused(&mut fleet, at(2), &drill(Kind::Switchover, "eu-west-1", 2000)), RefusalCode::Invalid);
-    assert_eq!(refused(&mut fleet, at(2), &drill(Kind::Switchover, WEST, 2)), RefusalCode::Invalid);
+    assert_eq!(drill(&mut fleet, 2, Kind::Switchover, EAST, 2000), Err(RefusalCode::Precondition));
+    assert_eq!(drill(&mut fleet, 2, Kind::Switchover, "eu-west-1", 2000), Err(RefusalCode::Invalid));
+    assert_eq!(drill(&mut fleet, 2, Kind::Switchover, WEST, 2), Err(RefusalCode::Invalid));
     let (by, reason) = (ANN.to_owned(), "a release".to_owned());
     accepted(&mut fleet, at(3), &Command::Freeze { service: None, until: at(100), by, reason });
-    assert_eq!(refused(&mut fleet, at(4), &again), RefusalCode::Precondition, "it is frozen");
+    assert_eq!(drill(&mut fleet, 4, Kind::Switchover, WEST, 2000), Err(RefusalCode::Precondition), "it is frozen");
     let failover = start(&fleet, WEST);
     accepted(&mut fleet, at(101), &failover);
-    assert_eq!(refused(&mut fleet, at(102), &again), RefusalCode::Conflict, "a run is going");
+    assert_eq!(drill(&mut fleet, 102, Kind::Switchover, WEST, 2000), Err(RefusalCode::Conflict), "a run is going");
 }
 
 fn with_policy(window: Option<&str>) -> Fleet {
@@ -309,9 +305,9 @@ fn with_policy(window: Option<&str>) -> Fleet {
 }
 
 fn passes(fleet: &mut Fleet, second: u64) {
-    accepted(fleet, at(second), &drill(Kind::Rehearse, WEST, second + 60));
-    assert_eq!(due(fleet, at(second)).pop().expect("due").2, Due::Look { to: region(WEST) });
-    accepted(fleet, at(second + 1), &end(Outcome::Passed));
+    drill(fleet, second, Kind::Rehearse, WEST, second + 60).expect("it starts");
+    assert_eq!(to_rehearse(fleet, at(second)).expect("due").2.region, region(WEST));
+    end(fleet, second + 1, Outcome::Passed);
 }
 
 #[test]
@@ -328,8 +324,8 @@ fn full_asks_a_person_before_the_promotion_unless_a_drill_has_passed_lately() {
         (Full, Full, Fence)
     });
     for failed in 2..20 {
-        accepted(&mut fleet, at(failed * DAY), &drill(Kind::Rehearse, WEST, failed * DAY + 60));
-        accepted(&mut fleet, at(failed * DAY), &end(Outcome::Failed));
+        drill(&mut fleet, failed * DAY, Kind::Rehearse, WEST, failed * DAY + 60).expect("it starts");
+        end(&mut fleet, failed * DAY, Outcome::Failed);
     }
     assert_eq!(mode(&fleet, 21), AutomaticMode::Full, "later failures do not push out the one that passed");
     let policy = fleet.services.get_mut(&service("maip")).and_then(|maip| maip.manifest.drills.as_mut());
@@ -387,8 +383,8 @@ fn rehearsals_do_not_put_off_the_switchover_that_the_manifest_wants() {
     let sunday = 3 * DAY + 3 * 3600;
     passes(&mut fleet, sunday - DAY);
     assert_eq!(scheduled(&fleet, at(sunday)), [(service("maip"), Kind::Switchover, at(sunday + 2 * 3600))]);
-    accepted(&mut fleet, at(sunday), &drill(Kind::Switchover, WEST, sunday + 60));
-    accepted(&mut fleet, at(sunday + 1), &end(Outcome::Failed));
+    drill(&mut fleet, sunday, Kind::Switchover, WEST, sunday + 60).expect("it starts");
+    end(&mut fleet, sunday + 1, Outcome::Failed);
     for day in 1..14 {
         passes(&mut fleet, sunday + day * DAY);
     }

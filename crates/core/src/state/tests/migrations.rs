@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
-use crate::controller::engine::procedures::{self, Start};
+use crate::controller::engine::procedures;
+use crate::controller::engine::starts::{self, Start};
 use crate::health::signal::{Reading, Signal};
 use crate::health::{Evidence, Observer, Sight};
 use crate::manifest::migration::{Copied, Migration};
@@ -127,7 +128,7 @@ impl World {
 
     /// What the leader does beyond the engine.
     fn lead(&mut self) {
-        for Start { kind, to, by, .. } in procedures::to_start(&self.fleet, at(self.second)) {
+        for Start { kind, to, by, .. } in starts::to_start(&self.fleet, at(self.second)) {
             let moved = &self.fleet.services[&service("maip")];
             let plan = match kind {
                 PlanKind::Switchover => planner::plan_switchover(moved, &to),
@@ -136,7 +137,7 @@ impl World {
             };
             self.start(plan.expect("a plan"), &by);
         }
-        for command in procedures::gates(&self.fleet, &self.evidence()) {
+        for command in procedures::due(&self.fleet, &self.evidence(), &|_| HASH) {
             accepted(&mut self.fleet, at(self.second), &command);
         }
     }

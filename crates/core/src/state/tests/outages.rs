@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::probes::{Probes, check};
+use super::workflows::{self, Order};
 use super::{accepted, all_done, play};
 use crate::alerts::{self, Item, Kind, notification};
 use crate::controller::engine;
+use crate::controller::engine::procedures;
 use crate::controller::evaluation::{self, RuleState};
 use crate::controller::outage::Monitor;
-use crate::controller::rollout::{self, Order, Phase, RolloutSpec, Stage};
+use crate::controller::rollout::{Phase, RolloutSpec, Stage};
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, view};
 use crate::manifest::{AutomaticMode, Channel, Check, Notice, Outlet, Payload, Severity, WriterMode};
 use crate::plan::shift::Shares;
@@ -75,7 +77,7 @@ impl World {
             let health = health::assess(self.maip(), &evidence);
             let judgement = evaluation::judge(&self.fleet, &service("maip"), &health, &evidence);
             let mut due = evaluation::commands(&self.fleet, &[&judgement], &evidence, &|_| HASH);
-            due.extend(rollout::due(&self.fleet, &evidence, &|_| HASH));
+            due.extend(procedures::due(&self.fleet, &evidence, &|_| HASH));
             due.extend(self.monitor.due(&self.fleet, &judgement, &evidence, &|_| HASH));
             for command in due {
                 self.fleet.apply(now, &command);
@@ -110,8 +112,8 @@ impl World {
         self.commit(&Command::Freeze { service: None, until: at(100_000), by, reason });
     }
 
-    fn order(&mut self, order: Order, text: &str) {
-        self.commit(&Command::Rollout { service: service("maip"), order, by: "ann".to_owned(), text: text.to_owned() });
+    fn order(&mut self, order: Order) {
+        self.commit(&order.command(&self.fleet));
     }
 
     /// Half of the traffic goes to the west. Its check causes a rollback.
@@ -120,7 +122,7 @@ impl World {
         let (name, to) = ("west".to_owned(), WEST.to_owned());
         let rollback = vec!["api".to_owned()];
         self.maip().manifest.rollouts = vec![RolloutSpec { name, to, steps, gates: Vec::new(), rollback }];
-        self.order(Order::Start, "west");
+        workflows::start(&mut self.fleet, self.second, workflows::rollout("west"), WEST).expect("it starts");
         self.pass(1);
         self.finish_runs();
         self.pass(1);
@@ -349,7 +351,7 @@ fn a_rollback_reaches_every_receiver_with_its_reason() {
 
     let mut world = World::new(AutomaticMode::Off);
     world.roll_out();
-    world.order(Order::Abort, "a release");
+    world.order(Order::Abort("a release"));
     world.pass(1);
     assert!(matches!(&world.pager[..], [alert] if !alert.pages && alert.message.contains("a release")));
 }
@@ -358,7 +360,7 @@ fn a_rollback_reaches_every_receiver_with_its_reason() {
 fn a_rollback_that_is_blocked_pages_with_both_reasons_until_it_happens() {
     type Block = fn(&mut World);
     let cases: [(Block, Block, &str); 2] = [
-        (|world| world.order(Order::Pause, ""), |world| world.order(Order::Resume, ""), "paused by ann"),
+        (|world| world.order(Order::Pause), |world| world.order(Order::Resume), "paused by ann"),
         (World::freeze, |world| world.commit(&Command::Unfreeze { service: None, by: "ann".to_owned() }), "frozen"),
     ];
     for (block, release, obstacle) in cases {
@@ -384,7 +386,7 @@ fn a_rollback_to_a_region_that_fails_pages_as_blocked() {
     let mut world = World::new(AutomaticMode::Off);
     world.roll_out();
     world.fail(EAST);
-    world.order(Order::Abort, "3 % errors");
+    world.order(Order::Abort("3 % errors"));
     world.pass(5);
     assert_eq!(world.pages(), ["maip: a rollback is BLOCKED"]);
     let text = world.item(Kind::RollbackBlocked).expect("it needs a person").text;

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::workflows::{self, Order, order, rollout};
 use super::{accepted, all_done, play, refused};
-use crate::controller::rollout::{self, Order, Phase, Rollout, RolloutSpec, Stage};
+use crate::controller::engine::procedures;
+use crate::controller::rollout::{Phase, Rollout, RolloutSpec, Stage};
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start};
 use crate::health::signal::{Reading, Signal};
 use crate::health::{Doubt, Evidence, Observer, Sight};
@@ -89,7 +91,7 @@ fn evidence(second: u64, gate: Seen, abort: Seen) -> Evidence {
 
 /// The leader looks once, and what it starts is carried out.
 fn look(fleet: &mut Fleet, second: u64, gate: Seen, abort: Seen) {
-    for command in rollout::due(fleet, &evidence(second, gate, abort), &|_| HASH) {
+    for command in procedures::due(fleet, &evidence(second, gate, abort), &|_| HASH) {
         accepted(fleet, at(second), &command);
     }
     play(fleet, second, &[], &mut all_done);
@@ -110,13 +112,13 @@ fn shares(fleet: &Fleet) -> Shares {
     fleet.services[&service("maip")].shares_now()
 }
 
-fn order(order: Order, text: &str) -> Command {
-    Command::Rollout { service: service("maip"), order, by: "ann".to_owned(), text: text.to_owned() }
+fn begin(fleet: &mut Fleet) -> Result<(), RefusalCode> {
+    workflows::start(fleet, 10, rollout("lambda"), EAST)
 }
 
 fn begun() -> Fleet {
     let mut fleet = mesh();
-    accepted(&mut fleet, at(10), &order(Order::Start, "lambda"));
+    begin(&mut fleet).expect("it starts");
     settle(&mut fleet, 100, Passes, Passes);
     assert_eq!((now(&fleet).phase, shares(&fleet)), (Phase::Soaking, Shares::split("lambda", 10, EAST)));
     fleet
@@ -182,7 +184,7 @@ fn time_without_a_leader_is_no_soak_time() {
     let mut stage_at = |second: u64| {
         for _ in 0..3 {
             let seen = Evidence { led_since: at(100 * HOUR), ..evidence(second, Passes, Passes) };
-            for command in rollout::due(&fleet, &seen, &|_| HASH) {
+            for command in procedures::due(&fleet, &seen, &|_| HASH) {
                 accepted(&mut fleet, at(second), &command);
             }
         }
@@ -194,9 +196,9 @@ fn time_without_a_leader_is_no_soak_time() {
 #[test]
 fn a_gate_that_fails_during_a_pause_resets_the_soak_time() {
     let mut fleet = begun();
-    accepted(&mut fleet, at(HOUR), &order(Order::Pause, ""));
+    order(&mut fleet, HOUR, Order::Pause);
     settle(&mut fleet, 59 * HOUR, Fails, Passes);
-    accepted(&mut fleet, at(60 * HOUR), &order(Order::Resume, ""));
+    order(&mut fleet, 60 * HOUR, Order::Resume);
     settle(&mut fleet, 60 * HOUR, Passes, Passes);
     assert_eq!((now(&fleet).phase, now(&fleet).stage), (Phase::Soaking, 0));
 }
@@ -217,7 +219,7 @@ fn a_new_leader_brings_no_traffic_back_before_it_has_heard_its_agents() {
     let fleet = begun();
     let due = |led_for| {
         let seen = Evidence { led_since: at(HOUR - led_for), ..evidence(HOUR, Passes, Fails) };
-        rollout::due(&fleet, &seen, &|_| HASH).len()
+        procedures::due(&fleet, &seen, &|_| HASH).len()
     };
     assert_eq!((due(1), due(6)), (0, 1));
 }
@@ -231,20 +233,20 @@ fn agents_that_doubt_themselves_bring_no_traffic_back() {
         observer.doubt = Some(Doubt::TimersSlip);
     }
     seen.observers = observers.into();
-    let orders = rollout::due(&fleet, &seen, &|_| HASH);
-    let goes_back = |command: &Command| matches!(command, Command::Rollout { order: Order::RollBack, .. });
+    let orders = procedures::due(&fleet, &seen, &|_| HASH);
+    let goes_back = |command: &Command| matches!(command, Command::Abort { .. });
     assert!(!orders.iter().any(goes_back), "{orders:?}");
 }
 
 #[test]
 fn traffic_that_has_to_go_back_does_not_wait_for_the_shift_that_brings_more() {
     let mut fleet = mesh();
-    accepted(&mut fleet, at(10), &order(Order::Start, "lambda"));
-    let shift = rollout::due(&fleet, &evidence(11, Passes, Passes), &|_| HASH);
+    begin(&mut fleet).expect("it starts");
+    let shift = procedures::due(&fleet, &evidence(11, Passes, Passes), &|_| HASH);
     accepted(&mut fleet, at(11), &shift[0]);
     let going = fleet.services[&service("maip")].current_run.clone().expect("a shift");
     // Nobody carries it out, and the thresholds are broken already.
-    for command in rollout::due(&fleet, &evidence(12, Passes, Fails), &|_| HASH) {
+    for command in procedures::due(&fleet, &evidence(12, Passes, Fails), &|_| HASH) {
         accepted(&mut fleet, at(12), &command);
     }
     settle(&mut fleet, 13, Passes, Fails);
@@ -255,11 +257,11 @@ fn traffic_that_has_to_go_back_does_not_wait_for_the_shift_that_brings_more() {
 #[test]
 fn while_it_is_paused_nothing_is_changed_and_an_abort_goes_back() {
     let mut fleet = begun();
-    accepted(&mut fleet, at(HOUR), &order(Order::Pause, ""));
+    order(&mut fleet, HOUR, Order::Pause);
     settle(&mut fleet, 60 * HOUR, Passes, Fails);
     assert_eq!((now(&fleet).stage, shares(&fleet)), (0, Shares::split("lambda", 10, EAST)));
-    accepted(&mut fleet, at(61 * HOUR), &order(Order::Resume, ""));
-    accepted(&mut fleet, at(62 * HOUR), &order(Order::Abort, "a release"));
+    order(&mut fleet, 61 * HOUR, Order::Resume);
+    order(&mut fleet, 62 * HOUR, Order::Abort("a release"));
     settle(&mut fleet, 63 * HOUR, Passes, Passes);
     assert_eq!((now(&fleet).phase, shares(&fleet)), (Phase::RolledBack, Shares::whole(EAST)));
 }
@@ -272,7 +274,7 @@ fn a_failover_overrides_a_rollout_and_says_so() {
     assert_eq!(now(&fleet).phase, Phase::Ended);
     assert!(now(&fleet).note.contains("the failover maip-g"), "{}", now(&fleet).note);
     play(&mut fleet, HOUR + 1, &[], &mut all_done);
-    assert!(rollout::due(&fleet, &evidence(99 * HOUR, Passes, Passes), &|_| HASH).is_empty());
+    assert!(procedures::due(&fleet, &evidence(99 * HOUR, Passes, Passes), &|_| HASH).is_empty());
     assert_eq!(shares(&fleet), Shares::whole(WEST));
 }
 
@@ -331,9 +333,9 @@ fn a_rollout_does_not_begin_while_several_destinations_would_have_to_give_it_tra
     let maip = fleet.services.get_mut(&service("maip")).expect("the service");
     maip.manifest.writer = WriterMode::Multi;
     maip.shares = Shares::split(WEST, 50, EAST);
-    assert_eq!(refused(&mut fleet, at(10), &order(Order::Start, "lambda")), RefusalCode::Precondition);
+    assert_eq!(begin(&mut fleet), Err(RefusalCode::Precondition));
     fleet.services.get_mut(&service("maip")).expect("the service").shares = Shares::split("lambda", 5, EAST);
-    accepted(&mut fleet, at(10), &order(Order::Start, "lambda"));
+    begin(&mut fleet).expect("it starts");
 }
 
 /// As in the blue-green runbook, where the p95 brings traffic back although the error rate is low.
@@ -343,11 +345,46 @@ fn any_one_of_several_rollback_checks_brings_all_traffic_back() {
         let mut fleet = mesh();
         let spec = &mut fleet.services.get_mut(&service("maip")).expect("the service").manifest.rollouts[0];
         (spec.gates, spec.rollback) = (Vec::new(), vec![GATE.to_owned(), ABORT.to_owned()]);
-        accepted(&mut fleet, at(10), &order(Order::Start, "lambda"));
+        begin(&mut fleet).expect("it starts");
         settle(&mut fleet, 100, Passes, Passes);
         assert_eq!(shares(&fleet), Shares::split("lambda", 10, EAST));
         settle(&mut fleet, 2 * HOUR, first, second);
         assert_eq!((now(&fleet).phase, shares(&fleet)), (Phase::RolledBack, Shares::whole(EAST)));
         assert_eq!(now(&fleet).note, format!("{failed}: 1.3 is above 1"));
     }
+}
+
+#[test]
+fn a_shorter_soak_time_in_a_new_manifest_applies_at_once() {
+    let mut fleet = begun();
+    fleet.services.get_mut(&service("maip")).expect("the service").manifest.rollouts[0].steps[0].soak /= 48;
+    settle(&mut fleet, 2 * HOUR, Passes, Passes);
+    assert_eq!(now(&fleet).stage, 1);
+}
+
+#[test]
+fn an_aborted_shift_holds_the_rollout_until_a_retry_but_not_its_rollback() {
+    let mut fleet = begun();
+    look(&mut fleet, 50 * HOUR, Passes, Passes);
+    let shift = procedures::due(&fleet, &evidence(51 * HOUR, Passes, Passes), &|_| HASH);
+    accepted(&mut fleet, at(51 * HOUR), &shift[0]);
+    let run = fleet.services[&service("maip")].current_run.clone().expect("a shift");
+    accepted(&mut fleet, at(51 * HOUR), &Command::Abort { run, by: "ann".to_owned(), reason: "too early".to_owned() });
+    settle(&mut fleet, 52 * HOUR, Passes, Passes);
+    assert_eq!((now(&fleet).held, shares(&fleet)), (true, Shares::split("lambda", 10, EAST)));
+
+    let mut failing = fleet.clone();
+    settle(&mut failing, 53 * HOUR, Passes, Fails);
+    assert_eq!((now(&failing).phase, shares(&failing)), (Phase::RolledBack, Shares::whole(EAST)));
+    order(&mut fleet, 53 * HOUR, Order::Retry);
+    settle(&mut fleet, 53 * HOUR, Passes, Passes);
+    assert_eq!(shares(&fleet), Shares::split("lambda", 50, EAST));
+}
+
+#[test]
+fn a_rollback_that_was_proposed_before_a_pause_is_refused() {
+    let mut fleet = begun();
+    let rollback = procedures::due(&fleet, &evidence(HOUR, Passes, Fails), &|_| HASH);
+    order(&mut fleet, HOUR, Order::Pause);
+    assert_eq!(refused(&mut fleet, at(HOUR), &rollback[0]), RefusalCode::Precondition);
 }

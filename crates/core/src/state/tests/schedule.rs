@@ -2,30 +2,29 @@
 
 use std::time::Duration;
 
+use super::workflows::{self, Order, late, order};
 use super::{accepted, refused};
 use crate::alerts::{self, Kind};
-use crate::controller::schedule::{LATE_MAX, TTLS_AHEAD, due, late, ttls_due, unwritten};
+use crate::controller::engine::starts::{Starter, to_start as due};
+use crate::controller::schedule::{TTLS_AHEAD, ttls_due, unwritten};
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
 use crate::manifest::{RecordData, RecordSet};
 use crate::model::time::Timestamp;
+use crate::plan::workflow::{LATE_MAX, Workflow};
 use crate::plan::{Action, DnsStep};
 use crate::planner::{plan_protect, plan_traffic_repair};
 use crate::state::run::Cause;
 use crate::state::{Command, Fleet, RefusalCode};
 
-const ANN: &str = "spiffe://demo/region/us-east-1/operator/ann";
+const ANN: &str = "ann";
 
-fn schedule(to: &str, at: Timestamp) -> Command {
-    Command::Schedule { service: service("maip"), to: region(to), at, by: ANN.to_owned() }
-}
-
-fn missed(at: Timestamp) -> Command {
-    Command::MissSchedule { service: service("maip"), at, reason: "us-east-1 is down".to_owned() }
+fn schedule(fleet: &mut Fleet, to: &str, at: Timestamp) -> Result<(), RefusalCode> {
+    workflows::start(fleet, 10, Workflow::ScheduledSwitchover { at }, to)
 }
 
 fn scheduled() -> Fleet {
     let mut fleet = fleet();
-    accepted(&mut fleet, at(10), &schedule(WEST, at(100)));
+    schedule(&mut fleet, WEST, at(100)).expect("it is scheduled");
     fleet
 }
 
@@ -35,7 +34,7 @@ fn a_scheduled_switchover_is_due_at_its_time_and_not_before() {
     assert_eq!(due(&fleet, at(99)), []);
     let due = due(&fleet, at(100));
     assert_eq!(due.len(), 1);
-    assert_eq!((&due[0].0, &due[0].1.to, due[0].1.by.as_str()), (&service("maip"), &region(WEST), ANN));
+    assert_eq!((&due[0].service, &due[0].to, due[0].by.as_str()), (&service("maip"), &region(WEST), ANN));
 }
 
 #[test]
@@ -56,7 +55,6 @@ fn what_moves_the_service_ends_what_was_scheduled() {
     assert_eq!(due(&fleet, at(100)), []);
 }
 
-/// `failback --at` schedules first, and then makes the old region a standby again.
 #[test]
 fn what_makes_a_region_a_standby_again_leaves_what_was_scheduled() {
     let mut fleet = scheduled();
@@ -71,6 +69,7 @@ fn what_makes_a_region_a_standby_again_leaves_what_was_scheduled() {
         approvals: Vec::new(),
     };
     accepted(&mut fleet, at(50), &protect);
+    super::play(&mut fleet, 51, &[], &mut super::all_done);
     assert_eq!(due(&fleet, at(100)).len(), 1);
 }
 
@@ -85,27 +84,30 @@ fn a_restore_cancels_what_was_scheduled_when_the_backup_was_made() {
 #[test]
 fn a_switchover_that_could_never_start_is_refused_when_it_is_scheduled() {
     let mut fleet = fleet();
-    assert_eq!(refused(&mut fleet, at(10), &schedule(EAST, at(100))), RefusalCode::Precondition, "it runs there");
-    assert_eq!(refused(&mut fleet, at(10), &schedule("eu-west-1", at(100))), RefusalCode::Invalid);
-    assert_eq!(refused(&mut fleet, at(10), &schedule(WEST, at(10))), RefusalCode::Invalid, "its time is over");
-    assert_eq!(refused(&mut fleet, at(10), &schedule(WEST, at(31 * 24 * 3600))), RefusalCode::Invalid);
-    let unschedule = Command::Unschedule { service: service("maip"), by: ANN.to_owned() };
-    assert_eq!(refused(&mut fleet, at(10), &unschedule), RefusalCode::Precondition, "nothing is scheduled");
+    assert_eq!(schedule(&mut fleet, EAST, at(100)), Err(RefusalCode::Precondition), "it runs there");
+    assert_eq!(schedule(&mut fleet, "eu-west-1", at(100)), Err(RefusalCode::Invalid));
+    assert_eq!(schedule(&mut fleet, WEST, at(10)), Err(RefusalCode::Invalid), "its time is over");
+    assert_eq!(schedule(&mut fleet, WEST, at(31 * 24 * 3600)), Err(RefusalCode::Invalid));
 }
 
 #[test]
 fn people_are_notified_of_a_switchover_that_could_not_start_in_time_and_it_never_starts_later() {
     let mut fleet = scheduled();
-    assert_eq!(refused(&mut fleet, at(100), &missed(at(100))), RefusalCode::Conflict, "it can still start");
-    let over = at(101).plus(LATE_MAX);
-    accepted(&mut fleet, over, &missed(at(100)));
+    let (mut starter, over) = (Starter::default(), at(101).plus(LATE_MAX));
+    starter.record_refusal(&due(&fleet, at(100))[0], "us-east-1 is down", at(100));
+    let missed = starter.failures(&fleet, over).remove(0);
+    assert_eq!(refused(&mut fleet, at(100), &missed), RefusalCode::Conflict, "it can still start");
+    accepted(&mut fleet, over, &missed);
     assert_eq!((due(&fleet, over), late(&fleet, over)), (vec![], vec![]));
     let items = alerts::items(&fleet, over);
     assert_eq!(items.iter().map(|item| item.kind).collect::<Vec<_>>(), [Kind::Missed]);
     assert!(items[0].text.contains("did not start: us-east-1 is down"), "{}", items[0].text);
     assert!(fleet.services[&service("maip")].episodes.contains_key(&Kind::Missed), "a notice is due");
 
-    accepted(&mut fleet, over, &Command::Unschedule { service: service("maip"), by: ANN.to_owned() });
+    let mut retried = fleet.clone();
+    order(&mut retried, 5_000, Order::Retry);
+    assert_eq!((due(&retried, at(5_001)).len(), late(&retried, at(5_001))), (1, vec![]), "unless a person retries it");
+    order(&mut fleet, 5_000, Order::Abort("cancelled"));
     assert_eq!(alerts::items(&fleet, over), []);
 }
 
@@ -148,7 +150,7 @@ fn ttls_go_down_a_day_before_a_scheduled_switchover_and_up_an_hour_after_it() {
         sets.iter_mut().for_each(|set| set.data = data.clone());
     }
     let planned = at(10).plus(TTLS_AHEAD * 2);
-    accepted(&mut fleet, at(10), &schedule(WEST, planned));
+    schedule(&mut fleet, WEST, planned).expect("it is scheduled");
     let soon = planned.minus(TTLS_AHEAD);
     assert_eq!(ttls_due(&fleet, soon.minus(hour)), []);
     assert_eq!(ttls_due(&fleet, soon), [(id.clone(), true)]);
@@ -186,6 +188,6 @@ fn a_cancelled_switchover_gives_the_names_their_own_ttls_again() {
     fleet.services.get_mut(&id).expect("it is there").manifest.policy.ttl_before_move = Some(Duration::from_secs(20));
     assert_eq!(ttls_due(&fleet, at(20)), [], "load balancers have no TTL to shorten");
     accepted(&mut fleet, at(20), &Command::SetTtls { service: id.clone(), short: true });
-    accepted(&mut fleet, at(30), &Command::Unschedule { service: id.clone(), by: ANN.to_owned() });
+    order(&mut fleet, 30, Order::Abort("cancelled"));
     assert_eq!(ttls_due(&fleet, at(30)), [(id, false)]);
 }

@@ -1,0 +1,89 @@
+//! While this node leads: carries out the steps of procedures that start another run or rehearse one. Each round starts
+//! from the state, so the next leader continues where this one stopped.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mesh_core::controller::engine::starts::{self, Requires, Start, Starter};
+use mesh_core::plan::Direction;
+use mesh_core::state::Command;
+use mesh_core::state::soak::GateResult;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::node::Node;
+use crate::operator::drills::{self, Obstacle};
+use crate::operator::plans;
+use crate::refusal;
+
+mod rehearsal;
+
+const ROUND_EVERY: Duration = Duration::from_secs(1);
+
+/// Runs until it is dropped: while the node leads a term that a quorum has confirmed.
+pub async fn run(node: Arc<Node>) {
+    // A rehearsal takes some seconds, and must not delay a move.
+    tokio::join!(start_runs(&node), rehearse(&node));
+}
+
+async fn start_runs(node: &Node) {
+    let mut starter = Starter::default();
+    loop {
+        let now = node.now();
+        for failure in node.replica.with_fleet(|fleet| starter.failures(fleet, now)) {
+            warn!(?failure, "a step of a procedure cannot start");
+            commit(node, failure).await;
+        }
+        for due in node.replica.with_fleet(|fleet| starter.due(fleet, now)) {
+            // People may have paused or aborted this procedure during the starts before it.
+            let now = node.now();
+            if !node.replica.with_fleet(|fleet| starts::to_start(fleet, now).contains(&due)) {
+                continue;
+            }
+            let Start { procedure, step, kind, to, .. } = &due;
+            match start(node, &due).await {
+                Ok(()) => info!(%procedure, %step, %kind, %to, "started the run of a step"),
+                Err(reason) => {
+                    info!(%procedure, %step, %kind, %to, reason, "the run of a step cannot start yet");
+                    starter.record_refusal(&due, &reason, now);
+                }
+            }
+        }
+        sleep(ROUND_EVERY).await;
+    }
+}
+
+async fn start(node: &Node, due: &Start) -> Result<(), String> {
+    let obstacle = match due.requires {
+        Requires::Nothing => None,
+        Requires::Health => drills::failing(node, &due.service),
+        Requires::Readiness => drills::obstacle(node, &due.service),
+    };
+    if let Some(Obstacle::Stands(reason) | Obstacle::NotKnown(reason)) = obstacle {
+        return Err(reason);
+    }
+    plans::start_due(node, &due.service, due.kind, &due.to, &due.by).await.map_err(|status| status.message().to_owned())
+}
+
+async fn rehearse(node: &Node) {
+    loop {
+        let now = node.now();
+        let due = node.replica.with_fleet(|fleet| {
+            starts::to_rehearse(fleet, now).map(|(service, run, step)| (service.clone(), run.id.clone(), step.clone()))
+        });
+        if let Some((service, run, step)) = due {
+            let result = match rehearsal::rehearse(node, &service, &step.region).await {
+                Ok(detail) => Command::RecordGates { run, step: step.id, result: GateResult::Passing, detail },
+                Err(reason) => Command::FailStep { run, step: step.id, direction: Direction::Forward, reason },
+            };
+            commit(node, result).await;
+        }
+        sleep(ROUND_EVERY).await;
+    }
+}
+
+pub(super) async fn commit(node: &Node, command: Command) {
+    if let Err(status) = refusal::commit(node, command).await {
+        info!(reason = status.message(), "the command was not committed, or its outcome is unknown");
+    }
+}

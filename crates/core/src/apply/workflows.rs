@@ -1,0 +1,185 @@
+//! How a workflow starts, and how it ends early. In between it is a procedure like any other.
+//!
+//! A workflow gives no step to an agent, so it takes no generation: it neither makes a saved plan out of date, nor
+//! disturbs the run in progress.
+
+use std::time::Duration;
+
+use super::orders::prepare_undo;
+use super::other_runs::awaits;
+use super::runs::{check_armed, check_current, note};
+use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use crate::model::ids::{Hash32, IntentSeq, RunId, ServiceId};
+use crate::model::text::quoted;
+use crate::plan::Plan;
+use crate::plan::workflow::Workflow;
+use crate::state::run::{BY_MESH, Cause, Run, RunState, Unwind, WorkState};
+use crate::state::{Entity, Fleet, Refusal, Reply, Service};
+
+mod summary;
+
+/// How far ahead a switchover may be scheduled. People would forget an older one.
+const SCHEDULED_WITHIN: Duration = Duration::from_secs(30 * 24 * 3600);
+/// How long a drill may wait before it leaves its region.
+const DRILL_WITHIN: Duration = Duration::from_secs(24 * 3600);
+
+impl Fleet {
+    pub(super) fn start_workflow(&mut self, workflow: &Workflow, plan: &Plan, hash: Hash32, by: &str) -> Outcome {
+        let (name, now) = (&plan.service, self.now);
+        let no_service = || not_found(format!("no service {name}: see `meshctl status`"));
+        let service = self.services.get(name).ok_or_else(no_service)?;
+        // The request may be a repeat of one whose reply was lost.
+        if let Some(run) = self.workflows(service).find(|run| does_already(run, plan)).map(|run| run.id.clone()) {
+            let text = format!("run {run} is already doing this");
+            return Ok(Change { reply: Reply::RunStarted { run, existing: true }, touched: Vec::new(), text });
+        }
+        check_armed(service)?;
+        check_current(service, plan)?;
+        self.check_time(name, workflow)?;
+        self.check_conflicts(service, workflow, plan)?;
+        // The numbers of intents are never reused, not even after a restore or a removal.
+        let number = IntentSeq(service.intent.0.saturating_add(1));
+        let id = RunId::new(format!("{name}-w{}", number.0)).map_err(|error| invalid(error.to_string()))?;
+        let is_replaced =
+            |run: &Run| workflow.is_planned_move() && run.plan.workflow.as_ref().is_some_and(Workflow::is_planned_move);
+        let mut touched = self.end_workflows(name, &format!("run {id} replaced it"), is_replaced);
+        let service = self.services.get_mut(name).ok_or_else(no_service)?;
+        service.intent = number;
+        service.workflows.insert(id.clone());
+        let mut run = Run::new(id.clone(), plan, hash, by, &Cause::Asked, now);
+        note(&mut run, now, None, format!("requested by {by}"));
+        self.runs.insert(id.clone(), run);
+        touched.extend([Entity::Service(name.clone()), Entity::Run(id.clone())]);
+        let time = workflow.scheduled_at().map(|at| format!(" at {at}")).unwrap_or_default();
+        let text = format!("{} of {name} to {}{time}, plan {}", workflow.name(), plan.to, hash.short());
+        Ok(Change { reply: Reply::RunStarted { run: id, existing: false }, touched, text })
+    }
+
+    fn check_time(&self, service: &ServiceId, workflow: &Workflow) -> Result<(), Refusal> {
+        let now = self.now;
+        match (workflow, workflow.scheduled_at()) {
+            (_, Some(at)) if at <= now => Err(invalid(format!("{at} is in the past: it is {now} now"))),
+            (_, Some(at)) if at.since(now) > SCHEDULED_WITHIN => {
+                Err(invalid("a switchover can be scheduled at most 30 days ahead"))
+            }
+            (Workflow::Drill { until, .. }, _) if *until <= now || until.since(now) > DRILL_WITHIN => {
+                Err(invalid("a drill must start within the next 24 hours"))
+            }
+            (Workflow::Drill { .. } | Workflow::Failback { .. }, _) => {
+                self.frozen(service, now).map_or(Ok(()), |freeze| Err(precondition(self.in_words(service, freeze))))
+            }
+            (Workflow::Rollout { .. } | Workflow::ScheduledSwitchover { .. }, _) => Ok(()),
+        }
+    }
+
+    fn check_conflicts(&self, service: &Service, workflow: &Workflow, plan: &Plan) -> Result<(), Refusal> {
+        let id = &plan.service;
+        let other = match workflow {
+            Workflow::Rollout { .. } => {
+                service.rolling().map(|(rollout, _)| &rollout.run).or(service.current_run.as_ref())
+            }
+            Workflow::Drill { .. } => {
+                let workflows = service.workflows.iter().filter(|run| !service.has_missed(run));
+                let closing = service.closing.values().map(|closing| &closing.run);
+                workflows.chain(&service.current_run).chain(&service.procedure).chain(closing).next()
+            }
+            Workflow::ScheduledSwitchover { .. } | Workflow::Failback { .. } => self.moving(service).map(|run| &run.id),
+        };
+        if let Some(Run { id: run, plan, .. }) = other.and_then(|run| self.runs.get(run)) {
+            return Err(conflict(format!("run {run} of {id} ({}) has not ended: `meshctl watch {run}`", plan.what())));
+        }
+        if plan.rollback_shares().is_some_and(|before| *before != service.shares_now()) {
+            return Err(conflict(format!("the traffic of {id} has shifted since the plan was made: make it again")));
+        }
+        Ok(())
+    }
+
+    /// A rollout is rolled back. A planned move aborts its switchover, or refuses if that can only go forward. Any other
+    /// run in progress continues.
+    pub(super) fn abort_workflow(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
+        let own_move = self.own_move(id).filter(|child| self.runs.get(child).is_some_and(|it| it.unwind.is_none()));
+        let run = self.live_run(id)?;
+        if by == BY_MESH && (!run.plan.is_rollout() || run.paused.is_some() || run.unwind.is_some()) {
+            return Err(precondition(format!("only a person can abort run {id} now")));
+        }
+        if run.unwind.is_some() {
+            return self.give_up_unwinding(id, by, reason);
+        }
+        if run.plan.is_rollout() || run.started_runs().next().is_none() && !run.plan.is_drill() {
+            return self.undo_workflow(id, by, reason);
+        }
+        let own_move = own_move.filter(|_| !run.plan.is_drill());
+        let left = run.children().find(|_| own_move.is_none()).map(|child| format!("; run {child} is not aborted"));
+        let mut touched = match own_move {
+            Some(child) => self.abort(&child, by, reason)?.touched,
+            None => Vec::new(),
+        };
+        let text = format!("aborted by {by}: {reason}{}", left.unwrap_or_default());
+        touched.extend(self.end_workflow(id, &text));
+        Ok(Change { reply: Reply::Ok, touched, text })
+    }
+
+    fn undo_workflow(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
+        let now = self.now;
+        let run = self.live_run(id)?;
+        let generation = run.plan.generation;
+        run.unwind = Some(Unwind { generation, by: by.to_owned(), reason: reason.to_owned(), at: now });
+        (run.state, run.paused) = (RunState::Unwinding, None);
+        note(run, now, None, format!("aborted by {by}: {reason}"));
+        prepare_undo(run, now);
+        let name = run.plan.service.clone();
+        self.summarize(id);
+        if let Some(service) = self.services.get_mut(&name)
+            && let Some(rollout) = service.rollout.clone().filter(|rollout| rollout.run == *id)
+        {
+            let (before, reason) = (&rollout.before, quoted(&rollout.note));
+            let text =
+                format!("Rollout {} of {name} is being rolled back to {before}. Reason: {reason}.", rollout.name);
+            service.note_traffic_reverted(before, &text, by == BY_MESH, now);
+        }
+        let mut touched = self.settle(id);
+        touched.push(Entity::Service(name));
+        Ok(Change { reply: Reply::Ok, touched, text: format!("run {id} aborted: {reason}") })
+    }
+
+    /// A move ends the workflows that do not wait for it: they were planned for the region that it leaves.
+    pub(super) fn preempt_workflows(&mut self, by: &RunId, plan: &Plan) -> Vec<Entity> {
+        let (now, reason) = (self.now, format!("the {} {by} to {} took its place", plan.kind, plan.to));
+        self.end_workflows(&plan.service, &reason, |run| plan.kind.moves() && !awaits(run, plan, now))
+    }
+
+    pub(super) fn end_workflows(
+        &mut self,
+        service: &ServiceId,
+        reason: &str,
+        ends: impl Fn(&Run) -> bool,
+    ) -> Vec<Entity> {
+        self.workflow_ids(service, ends).iter().flat_map(|id| self.end_workflow(id, reason)).collect()
+    }
+
+    /// Ends the workflow without an undo.
+    pub(super) fn end_workflow(&mut self, id: &RunId, reason: &str) -> Vec<Entity> {
+        let now = self.now;
+        let Ok(run) = self.live_run(id) else { return Vec::new() };
+        let works = run.steps.values_mut().flat_map(|step| std::iter::once(&mut step.forward).chain(&mut step.undo));
+        for work in works.filter(|work| work.state == WorkState::Open) {
+            (work.state, work.ended_at) = (WorkState::Skipped { reason: reason.to_owned() }, Some(now));
+        }
+        (run.state, run.paused) = (RunState::Refused { reason: reason.to_owned() }, None);
+        note(run, now, None, reason.to_owned());
+        vec![Entity::Run(id.clone()), self.end_run(id, None)]
+    }
+
+    fn workflow_ids(&self, service: &ServiceId, is_wanted: impl Fn(&Run) -> bool) -> Vec<RunId> {
+        let runs = self.services.get(service).into_iter().flat_map(|service| self.workflows(service));
+        runs.filter(|run| is_wanted(run)).map(|run| run.id.clone()).collect()
+    }
+}
+
+fn does_already(run: &Run, plan: &Plan) -> bool {
+    let is_same = match (&run.plan.workflow, &plan.workflow) {
+        (Some(Workflow::Drill { kind, .. }), Some(Workflow::Drill { kind: wanted, .. })) => kind == wanted,
+        (running, wanted) => running == wanted,
+    };
+    is_same && run.plan.to == plan.to && run.state == RunState::Running
+}

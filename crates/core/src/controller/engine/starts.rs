@@ -1,0 +1,205 @@
+//! Which runs the leader starts for the steps of procedures, and when it gives up.
+//!
+//! A run that cannot start in time fails its step, so that a person is notified: the procedure may have waited for
+//! weeks. Shifts need current check results, so [`super::procedures::due`] starts them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::ready_at;
+use crate::model::ids::{RegionId, RunId, ServiceId, StepId};
+use crate::model::text::quoted;
+use crate::model::time::Timestamp;
+use crate::plan::workflow::{MOVE, PROTECT_TARGET, RETURN, Workflow};
+use crate::plan::{Action, Direction, PlanKind, Step};
+use crate::policy::progress::other_runs::{Wanted, wanted};
+use crate::policy::progress::{self, predecessors_settled, timing};
+use crate::state::run::{Run, RunState, WorkState};
+use crate::state::{Command, Fleet, Service};
+
+/// How long a step of a drill or a failback may be blocked, for example by a freeze. After that, nobody expects the
+/// service to move.
+pub const BLOCKED_MAX: Duration = Duration::from_secs(30 * 60);
+/// Temporary refusals end within this time: a new leader's missing signals, a pending verdict, a lag that is falling.
+const REFUSED_MAX: Duration = Duration::from_secs(60);
+/// Each attempt can add a record to the audit.
+const RETRY_EVERY: Duration = Duration::from_secs(5);
+
+/// A run that a step of a procedure consists of, and that nobody has started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Start {
+    pub procedure: RunId,
+    pub step: StepId,
+    pub direction: Direction,
+    pub service: ServiceId,
+    pub kind: PlanKind,
+    pub to: RegionId,
+    /// The SPIFFE id of the person who decided it. The run is started in that name.
+    pub by: String,
+    pub requires: Requires,
+}
+
+/// The leader's precondition for a start, beyond those of every run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requires {
+    Nothing,
+    /// No region of the service fails its checks.
+    Health,
+    /// In addition, a standby is ready and the service has no alert.
+    Readiness,
+}
+
+/// The starts that were refused in this term.
+#[derive(Debug, Default)]
+pub struct Starter {
+    refused: BTreeMap<(RunId, StepId), Refused>,
+}
+
+#[derive(Debug)]
+struct Refused {
+    first_at: Timestamp,
+    last_at: Timestamp,
+    reason: String,
+}
+
+impl Starter {
+    /// The runs to attempt now.
+    pub fn due(&mut self, fleet: &Fleet, now: Timestamp) -> Vec<Start> {
+        let key = |start: &Start| (start.procedure.clone(), start.step.clone());
+        let mut due = to_start(fleet, now);
+        self.refused.retain(|known, _| due.iter().any(|start| key(start) == *known));
+        due.retain(|start| self.refused.get(&key(start)).is_none_or(|it| now.since(it.last_at) >= RETRY_EVERY));
+        due
+    }
+
+    pub fn record_refusal(&mut self, start: &Start, reason: &str, now: Timestamp) {
+        let key = (start.procedure.clone(), start.step.clone());
+        let first_at = self.refused.get(&key).map_or(now, |known| known.first_at);
+        self.refused.insert(key, Refused { first_at, last_at: now, reason: quoted(reason) });
+    }
+
+    /// Fails the steps that can no longer start. Call it before [`Self::due`], which forgets their refusals.
+    pub fn failures(&self, fleet: &Fleet, now: Timestamp) -> Vec<Command> {
+        let failures = procedures(fleet).filter_map(|(service, run)| {
+            run.plan.steps.iter().find_map(|step| {
+                let reason = self.failure(fleet, service, run, step, now)?;
+                Some(Command::FailStep {
+                    run: run.id.clone(),
+                    step: step.id.clone(),
+                    direction: run.direction(),
+                    reason,
+                })
+            })
+        });
+        failures.collect()
+    }
+
+    fn failure(&self, fleet: &Fleet, service: &Service, run: &Run, step: &Step, now: Timestamp) -> Option<String> {
+        run.work(&step.id, run.direction()).filter(|work| work.state == WorkState::Waiting)?;
+        if let Some(reason) = unconfirmed_loss(service, run, &step.id) {
+            return Some(reason);
+        }
+        let refused = self.refused.get(&(run.id.clone(), step.id.clone()));
+        if is_late(run, step, now) {
+            let reason = blocker(fleet, service, run, &step.region, now).or_else(|| Some(refused?.reason.clone()));
+            return Some(reason.unwrap_or_else(|| "no coordinator could start it in time".to_owned()));
+        }
+        let tries_until_deadline = run.plan.is_drill() || timing::window(run, &step.id).is_some();
+        let refused = refused.filter(|it| !tries_until_deadline && it.last_at.since(it.first_at) >= REFUSED_MAX)?;
+        let Action::OtherRun { kind, to, .. } = step.action_in(run.direction())? else { return None };
+        Some(format!("the {kind} to {to} cannot start: {}", refused.reason))
+    }
+}
+
+/// The runs that may start now.
+pub fn to_start(fleet: &Fleet, now: Timestamp) -> Vec<Start> {
+    let starts = procedures(fleet).filter_map(|(service, run)| {
+        let waits = |it: &Wanted<'_>| *it.state != WorkState::Open && it.kind != PlanKind::Shift;
+        let wanted = wanted(run).find(waits)?;
+        may_start(fleet, service, run, run.plan.step(wanted.step)?, now).then(|| Start {
+            procedure: run.id.clone(),
+            step: wanted.step.clone(),
+            direction: wanted.direction,
+            service: run.plan.service.clone(),
+            kind: wanted.kind,
+            to: wanted.to.clone(),
+            by: run.unwind.as_ref().map_or(&run.requested_by, |unwind| &unwind.by).clone(),
+            requires: match wanted.step.as_str() {
+                MOVE if run.plan.is_drill() => Requires::Readiness,
+                RETURN if run.plan.is_drill() => Requires::Health,
+                _ => Requires::Nothing,
+            },
+        })
+    });
+    starts.collect()
+}
+
+/// The next rehearsal. Each takes some seconds, in which people may abort the others.
+pub fn to_rehearse(fleet: &Fleet, now: Timestamp) -> Option<(&Service, &Run, &Step)> {
+    procedures(fleet).find_map(|(service, run)| {
+        let (step, _) = progress::due(run).find(|(step, _)| step.action == Action::Rehearse)?;
+        may_start(fleet, service, run, step, now).then_some((service, run, step))
+    })
+}
+
+fn procedures(fleet: &Fleet) -> impl Iterator<Item = (&Service, &Run)> {
+    fleet.live_runs().filter(|(_, run)| {
+        run.plan.kind == PlanKind::Procedure && matches!(run.state, RunState::Running | RunState::Unwinding)
+    })
+}
+
+fn may_start(fleet: &Fleet, service: &Service, run: &Run, step: &Step, now: Timestamp) -> bool {
+    !timing::is_early(run, &step.id, now)
+        && !is_late(run, step, now)
+        && blocker(fleet, service, run, &step.region, now).is_none()
+        && unconfirmed_loss(service, run, &step.id).is_none()
+}
+
+/// Why the procedure can start no run for `region` now.
+pub(crate) fn blocker(
+    fleet: &Fleet,
+    service: &Service,
+    run: &Run,
+    region: &RegionId,
+    now: Timestamp,
+) -> Option<String> {
+    // A failback may be requested before its region is back. Its databases are fenced and saved first.
+    let is_failback = matches!(run.plan.workflow, Some(Workflow::Failback { .. }));
+    let closing = service.closing.get(region).filter(|closing| is_failback && !closing.again);
+    let other = fleet.changing(service).map(|other| &other.id).or(closing.map(|closing| &closing.run));
+    fleet.halted(run, now).or_else(|| Some(format!("{} must end first", other?)))
+}
+
+fn is_late(run: &Run, step: &Step, now: Timestamp) -> bool {
+    deadline(run, step).is_some_and(|deadline| now > deadline)
+}
+
+/// The latest start of the step. A pause does not postpone a time that people have chosen.
+fn deadline(run: &Run, step: &Step) -> Option<Timestamp> {
+    if let Some((_, closes)) = timing::window(run, &step.id) {
+        return Some(closes);
+    }
+    match run.plan.workflow.as_ref()? {
+        Workflow::Drill { until, .. } if step.after.is_empty() => Some(*until),
+        Workflow::Drill { .. } | Workflow::Failback { .. } => {
+            let is_due =
+                matches!(step.action, Action::OtherRun { .. }) && predecessors_settled(run, step, Direction::Forward);
+            let work = run.work(&step.id, Direction::Forward).filter(|_| is_due && run.paused.is_none())?;
+            Some(ready_at(run, step, Direction::Forward, work).plus(BLOCKED_MAX))
+        }
+        Workflow::Rollout { .. } | Workflow::ScheduledSwitchover { .. } => None,
+    }
+}
+
+/// Describes lost writes that the step would rewind, and that the requester of the failback has not confirmed.
+fn unconfirmed_loss(service: &Service, run: &Run, step: &StepId) -> Option<String> {
+    let Some(Workflow::Failback { confirmed, confirms_all: false, .. }) = &run.plan.workflow else { return None };
+    let mut rewound =
+        service.unreconciled().filter(|lost| step.as_str() == PROTECT_TARGET && lost.region == run.plan.to);
+    let lost = rewound.find(|lost| !confirmed.contains(&lost.run))?;
+    Some(format!(
+        "{} has lost writes that were not listed when the failback was confirmed: see `meshctl reconcile {}`, then \
+         request the failback again",
+        lost.region, lost.run
+    ))
+}
