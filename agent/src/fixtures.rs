@@ -8,10 +8,11 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, Direction, RdsStep, Retry};
+use mesh_core::plan::{Action, Direction, ResourceStep, Retry};
 
 use crate::clock::{Clock, Stamp};
 use crate::journal::{Event, Record};
@@ -26,7 +27,7 @@ pub fn job(generation: u64, seq: u64) -> Job {
         token: Token { generation: Generation(generation), intent: IntentSeq(seq) },
         key: format!("{run}/rds-reboot-{seq}"),
         region: RegionId::new("us-east-1").expect("a name"),
-        action: Action::Rds(RdsStep::Reboot { instance: "db".to_owned() }),
+        action: Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: "db".to_owned() })),
         time_left: Duration::from_secs(300),
         retry: Retry { attempts_max: 5, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
         maybe_sent_since: None,

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::kinds::{Arn, Change, Permissions, api_gateway, dns};
-use mesh_core::manifest::{Channel, Manifest, Predicate, Probe, Resource, ResourceKind};
+use mesh_core::kinds::{Arn, Change, Declares, Permissions};
+use mesh_core::manifest::{Channel, Manifest, Predicate, Probe};
 use mesh_core::model::aws::partition;
 use mesh_core::model::ids::RegionId;
 use serde_json::{Value, json};
@@ -13,10 +13,6 @@ mod operations;
 
 /// Characters without white space that a managed policy may have (IAM user guide, "IAM and AWS STS quotas").
 pub const POLICY_CHARACTERS_MAX: usize = 6_144;
-
-/// `protect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of the
-/// name are always kept.
-const NAME_KEPT: usize = 40;
 
 /// Who the policy is for.
 pub struct Holder<'a> {
@@ -39,14 +35,15 @@ struct Grants {
 struct Grant {
     actions: BTreeSet<&'static str>,
     resources: BTreeSet<String>,
-    records: BTreeSet<String>,
+    /// The allowed values of each condition key.
+    conditions: BTreeMap<&'static str, BTreeSet<String>>,
 }
 
 /// A policy document in the format of AWS IAM. A region that the manifest does not name gets what its observers need.
 pub fn policy(manifest: &Manifest, holder: &Holder<'_>) -> Value {
     let mut grants = Grants::default();
     for resource in &manifest.resources {
-        grants.resource(resource, holder);
+        grants.allow(resource.kind.permissions(holder.region), holder);
     }
     grants.checks(manifest);
     grants.counts(manifest, holder);
@@ -54,16 +51,14 @@ pub fn policy(manifest: &Manifest, holder: &Holder<'_>) -> Value {
         let without_account = &Holder { region: holder.region, account: "" };
         grants.names(manifest, without_account);
         grants.topics(manifest, holder);
-        grants.allow(api_gateway::permissions(manifest, holder.region), without_account);
+        for throttle in manifest.throttles() {
+            grants.allow(throttle.permissions(holder.region), without_account);
+        }
     }
     grants.document(holder, commands::needs(manifest, holder))
 }
 
 impl Holder<'_> {
-    fn arn(&self, service: &str, rest: &str) -> String {
-        self.arn_in(service, self.region.as_str(), rest)
-    }
-
     fn arn_in(&self, service: &str, region: &str, rest: &str) -> String {
         format!("arn:{}:{service}:{region}:{}:{rest}", partition::of_region(self.region.as_str()).id, self.account)
     }
@@ -82,35 +77,6 @@ impl Grants {
         let grant = self.changes.entry(name).or_default();
         grant.actions.extend(actions);
         grant.resources.extend(resources);
-    }
-
-    fn resource(&mut self, resource: &Resource, holder: &Holder<'_>) {
-        match &resource.kind {
-            ResourceKind::Rds { instances, .. } => {
-                self.look(&["rds:DescribeDBSnapshots", "rds:DescribeEvents", "cloudwatch:GetMetricStatistics"]);
-                self.look_elsewhere(&["rds:DescribeDBInstances"]);
-                let Some(own) = instances.get(holder.region) else { return };
-                let name = kept(&own.instance);
-                let database = holder.arn("rds", &format!("db:{name}*"));
-                let fence = ["rds:ModifyDBInstance", "rds:PromoteReadReplica", "rds:RebootDBInstance"];
-                self.change("FenceAndPromote", &fence, [database.clone()]);
-                let snapshot = holder.arn("rds", &format!("snapshot:{name}*-left-at-*"));
-                self.change("KeepWhatAClosedDatabaseHas", &["rds:CreateDBSnapshot"], [database.clone(), snapshot]);
-                let copies = ["rds:AddTagsToResource", "rds:CreateDBInstanceReadReplica"];
-                let groups = ["og:*", "pg:*", "subgrp:*"].map(|group| holder.arn("rds", group));
-                self.change("MakeAStandbyAgain", &copies, groups.into_iter().chain([database]));
-                // RDS repeats the request in the source's region, so a condition on the region would refuse it ("Creating a read
-                // replica in a different AWS Region").
-                let sources =
-                    instances.iter().filter(|(region, _)| *region != holder.region).map(|(region, instance)| {
-                        holder.arn_in("rds", region.as_str(), &format!("db:{}*", kept(&instance.instance)))
-                    });
-                self.change("CopyFromOtherRegions", &["rds:CreateDBInstanceReadReplica"], sources);
-                self.change("GiveTheStandbyItsParameters", &["rds:ModifyDBInstance"], [holder.arn("rds", "pg:*")]);
-            }
-            ResourceKind::Postgresql { .. } => {}
-            ResourceKind::Declared(declared) => self.allow(declared.permissions(holder.region), holder),
-        }
     }
 
     fn allow(&mut self, Permissions { looks, looks_elsewhere, changes }: Permissions, holder: &Holder<'_>) {
@@ -159,11 +125,19 @@ impl Grants {
         for traffic in &manifest.traffic {
             // Requests that still reach the old region's load balancers.
             self.look_elsewhere(&["cloudwatch:GetMetricData", "cloudwatch:ListMetrics"]);
-            for permissions in dns::permissions(traffic) {
-                self.allow(permissions, holder);
-                let records = dns::changed_names(traffic).map(|name| normalized(&name));
-                self.changes.entry(dns::MOVE_RECORDS).or_default().records.extend(records);
+            let permissions = traffic.permissions(holder.region);
+            if let Some((key, values)) = traffic.steer.provider().iam_condition(traffic) {
+                for change in &permissions.changes {
+                    self.changes
+                        .entry(change.name)
+                        .or_default()
+                        .conditions
+                        .entry(key)
+                        .or_default()
+                        .extend(values.clone());
+                }
             }
+            self.allow(permissions, holder);
         }
     }
 
@@ -191,10 +165,8 @@ impl Grants {
         for (name, grant) in self.changes.into_iter().filter(|(_, grant)| !grant.resources.is_empty()) {
             let mut statement =
                 json!({ "Sid": name, "Effect": "Allow", "Action": grant.actions, "Resource": grant.resources });
-            if let (false, Some(statement)) = (grant.records.is_empty(), statement.as_object_mut()) {
-                let condition = json!({ "ForAllValues:StringEquals": {
-                    "route53:ChangeResourceRecordSetsNormalizedRecordNames": grant.records,
-                } });
+            if let (false, Some(statement)) = (grant.conditions.is_empty(), statement.as_object_mut()) {
+                let condition = json!({ "ForAllValues:StringEquals": grant.conditions });
                 statement.insert("Condition".to_owned(), condition);
             }
             statements.push(statement);
@@ -207,18 +179,6 @@ impl Grants {
     }
 }
 
-/// The beginning of an instance's name. It is in lower case, as RDS stores it, because IAM's comparison is
-/// case-sensitive.
-fn kept(instance: &str) -> String {
-    instance.to_lowercase().chars().take(NAME_KEPT).collect()
-}
-
-/// A record's name as IAM compares it: with an octal code in place of the asterisk (Route 53 developer guide, "Using IAM policy
-/// conditions").
-fn normalized(record: &str) -> String {
-    record.replace('*', "\\052")
-}
-
 /// The size of a policy as IAM counts it, without whitespace.
 pub fn characters(policy: &Value) -> usize {
     policy.to_string().chars().filter(|character| !character.is_whitespace()).count()
@@ -226,6 +186,9 @@ pub fn characters(policy: &Value) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use mesh_core::kinds::rds::Rds;
+    use mesh_core::manifest::TrafficRecord;
+
     use super::*;
 
     fn example(region: &str) -> Value {
@@ -322,5 +285,22 @@ mod tests {
     fn the_example_s_policy_fits_into_a_managed_policy() {
         let policy = example("us-east-1");
         assert!(characters(&policy) <= POLICY_CHARACTERS_MAX, "{}", characters(&policy));
+    }
+
+    fn manifest() -> Manifest {
+        mesh_manifest::parse(include_str!("../../examples/maip.yaml"), "example").expect("the example")
+    }
+
+    /// The prefix of the instances that may be fenced.
+    fn kept(instance: &str) -> String {
+        let mut rds = manifest().resources_of(Rds::of).next().expect("a database").1.clone();
+        rds.instances.values_mut().for_each(|one| instance.clone_into(&mut one.instance));
+        let fence = rds.permissions(&"us-west-2".parse().expect("a region")).changes.remove(0);
+        fence.resources[0].rest.trim_start_matches("db:").trim_end_matches('*').to_owned()
+    }
+
+    fn normalized(record: &str) -> String {
+        let name = TrafficRecord { record: record.to_owned(), ..manifest().traffic.remove(0) };
+        name.steer.provider().iam_condition(&name).and_then(|(_, mut names)| names.pop()).expect("a condition")
     }
 }

@@ -10,11 +10,14 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::{FenceState, NameDrift};
-use mesh_core::kinds::{Act, Declared};
-use mesh_core::manifest::{Manifest, ResourceKind, Steer, TrafficRecord};
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::Postgresql;
+use mesh_core::kinds::rds::Rds;
+use mesh_core::kinds::{ResourceSpec, ResourceStep};
+use mesh_core::manifest::{Manifest, Steer, TrafficRecord};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep, Step};
+use mesh_core::plan::{Action, Step};
 use mesh_provider_api::config::{ProvidersConfig, SetupError};
 use mesh_provider_api::probe::{Answer, Question, ResourceQuestion};
 use mesh_provider_api::{Lag, Probes, Provider, Replica};
@@ -231,48 +234,48 @@ macro_rules! kinds {
 
 // The first entry whose pattern matches a step gets it.
 kinds! { |step, resource|
-    rds::Databases { steps: Action::Rds(step), resources: ResourceKind::Rds { instances: resource, .. } }
-    postgres::Servers { steps: Action::Postgres(step), resources: ResourceKind::Postgresql { instances: resource } }
+    rds::Databases { steps: Action::Resource(ResourceStep::Rds(step)), resources: ResourceSpec::Rds(Rds { instances: resource, .. }) }
+    postgres::Servers { steps: Action::Resource(ResourceStep::Postgresql(step)), resources: ResourceSpec::Postgresql(Postgresql { instances: resource }) }
     dynamodb::DynamodbProvider {
-        steps: Action::Kind { act: Act::DynamodbGlobalTable(step) },
-        resources: ResourceKind::Declared(Declared::DynamodbGlobalTable(resource))
+        steps: Action::Resource(ResourceStep::DynamodbGlobalTable(step)),
+        resources: ResourceSpec::DynamodbGlobalTable(resource)
     }
     eks::EksProvider {
-        steps: Action::Kind { act: Act::Eks(step) },
-        resources: ResourceKind::Declared(Declared::Eks(resource))
+        steps: Action::Resource(ResourceStep::Eks(step)),
+        resources: ResourceSpec::Eks(resource)
     }
     ecs::EcsProvider {
-        steps: Action::Kind { act: Act::Ecs(step) },
-        resources: ResourceKind::Declared(Declared::Ecs(resource))
+        steps: Action::Resource(ResourceStep::Ecs(step)),
+        resources: ResourceSpec::Ecs(resource)
     }
     msk::MskProvider {
-        steps: Action::Kind { act: Act::Msk(step) },
-        resources: ResourceKind::Declared(Declared::Msk(resource))
+        steps: Action::Resource(ResourceStep::Msk(step)),
+        resources: ResourceSpec::Msk(resource)
     }
     aurora::AuroraProvider {
-        steps: Action::Kind { act: Act::Aurora(step) },
-        resources: ResourceKind::Declared(Declared::Aurora(resource))
+        steps: Action::Resource(ResourceStep::Aurora(step)),
+        resources: ResourceSpec::Aurora(resource)
     }
     elasticache::ElasticacheProvider {
-        steps: Action::Kind { act: Act::Elasticache(step) },
-        resources: ResourceKind::Declared(Declared::Elasticache(resource))
+        steps: Action::Resource(ResourceStep::Elasticache(step)),
+        resources: ResourceSpec::Elasticache(resource)
     }
     auto_scaling::AutoScalingProvider {
-        steps: Action::Kind { act: Act::AutoScaling(step) },
-        resources: ResourceKind::Declared(Declared::AutoScaling(resource))
+        steps: Action::Resource(ResourceStep::AutoScaling(step)),
+        resources: ResourceSpec::AutoScaling(resource)
     }
     lambda::LambdaProvider {
-        steps: Action::Kind { act: Act::LambdaEventSource(step) },
-        resources: ResourceKind::Declared(Declared::LambdaEventSource(resource))
+        steps: Action::Resource(ResourceStep::LambdaEventSource(step)),
+        resources: ResourceSpec::LambdaEventSource(resource)
     }
-    api_gateway::Stages { steps: Action::ApiGateway(step) }
+    api_gateway::Stages { steps: Action::Resource(ResourceStep::ApiGateway(step)) }
     rfc2136::Zones {
-        steps: Action::Dns(step @ (DnsStep::DnsCheck { .. } | DnsStep::DnsReplace { .. } | DnsStep::DnsCreateToken { .. })),
+        steps: Action::Resource(ResourceStep::Dns(step @ (DnsStep::DnsCheck { .. } | DnsStep::DnsReplace { .. } | DnsStep::DnsCreateToken { .. }))),
         names: Steer::Rfc2136
     }
     mesh_dns::NameServers {
-        steps: Action::Dns(step @ (DnsStep::MeshDnsCheck { .. } | DnsStep::MeshDnsAnswer { .. })),
+        steps: Action::Resource(ResourceStep::Dns(step @ (DnsStep::MeshDnsCheck { .. } | DnsStep::MeshDnsAnswer { .. }))),
         names: Steer::MeshDns
     }
-    route53::Records { steps: Action::Dns(step), names: Steer::Route53Records | Steer::Route53Health }
+    route53::Records { steps: Action::Resource(ResourceStep::Dns(step)), names: Steer::Route53Records | Steer::Route53Health }
 }

@@ -22,7 +22,6 @@ mod policy;
 mod probe;
 mod protection;
 mod reply;
-mod resource;
 mod rollout;
 mod run;
 mod soak;

@@ -1,12 +1,11 @@
 //! Decoding of single fields, for conversions that are written by hand. Every helper names the message and the field
 //! that it refuses.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use mesh_core::model::ids::NameError;
 
-use crate::bounds::{DURATION_MAX, LIST_LEN_MAX, TEXT_BYTES_MAX};
+use crate::bounds::{LIST_LEN_MAX, TEXT_BYTES_MAX};
 use crate::error::DecodeError;
 pub(crate) use crate::error::Decoded;
 
@@ -28,10 +27,6 @@ impl Fields {
             return Err(self.refuse(field, format!("has {} bytes, at most {bytes_max} are accepted", given.len())));
         }
         Ok(given)
-    }
-
-    pub fn text_optional(self, field: &str, given: Option<String>) -> Decoded<Option<String>> {
-        given.map(|text| self.text(field, text)).transpose()
     }
 
     pub fn texts(self, field: &str, given: Vec<String>) -> Decoded<Vec<String>> {
@@ -68,10 +63,6 @@ impl Fields {
         self.nested(field, self.required(field, given)?)
     }
 
-    pub fn optional<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, given: Option<W>) -> Decoded<Option<C>> {
-        given.map(|message| self.nested(field, message)).transpose()
-    }
-
     pub fn nested<W, C: TryFrom<W, Error = DecodeError>>(self, field: &str, given: W) -> Decoded<C> {
         C::try_from(given).map_err(|e| e.within(self.0, field))
     }
@@ -91,32 +82,6 @@ impl Fields {
         given.into_iter().enumerate().map(member).collect()
     }
 
-    /// A map by name. `value` decodes one member and gets its path.
-    pub fn map<K, W, C>(
-        self,
-        field: &str,
-        given: BTreeMap<String, W>,
-        value: impl Fn(&str, W) -> Decoded<C>,
-    ) -> Decoded<BTreeMap<K, C>>
-    where
-        K: TryFrom<String, Error = NameError> + Ord,
-    {
-        self.len(field, given.len(), LIST_LEN_MAX)?;
-        let member = |(key, wire): (String, W)| {
-            let path = format!("{field}.{key}");
-            let key = self.name(field, key)?;
-            Ok((key, value(&path, wire)?))
-        };
-        given.into_iter().map(member).collect()
-    }
-
-    pub fn text_map<K>(self, field: &str, given: BTreeMap<String, String>) -> Decoded<BTreeMap<K, String>>
-    where
-        K: TryFrom<String, Error = NameError> + Ord,
-    {
-        self.map(field, given, |path, text| self.text(path, text))
-    }
-
     /// Decodes an enum. Unspecified and unknown numbers are refused.
     pub fn enumeration<W, C>(self, field: &str, given: i32) -> Decoded<C>
     where
@@ -127,15 +92,6 @@ impl Fields {
         self.nested(field, wire)
     }
 
-    /// A duration that somebody declared.
-    pub fn duration(self, field: &str, millis: u64) -> Decoded<Duration> {
-        let duration = Duration::from_millis(millis);
-        if duration > DURATION_MAX {
-            return Err(self.refuse(field, format!("is {millis} ms, longer than 366 days")));
-        }
-        Ok(duration)
-    }
-
     pub fn status(self, field: &str, given: u32) -> Decoded<u16> {
         let wrong = || self.refuse(field, format!("{given} is no HTTP status (100 to 599)"));
         u16::try_from(given).ok().filter(|status| (100..=599).contains(status)).ok_or_else(wrong)
@@ -144,11 +100,4 @@ impl Fields {
 
 pub(crate) fn strings<'a, T: ToString + 'a>(names: impl IntoIterator<Item = &'a T>) -> Vec<String> {
     names.into_iter().map(ToString::to_string).collect()
-}
-
-pub(crate) fn by_name<'a, K: ToString, C, W>(
-    map: &'a BTreeMap<K, C>,
-    value: impl Fn(&'a C) -> W,
-) -> BTreeMap<String, W> {
-    map.iter().map(|(key, member)| (key.to_string(), value(member))).collect()
 }

@@ -1,7 +1,7 @@
 //! Predicts what would happen if a step were offered now. It observes once, journals nothing and makes no call.
 
+use mesh_core::kinds::dns::Mechanism;
 use mesh_core::plan::job::{Job, Observation};
-use mesh_core::plan::{Action, DnsStep};
 use mesh_proto::v1::CheckVerdict;
 
 use super::Executor;
@@ -21,7 +21,9 @@ impl Executor {
         };
         match (observation, &job.action) {
             // No change is in progress: the name would follow the agents' answers.
-            (Observation::Pending { note }, Action::Dns(DnsStep::SteerMove { .. })) => (CheckVerdict::Ready, note),
+            (Observation::Pending { note }, action) if action.moves_by(Mechanism::HealthChecks).is_some() => {
+                (CheckVerdict::Ready, note)
+            }
             (observation, _) => verdict(observation),
         }
     }

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use mesh_core::plan::{Action, RdsStep};
+use mesh_core::kinds::rds::RdsStep;
+use mesh_core::plan::{Action, ResourceStep};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -182,7 +183,8 @@ async fn what_lets_a_region_write_waits_for_the_right_to_it() {
     let leases = start(directory.path(), &clock, None);
     let gate = Gate::with_leases(Arc::clone(&clock) as Arc<dyn Clock>, Arc::clone(&leases));
     let mut promotion = job(4, 7);
-    promotion.action = Action::Rds(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 });
+    promotion.action =
+        Action::Resource(ResourceStep::Rds(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 }));
     let reboot = job(4, 8);
     gate.session_started();
     gate.offered(IntentId::from(&promotion));
@@ -208,7 +210,8 @@ async fn a_call_from_before_a_restart_is_open_until_its_outcome_is_in_the_journa
     let (directory, clock) = (tempfile::tempdir().expect("a directory"), FakeClock::new());
     let leases = start(directory.path(), &clock, None);
     let mut promotion = job(4, 7);
-    promotion.action = Action::Rds(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 });
+    promotion.action =
+        Action::Resource(ResourceStep::Rds(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 }));
     let intent = IntentId::from(&promotion);
     leases.append(Event::Accepted(Box::new(promotion.clone()))).await.expect("written");
     let sent = Event::CallStarted { intent: intent.clone(), before: String::new() };

@@ -2,11 +2,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use async_trait::async_trait;
-use mesh_core::kinds::Declared;
+use mesh_core::kinds::ResourceSpec;
 use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
+use mesh_core::kinds::postgres::{PostgresInstance, Postgresql};
+use mesh_core::kinds::rds::{Rds, RdsInstance};
 use mesh_core::manifest::{
-    Check, Manifest, Objectives, Policy, PostgresInstance, Probe, RdsInstance, RegionRole, Resource, ResourceKind,
-    RuleScope, SafetyRule, Vantage, WriterMode,
+    Check, Manifest, Objectives, Policy, Probe, RegionRole, Resource, RuleScope, SafetyRule, Vantage, WriterMode,
 };
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
@@ -44,7 +45,7 @@ impl Probes for Scripted {
         let Replica { resource, region, .. } = replica;
         self.urls.lock().expect("no panic").insert(format!("lag of {region}"));
         let (lag, at) = self.lags.lock().expect("no panic").pop().ok_or("CloudWatch does not answer")?;
-        Ok(Some(if matches!(resource, ResourceKind::Postgresql { .. }) {
+        Ok(Some(if matches!(resource, ResourceSpec::Postgresql(_)) {
             Lag::Current(lag)
         } else {
             Lag::Published(lag, at)
@@ -113,7 +114,7 @@ fn watched(active: &str, path: &str) -> Watched {
         checks: vec![check("health", http(path))],
         resources: vec![Resource {
             name: "database".to_owned(),
-            kind: ResourceKind::Rds { instances: BTreeMap::from(instances), backup_retention_days: 7 },
+            kind: ResourceSpec::Rds(Rds { instances: BTreeMap::from(instances), backup_retention_days: 7 }),
         }],
         traffic: Vec::new(),
         verify: Vec::new(),
@@ -222,7 +223,7 @@ async fn a_replica_of_postgresql_is_asked_for_its_lag_where_it_is() {
     };
     let instances = ["us-east-1", "us-west-2"].map(|name| (region(name), instance(name))).into();
     service.manifest.resources =
-        vec![Resource { name: "database".to_owned(), kind: ResourceKind::Postgresql { instances } }];
+        vec![Resource { name: "database".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
     let lags = Mutex::new(vec![(Duration::from_millis(80), Timestamp::default())]);
     let rig = scripted(Scripted { lags, ..Scripted::default() }, vec![service]);
     rig.until("a measurement", |rig| !rig.readings("database").is_empty()).await;
@@ -237,10 +238,7 @@ async fn the_active_region_measures_how_far_the_other_replicas_of_its_tables_are
     let measured = (Duration::from_millis(800), Timestamp::from_millis(42));
     let mut service = watched("us-west-2", "health");
     let regions = ["us-east-1", "us-west-2"].map(region).into();
-    let kind = ResourceKind::Declared(Declared::DynamodbGlobalTable(DynamodbGlobalTable {
-        table: "orders".to_owned(),
-        regions,
-    }));
+    let kind = ResourceSpec::DynamodbGlobalTable(DynamodbGlobalTable { table: "orders".to_owned(), regions });
     service.manifest.resources = vec![Resource { name: "analytics".to_owned(), kind }];
     let lags = Scripted { lags: Mutex::new(vec![measured]), ..Scripted::default() };
     let rig = scripted(lags, vec![service.clone()]);
@@ -290,10 +288,7 @@ fn a_check_is_asked_only_from_where_it_says() {
 fn with_counted_table() -> Watched {
     let mut service = watched("us-east-1", "health");
     let regions = ["us-east-1", "us-west-2"].map(region).into();
-    let kind = ResourceKind::Declared(Declared::DynamodbGlobalTable(DynamodbGlobalTable {
-        table: "orders".to_owned(),
-        regions,
-    }));
+    let kind = ResourceSpec::DynamodbGlobalTable(DynamodbGlobalTable { table: "orders".to_owned(), regions });
     service.manifest.resources = vec![Resource { name: "analytics".to_owned(), kind }];
     let rule = "items-equal(analytics)".parse().expect("a rule");
     service.manifest.safety = vec![SafetyRule { name: "same".to_owned(), scope: RuleScope::Service, rule }];

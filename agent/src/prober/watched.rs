@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use mesh_core::controller::drift;
 use mesh_core::health::signal::RECORDS;
+use mesh_core::kinds::ResourceSpec;
 use mesh_core::manifest::safety::Predicate;
-use mesh_core::manifest::{Check, Manifest, Resource, ResourceKind, TrafficRecord};
+use mesh_core::manifest::{Check, Manifest, Resource, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Step;
 use mesh_proto::v1;
@@ -13,10 +14,6 @@ use mesh_provider_api::{Replica, probe};
 
 use super::board::Subject;
 
-/// How often replication lag is measured.
-const LAG_EVERY: Duration = Duration::from_secs(5);
-/// A PostgreSQL replica is queried directly and reports its current lag. The age of the last answer counts as loss.
-const REPLAY_LAG_EVERY: Duration = Duration::from_secs(1);
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest interval between counts. A slow count is followed by a longer pause.
 const COUNT_EVERY: Duration = Duration::from_secs(10);
@@ -132,23 +129,17 @@ impl Watched {
     /// A standby measures the lag of its own copy. Where every copy accepts writes, the active region measures the others'.
     fn lags(&self, here: &RegionId) -> Vec<(Subject, Question)> {
         let mut lags = Vec::new();
-        for Resource { name, kind } in &self.manifest.resources {
-            let (interval, is_multi_writer) = match kind {
-                ResourceKind::Rds { .. } => (LAG_EVERY, false),
-                ResourceKind::Postgresql { .. } => (REPLAY_LAG_EVERY, false),
-                ResourceKind::Declared(declared) if declared.lag().is_some() => (LAG_EVERY, declared.is_multi_writer()),
-                ResourceKind::Declared(_) => continue,
-            };
-            let measures = |region: &&RegionId| here == if is_multi_writer { &self.active } else { *region };
+        for Resource { name, kind } in self.manifest.resources.iter().filter(|resource| resource.kind.lag().is_some()) {
+            let measures = |region: &&RegionId| here == if kind.is_multi_writer() { &self.active } else { *region };
             for region in kind.regions().into_iter().filter(|region| **region != self.active).filter(measures) {
                 let ask = Ask::Lag { replica: self.replica(kind, region) };
-                lags.push((self.subject(region, name), lag_question(ask, interval)));
+                lags.push((self.subject(region, name), lag_question(ask, kind.lag_interval())));
             }
         }
         lags
     }
 
-    fn replica(&self, resource: &ResourceKind, region: &RegionId) -> Box<Replica> {
+    fn replica(&self, resource: &ResourceSpec, region: &RegionId) -> Box<Replica> {
         Box::new(Replica { resource: resource.clone(), region: region.clone(), active: self.active.clone() })
     }
 

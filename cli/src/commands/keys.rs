@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mesh_core::auth::{enroll_subject, revoke_subject, signing_time, skip_subject};
+use mesh_core::kinds::dns::{Mechanism, RecordStep};
 use mesh_core::model::ids::StepId;
-use mesh_core::plan::{Action, Direction, DnsStep, Step};
+use mesh_core::plan::{Direction, Step};
 use mesh_core::policy::progress::stalled;
 use mesh_core::state::run::{Approval, Need, Run, RunState};
 use mesh_runtime::clock::unix_now;
@@ -224,9 +225,7 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
             target = step.region,
         ));
     }
-    let afterwards = if let Action::Dns(DnsStep::Route53Replace { record, .. } | DnsStep::DnsReplace { record, .. }) =
-        &step.action
-    {
+    let afterwards = if let Some(RecordStep { record, .. }) = step.action.moves_by(Mechanism::ZoneUpdate) {
         format!("Clients of {record} stay where they are until you run: meshctl traffic repair {}", run.plan.service)
     } else {
         "Nothing else does the work of this step.".to_owned()

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddrV4};
 use std::path::Path;
 
 use mesh_core::controller::routing::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
-use mesh_core::kinds::dns::{is_private, url};
+use mesh_core::kinds::route53::{is_private, url};
 use mesh_core::manifest::Manifest;
 use mesh_core::model::ids::RegionId;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::diagnostics::alike::{self, Claim, Kinship, claim, kinship};
 use mesh_core::diagnostics::{Sight, Thing};
-use mesh_core::kinds::{Declared, KEYS, Keys};
+use mesh_core::kinds::{KEYS, Keys, ResourceSpec};
 use mesh_manifest::reference::keys_of;
 use mesh_manifest::schema::{Field, Kind, Scalar, Schema};
 use serde_json::Value;
@@ -25,7 +25,7 @@ pub struct Found<'a> {
 pub struct Entry<'a> {
     /// As AWS has it.
     pub name: &'a str,
-    pub resource: Declared,
+    pub resource: ResourceSpec,
     /// Those that were found: the others keep their defaults.
     keys: Keys,
 }
@@ -41,7 +41,7 @@ impl<'a> Found<'a> {
             let mut others = Vec::new();
             let mut own = Vec::new();
             for thing in here {
-                let Some(resource) = Declared::read(kind, &thing.keys) else { continue };
+                let Some(resource) = ResourceSpec::read(kind, &thing.keys) else { continue };
                 let names = resource.names().into_values().chain([thing.name.clone()]);
                 let claims: Vec<Claim> =
                     names.map(|name| claim(pair.service, pair.named, &name, &BTreeMap::new())).collect();
@@ -69,7 +69,7 @@ impl<'a> Found<'a> {
         found
     }
 
-    fn pair_up(&mut self, pair: &Pair<'a>, kind: &str, own: Vec<(&'a Thing, Declared)>, there: &'a [Thing]) {
+    fn pair_up(&mut self, pair: &Pair<'a>, kind: &str, own: Vec<(&'a Thing, ResourceSpec)>, there: &'a [Thing]) {
         let names: BTreeSet<String> = own.iter().map(|(thing, _)| &thing.name).chain(pair.named).cloned().collect();
         let here: Vec<&str> = own.iter().map(|(thing, _)| thing.name.as_str()).collect();
         let partners: Vec<&str> = there.iter().map(|thing| thing.name.as_str()).collect();
@@ -86,7 +86,7 @@ impl<'a> Found<'a> {
                 partner(&thing.name)
             };
             let keys = other.map(|other| both(pair, kind, &thing.keys, &other.keys)).unwrap_or_default();
-            match Declared::read(kind, &keys) {
+            match ResourceSpec::read(kind, &keys) {
                 Some(resource) if resource.names().len() == 2 => {
                     self.entries.push(Entry { name: &thing.name, resource, keys });
                 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use mesh_core::diagnostics::alike::{self, Kinship, Matches, kinship};
 use mesh_core::diagnostics::{Cluster, Finding, Inventory, NodeGroup, Sight};
 use mesh_core::kinds::eks::Eks;
+use mesh_core::kinds::rds::Rds;
 use mesh_core::kinds::{Declares, KEYS, ONES};
 
 use super::databases::{Databases, Entry};
@@ -28,7 +29,7 @@ pub fn resources(pair: &Pair<'_>) -> Resources {
     let mut names = Names::default();
     let declared = Found::from_pair(pair);
     let databases = Databases::from_pair(pair, &declared);
-    let mut others: Others<'_> = vec![("rds", databases.others.clone())];
+    let mut others: Others<'_> = vec![(Rds::KEY, databases.others.clone())];
     others.extend(declared.others.iter().cloned());
     let mut entries: Vec<String> = databases.entries.iter().map(|entry| database(pair, &mut names, entry)).collect();
     let mut notes = String::new();

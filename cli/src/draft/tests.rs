@@ -1,5 +1,5 @@
 use mesh_core::diagnostics::{Cluster, Database, Finding, NodeGroup, Sight, Thing, Zone, ZoneName};
-use mesh_core::kinds::Declared;
+use mesh_core::kinds::ResourceSpec;
 use mesh_core::kinds::dynamodb::DynamodbGlobalTable;
 use mesh_core::kinds::ecs::{Ecs, EcsService};
 use mesh_core::kinds::eks::EksCluster;
@@ -66,9 +66,9 @@ fn things(at: &str, prefix: &str, tasks: u32) -> BTreeMap<String, Sight<Vec<Thin
     let service = EcsService { cluster: prefix.to_owned(), service: "maip-reports".to_owned(), tasks };
     let kafka = format!("{prefix}-kafka");
     let found = [
-        (table.clone(), Declared::DynamodbGlobalTable(DynamodbGlobalTable { table, regions })),
-        (format!("{prefix}/maip-reports"), Declared::Ecs(Ecs { services: [(region(at), service)].into() })),
-        (kafka.clone(), Declared::Msk(Msk { clusters: [(region(at), kafka)].into() })),
+        (table.clone(), ResourceSpec::DynamodbGlobalTable(DynamodbGlobalTable { table, regions })),
+        (format!("{prefix}/maip-reports"), ResourceSpec::Ecs(Ecs { services: [(region(at), service)].into() })),
+        (kafka.clone(), ResourceSpec::Msk(Msk { clusters: [(region(at), kafka)].into() })),
     ];
     found.map(|(name, of)| (of.key().to_owned(), Sight::whole(vec![Thing { name, keys: of.write() }]))).into()
 }
@@ -159,7 +159,7 @@ fn validate_points_at_exactly_the_blanks_and_at_nothing_once_they_are_filled() {
 }
 
 fn clusters(manifest: &mesh_core::manifest::Manifest) -> &BTreeMap<mesh_core::model::ids::RegionId, EksCluster> {
-    let Some((_, Declared::Eks(eks))) = manifest.declared().find(|(_, declared)| declared.key() == "eks") else {
+    let Some((_, ResourceSpec::Eks(eks))) = manifest.declared().find(|(_, declared)| declared.key() == "eks") else {
         panic!("no clusters")
     };
     &eks.clusters
@@ -584,11 +584,12 @@ fn an_aurora_global_database_is_one_entry_and_its_instances_leave_no_doubt() {
 fn the_standby_gets_the_tasks_of_the_primary_and_a_table_names_the_two_regions() {
     let yaml = filled(&drafted(&maip(), "maip").yaml);
     let manifest = mesh_manifest::parse(&yaml, "draft.yaml").unwrap_or_else(|found| panic!("{found:?}\n{yaml}"));
-    let found: Vec<(&str, &Declared)> = manifest.declared().collect();
+    let found: Vec<(&str, &ResourceSpec)> = manifest.declared().collect();
     let [
-        ("prod-merchant-analytics", Declared::DynamodbGlobalTable(table)),
+        (_, ResourceSpec::Rds(_)),
+        ("prod-merchant-analytics", ResourceSpec::DynamodbGlobalTable(table)),
         ("cluster", _),
-        ("reports", Declared::Ecs(ecs)),
+        ("reports", ResourceSpec::Ecs(ecs)),
         ("kafka", _),
     ] = found.as_slice()
     else {

@@ -106,8 +106,9 @@ fn rounded(took: Duration) -> Duration {
 
 /// The record sets of a name as they are and as they will be: what a person checks before traffic is shifted.
 fn before_and_after(step: &Step, paint: Paint) -> String {
-    let (Action::Dns(step), Some(Action::Dns(undo))) = (&step.action, &step.undo) else { return String::new() };
-    let (Some(after), Some(before)) = (step.published(), undo.published()) else { return String::new() };
+    let (Some(after), Some(before)) = (step.action.published(), step.undo.as_ref().and_then(Action::published)) else {
+        return String::new();
+    };
     let lines = |word: &str, sets: &[RecordSet]| {
         let line = |(nth, set): (usize, &RecordSet)| {
             let word = if nth == 0 { word } else { "" };
@@ -115,7 +116,7 @@ fn before_and_after(step: &Step, paint: Paint) -> String {
         };
         sets.iter().enumerate().map(line).collect::<String>()
     };
-    lines("before", before) + &lines("after", after)
+    lines("before", before.sets) + &lines("after", after.sets)
 }
 
 fn details(step: &Step, paint: Paint) -> String {
@@ -139,10 +140,7 @@ fn details(step: &Step, paint: Paint) -> String {
 /// Describes an action and its parameters.
 pub fn action(action: &Action) -> String {
     match action {
-        Action::Rds(step) => step.details(text::duration),
-        Action::Postgres(step) => step.details(text::duration),
         Action::Grant => "commit the write authority of the target".to_owned(),
-        Action::Dns(step) => step.details(),
         Action::ResolversAnswer { names } => {
             format!(
                 "wait until the resolvers answer {} as changed",
@@ -167,13 +165,12 @@ pub fn action(action: &Action) -> String {
         Action::OtherRun { kind, to, .. } => format!("start a {kind} to {to}, and wait until it is done"),
         Action::HookFence { hook } => format!("run the agent's hook {hook} until its check says closed"),
         Action::HookUnfence { hook } => format!("run the agent's hook {hook} until its check says open"),
-        Action::ApiGateway(step) => step.details(),
         Action::HttpVerify { url, expect_status, body_contains, consecutive } => {
             let body = body_contains.as_ref().map(|text| format!(" and {text:?} in the body")).unwrap_or_default();
             format!("GET {url} until it answers {expect_status}{body}, {consecutive} times in a row")
         }
         Action::SnsNotify { topic_arn, subject, .. } => format!("publish {subject:?} to {topic_arn}"),
-        Action::Kind { act } => act.details(text::duration),
+        Action::Resource(step) => step.details(text::duration),
         Action::Notify { outlet, alert } => format!("send {:?} by {}", alert.subject, outlet.name()),
     }
 }

@@ -1,6 +1,7 @@
 //! Renders a rehearsal: what each step of a failover would find now.
 
-use mesh_core::plan::{Action, DnsStep, Plan, Role, Step};
+use mesh_core::kinds::dns::Mechanism;
+use mesh_core::plan::{Action, Plan, Role, Step};
 use mesh_proto::v1::CheckVerdict;
 use serde_json::Value;
 
@@ -40,10 +41,8 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
     };
     // Route 53's control plane, or a zone's server, may be lost with the region. The records are then changed later.
     let follows = |check: &&StepCheck| {
-        let changes = |action: &Action| {
-            matches!(action, Action::Dns(DnsStep::Route53Check { .. } | DnsStep::Route53Replace { .. }))
-                || matches!(action, Action::Dns(DnsStep::DnsCheck { .. } | DnsStep::DnsReplace { .. }))
-        };
+        let changes =
+            |action: &Action| action.record().is_some_and(|name| name.steer.mechanism() == Mechanism::ZoneUpdate);
         is_silent && step(check).is_some_and(|step| changes(&step.action))
     };
     let silent = |check: &StepCheck| moot(check) || unseen(&check) && (left(&check) || follows(&check));
@@ -73,7 +72,7 @@ const fn asks_resolvers(step: &Step) -> bool {
 }
 
 /// A run is done without its notices: the service has moved by then.
-const fn is_notice(step: &Step) -> bool {
+fn is_notice(step: &Step) -> bool {
     matches!(step.action, Action::SnsNotify { .. })
 }
 

@@ -1,6 +1,7 @@
 //! The lines that a command prints when its run has ended.
 
-use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
+use mesh_core::kinds::dns::{Mechanism, RecordStep};
+use mesh_core::plan::{PlanKind, Step};
 use mesh_core::state::run::{Run, RunState};
 
 use crate::render::{plan, text};
@@ -8,7 +9,7 @@ use crate::render::{plan, text};
 /// For each name of a shift: how many answers of the zone's name servers led to each target.
 fn answered(run: &Run) -> Vec<String> {
     let of = |step: &Step| {
-        let Action::Dns(DnsStep::Route53Replace { record, .. }) = &step.action else { return None };
+        let RecordStep { record, steer, .. } = step.action.moves_by(Mechanism::ZoneUpdate)?;
         let outcome = run.steps.get(&step.id)?.forward.intents.last()?.outcome.as_ref()?;
         let read_back: serde_json::Value = serde_json::from_str(&outcome.read_back).ok()?;
         let counts: Vec<(&String, u64)> = read_back
@@ -20,7 +21,8 @@ fn answered(run: &Run) -> Vec<String> {
         let all: u64 = counts.iter().map(|(_, count)| count).sum();
         let parts: Vec<String> = counts.iter().map(|(id, count)| format!("{id} {count}")).collect();
         let none = counts.iter().filter(|(_, count)| *count == 0 && all > 0);
-        let none = none.map(|(id, _)| format!(". Route 53 sees {id} unhealthy, or its weight is very small"));
+        let none = none
+            .map(|(id, _)| format!(". {} sees {id} unhealthy, or its weight is very small", steer.provider().noun()));
         Some(format!("\n  {record}: of {all} answers, {}{}", parts.join(", "), none.collect::<String>()))
     };
     if run.plan.kind == PlanKind::Shift { run.plan.steps.iter().filter_map(of).collect() } else { Vec::new() }

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::kinds::rds::{Rds, RdsInstance};
 use mesh_core::manifest::steps::{Does, OnFailure, Procedure, ProcedureStep, Side, Task};
 use mesh_core::manifest::{
-    Channel, Manifest, Notice, Objectives, Policy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole,
-    Resource, ResourceKind, Routing, Severity, Steer, TrafficRecord, Verification, WriterMode,
+    Channel, Manifest, Notice, Objectives, Policy, RecordData, RecordKind, RecordSet, RegionRole, Resource, Routing,
+    Severity, Steer, TrafficRecord, Verification, WriterMode,
 };
 use mesh_core::model::ids::{IntentSeq, RegionId, RunId, ServiceId};
 use mesh_core::plan::{Direction, Plan};
@@ -60,10 +62,10 @@ pub fn maip() -> Manifest {
         checks: Vec::new(),
         resources: vec![Resource {
             name: "database".to_owned(),
-            kind: ResourceKind::Rds {
+            kind: ResourceSpec::Rds(Rds {
                 instances: BTreeMap::from([(region(EAST), instance("east-db")), (region(WEST), instance("west-db"))]),
                 backup_retention_days: 7,
-            },
+            }),
         }],
         traffic: vec![TrafficRecord {
             name: "api".to_owned(),
@@ -205,7 +207,7 @@ pub fn maip_named(name: &str) -> Manifest {
     let mut manifest = maip();
     manifest.service = name.parse().expect("a name");
     for resource in &mut manifest.resources {
-        let ResourceKind::Rds { instances, .. } = &mut resource.kind else { continue };
+        let ResourceSpec::Rds(Rds { instances, .. }) = &mut resource.kind else { continue };
         instances.values_mut().for_each(|one| one.instance = format!("{name}-{}", one.instance));
     }
     manifest

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use crate::controller::engine::{AgentPresence, View};
 use crate::health::Verdict;
-use crate::kinds::Declared;
+use crate::kinds::ResourceSpec;
 use crate::kinds::dynamodb::DynamodbGlobalTable;
 use crate::kinds::ecs::{Ecs, EcsService};
+use crate::kinds::rds::{Rds, RdsInstance};
 use crate::lease::Stamp;
 use crate::manifest::{
-    Channel, Manifest, Notice, Objectives, Policy, RdsInstance, RecordData, RecordKind, RecordSet, RegionRole,
-    Resource, ResourceKind, Routing, Severity, Steer, TrafficRecord, Verification, WriterMode,
+    Channel, Manifest, Notice, Objectives, Policy, RecordData, RecordKind, RecordSet, RegionRole, Resource, Routing,
+    Severity, Steer, TrafficRecord, Verification, WriterMode,
 };
 use crate::model::ids::{AgentId, Hash32, RegionId, ServiceId};
 use crate::model::time::Timestamp;
@@ -74,13 +75,13 @@ pub fn maip() -> Manifest {
         checks: Vec::new(),
         resources: vec![Resource {
             name: "database".to_owned(),
-            kind: ResourceKind::Rds {
+            kind: ResourceSpec::Rds(Rds {
                 instances: BTreeMap::from([
                     (region(EAST), instance("maip-prod-postgres")),
                     (region(WEST), instance("maip-prod-postgres-replica")),
                 ]),
                 backup_retention_days: 7,
-            },
+            }),
         }],
         traffic: vec![TrafficRecord {
             name: "api".to_owned(),
@@ -205,16 +206,16 @@ pub fn start(fleet: &Fleet, to: &str) -> Command {
 }
 
 /// A global table with a replica in each of these regions.
-pub fn global_table(table: &str, regions: &[&str]) -> ResourceKind {
+pub fn global_table(table: &str, regions: &[&str]) -> ResourceSpec {
     let regions = regions.iter().map(|name| region(name)).collect();
-    ResourceKind::Declared(Declared::DynamodbGlobalTable(DynamodbGlobalTable { table: table.to_owned(), regions }))
+    ResourceSpec::DynamodbGlobalTable(DynamodbGlobalTable { table: table.to_owned(), regions })
 }
 
 /// An ECS service with four tasks. `clusters`: regions, each with its cluster.
-pub fn task_service(service: &str, clusters: &[(&str, &str)]) -> ResourceKind {
+pub fn task_service(service: &str, clusters: &[(&str, &str)]) -> ResourceSpec {
     let ecs = |cluster: &str| EcsService { cluster: cluster.to_owned(), service: service.to_owned(), tasks: 4 };
     let services = clusters.iter().map(|(name, cluster)| (region(name), ecs(cluster))).collect();
-    ResourceKind::Declared(Declared::Ecs(Ecs { services }))
+    ResourceSpec::Ecs(Ecs { services })
 }
 
 /// All clocks of an agent show this time.

@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 use self::clients::Clients;
 use self::drills::DrillPolicy;
 use self::rollouts::RolloutSpec;
-use crate::kinds::Declared;
+use crate::kinds::api_gateway::ApiGateway;
+use crate::kinds::writer::{DatabaseProperties, Found};
+use crate::kinds::{Context, KEYS, ResourceSpec};
 use crate::model::ids::{Name, RegionId, ServiceId};
 
 pub mod clients;
@@ -41,9 +43,6 @@ pub mod rollouts;
 pub use probe::{
     Alarm, Check, Decimal, DecimalError, DnsRecord, Metric, Missing, PostgresqlRole, Probe, Threshold, Vantage,
 };
-
-pub use crate::kinds::postgres::PostgresInstance;
-pub use crate::kinds::rds::{Placement, RdsInstance};
 
 /// One service. `service` is its identity; a later `apply` with the same name is its next version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,28 +144,7 @@ pub struct Resource {
     #[schemars(with = "Name")]
     pub name: String,
     #[serde(flatten)]
-    pub kind: ResourceKind,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case")]
-pub enum ResourceKind {
-    /// A primary DB instance and its cross-region read replicas.
-    Rds {
-        /// The instance in every region of the service.
-        instances: BTreeMap<RegionId, RdsInstance>,
-        /// Automated backups of a promoted instance. Failback needs them.
-        #[schemars(range(min = 1, max = 35), extend("default" = 7))]
-        backup_retention_days: u32,
-    },
-    /// A PostgreSQL primary and its streaming replicas.
-    Postgresql {
-        /// The server in every region of the service.
-        instances: BTreeMap<RegionId, PostgresInstance>,
-    },
-    /// A resource of a kind that has its own module.
-    #[serde(untagged)]
-    Declared(Declared),
+    pub kind: ResourceSpec,
 }
 
 /// 1 to 100, written `80%`.
@@ -468,29 +446,55 @@ impl Manifest {
         names(one, other) || names(other, one)
     }
 
-    /// Databases of a `single` service that have to be fenced and promoted.
-    pub fn databases(&self) -> impl Iterator<Item = (&str, &BTreeMap<RegionId, RdsInstance>, u32)> {
-        self.resources.iter().filter_map(|resource| match &resource.kind {
-            ResourceKind::Rds { instances, backup_retention_days } => {
-                Some((resource.name.as_str(), instances, *backup_retention_days))
-            }
-            ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => None,
-        })
+    /// What a kind may read of it.
+    pub fn context(&self) -> Context<'_> {
+        Context {
+            service: &self.service,
+            regions: &self.regions,
+            writer: self.writer,
+            rpo: self.objectives.rpo,
+            fence_timeout: self.policy.fence_timeout,
+            promote_timeout: self.policy.promote_timeout,
+            traffic: &self.traffic,
+            accepted_risks: &self.accepted_risks,
+        }
     }
 
-    /// PostgreSQL servers of a `single` service that have to be fenced and promoted.
-    pub fn postgres(&self) -> impl Iterator<Item = (&str, &BTreeMap<RegionId, PostgresInstance>)> {
-        self.resources.iter().filter_map(|resource| match &resource.kind {
-            ResourceKind::Postgresql { instances } => Some((resource.name.as_str(), instances)),
-            ResourceKind::Rds { .. } | ResourceKind::Declared(_) => None,
-        })
+    /// The resources, each with its name in the manifest.
+    pub fn declared(&self) -> impl Iterator<Item = (&str, &ResourceSpec)> {
+        self.resources.iter().map(|resource| (resource.name.as_str(), &resource.kind))
+    }
+
+    /// The resources of one kind, such as `resources_of(Eks::of)`.
+    pub fn resources_of<K: 'static>(&self, of: fn(&ResourceSpec) -> Option<&K>) -> impl Iterator<Item = (&str, &K)> {
+        self.declared().filter_map(move |(name, resource)| Some((name, of(resource)?)))
+    }
+
+    /// The properties of each database that the mesh fences and promotes step by step.
+    pub fn databases(&self) -> impl Iterator<Item = DatabaseProperties> {
+        self.resources.iter().filter_map(|resource| resource.kind.database())
     }
 
     /// The resources that have one writable copy, so that a move promotes the target's.
     pub fn promoted(&self) -> impl Iterator<Item = &str> {
-        let declared = self.declared().filter(|(_, declared)| declared.is_promoted()).map(|(name, _)| name);
-        let rds = self.databases().map(|(name, _, _)| name);
-        rds.chain(self.postgres().map(|(name, _)| name)).chain(declared)
+        self.by_kind().filter(|(_, resource)| resource.is_promoted()).map(|(name, _)| name)
+    }
+
+    /// The throttles that a move closes and opens.
+    pub fn throttles(&self) -> impl Iterator<Item = ApiGateway<'_>> {
+        self.fence
+            .throttled()
+            .filter(|_| self.writer == WriterMode::Single)
+            .map(|(name, stages)| ApiGateway { name, stages })
+    }
+
+    /// The databases of a move, in the order of their steps.
+    pub(crate) fn writers<'m>(&'m self, from: &'m RegionId, to: &'m RegionId) -> impl Iterator<Item = Found<'m>> {
+        self.by_kind().filter_map(|(name, resource)| resource.writer(name, from, to))
+    }
+
+    fn by_kind(&self) -> impl Iterator<Item = (&str, &ResourceSpec)> {
+        KEYS.iter().flat_map(|key| self.declared().filter(|(_, resource)| resource.key() == *key))
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::kinds::Act;
 use crate::manifest::steps::{OnFailure, Question};
 use crate::manifest::{Outlet, RecordSet};
 use crate::model::ids::{Generation, RegionId, ServiceId, StepId};
@@ -16,16 +15,13 @@ use crate::plan::shift::Shares;
 use crate::plan::workflow::Workflow;
 
 pub mod clients;
-mod database;
 pub mod job;
+mod properties;
 mod role;
 pub mod shift;
 pub mod workflow;
 
-pub use crate::kinds::api_gateway::StageStep;
-pub use crate::kinds::dns::DnsStep;
-pub use crate::kinds::postgres::PostgresStep;
-pub use crate::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
+pub use crate::kinds::{CALL_LIFETIME, ResourceStep};
 pub use crate::model::role::Role;
 pub use role::{KINDS, System};
 
@@ -35,13 +31,6 @@ pub const STEPS_MAX: usize = 64;
 pub const BEFORE_DRAIN: &str = "before-drain";
 /// The ids of the steps that copy the last writes of a fenced region begin with this.
 pub const LAST_COPY: &str = "last";
-/// How long a sent AWS call may still arrive, the longest of all. Its signature is valid for five minutes from the date
-/// in it (AWS General Reference, "Signature Version 4"), and that date may be up to five minutes ahead of AWS's clock,
-/// if the agent's is.
-pub const CALL_LIFETIME: Duration = Duration::from_secs(600);
-/// A statement sent to PostgreSQL carries a deadline on the server's own clock, two seconds after its session began,
-/// and does nothing after it. The remainder allows for a clock that is being slewed.
-const POSTGRES_CALL_LIFETIME: Duration = Duration::from_secs(5);
 
 /// How long a program may keep running after its agent was last heard. The agent stops it [`PROGRAM_ALONE`] after it
 /// last heard a leader; the remainder allows for clock drift and for the leader's own wait.
@@ -242,22 +231,17 @@ pub enum Action {
     },
     /// The leader has agents run the preflight checks of a failover to the step's region.
     Rehearse,
-    /// An action that a module of [`crate::kinds`] defines for its resource.
-    Kind { act: Act },
     /// One request to a webhook, or one e-mail. Never part of a plan: it is sent independently of runs.
     Notify { outlet: Outlet, alert: Alert },
-    /// A step on a DB instance. In JSON, this and the following variants have the `type` of their step.
+    /// A step that a kind defines for its resource. In JSON it has the `type` of that step.
     #[serde(untagged)]
-    Rds(RdsStep),
-    /// A step on a PostgreSQL server, or on its host.
-    #[serde(untagged)]
-    Postgres(PostgresStep),
-    /// A step on a DNS name.
-    #[serde(untagged)]
-    Dns(DnsStep),
-    /// A step on a stage of an HTTP API.
-    #[serde(untagged)]
-    ApiGateway(StageStep),
+    Resource(ResourceStep),
+}
+
+impl From<ResourceStep> for Action {
+    fn from(step: ResourceStep) -> Self {
+        Self::Resource(step)
+    }
 }
 
 /// A program that an agent of the step's region runs, without a shell. Its words are templates of [`words`](crate::model::command_line).
@@ -323,15 +307,11 @@ impl Action {
     }
 
     /// Stable name of the action's type, as used in logs, JSON and the audit.
-    pub const fn name(&self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
-            Self::Rds(step) => step.name(),
-            Self::Postgres(step) => step.name(),
             Self::Grant => "grant",
-            Self::Dns(step) => step.name(),
             Self::HookFence { .. } => "hook-fence",
             Self::HookUnfence { .. } => "hook-unfence",
-            Self::ApiGateway(step) => step.name(),
             Self::HttpVerify { .. } => "http-verify",
             Self::SnsNotify { .. } => "sns-notify",
             Self::ClientsLeave { .. } => "clients-leave",
@@ -341,40 +321,18 @@ impl Action {
             Self::Approve { .. } => "approve",
             Self::OtherRun { .. } => "other-run",
             Self::Rehearse => "rehearse",
-            Self::Kind { act } => act.facts().name,
+            Self::Resource(step) => step.name(),
             Self::Notify { .. } => "notify",
-        }
-    }
-
-    /// How long a sent call may still arrive.
-    pub const fn call_lifetime(&self) -> Duration {
-        match self.system() {
-            System::Postgresql => POSTGRES_CALL_LIFETIME,
-            System::Program => PROGRAM_LIFETIME,
-            System::Mesh
-            | System::Rds
-            | System::Route53
-            | System::Dns
-            | System::ApiGateway
-            | System::Cloudwatch
-            | System::Hook
-            | System::Http
-            | System::Sns
-            | System::Kind => CALL_LIFETIME,
         }
     }
 
     /// The resource that it acts on, as outstanding calls name it: `rds/us-east-1/maip-prod-postgres`.
     pub fn resource(&self, region: &RegionId) -> String {
         match self {
-            Self::Rds(step) => format!("rds/{region}/{}", step.instance()),
-            Self::Postgres(step) => format!("postgres/{region}/{}", step.instance().address()),
             Self::Grant => "grant".to_owned(),
-            Self::Dns(step) => step.resource(),
             Self::ClientsLeave { from, .. } => format!("clients/{from}"),
             Self::ResolversAnswer { .. } => format!("resolvers/{region}"),
             Self::HookFence { hook } | Self::HookUnfence { hook } => format!("hook/{region}/{hook}"),
-            Self::ApiGateway(step) => step.resource(region),
             Self::HttpVerify { url, .. } => url.clone(),
             Self::SnsNotify { topic_arn, .. } => topic_arn.clone(),
             Self::RunProgram { program } => format!("program/{region}/{}", program.name),
@@ -382,41 +340,33 @@ impl Action {
             Self::Approve { .. } => "approve".to_owned(),
             Self::Rehearse => "rehearse".to_owned(),
             Self::OtherRun { kind, to, .. } => format!("{kind}/{to}"),
-            Self::Kind { act } => act.thing(region),
+            Self::Resource(step) => step.resource(region),
             Self::Notify { outlet, .. } => format!("{}/{}", outlet.name(), outlet.secret()),
         }
     }
 
     /// What must be true before the call, in words.
-    pub const fn precondition(&self) -> &'static str {
+    pub fn precondition(&self) -> &'static str {
         match self {
-            Self::Rds(step) => step.precondition(),
-            Self::Postgres(step) => step.precondition(),
             Self::Grant => "every region with older write authority is closed, by proof or by two-person consent",
-            Self::Dns(step) => step.precondition(),
             Self::HookFence { .. } | Self::HookUnfence { .. } => "the agent's configuration has a hook of this name",
-            Self::ApiGateway(_) => StageStep::PRECONDITION,
             Self::HttpVerify { .. } => "none",
             Self::SnsNotify { .. } => "the topic exists",
             Self::ClientsLeave { .. } | Self::ResolversAnswer { .. } => "none",
             Self::RunProgram { .. } => "the agent's configuration allows this command",
             Self::Wait { .. } | Self::Approve { .. } | Self::Rehearse => "none",
             Self::OtherRun { .. } => "no other run changes the service",
-            Self::Kind { act } => act.facts().precondition,
+            Self::Resource(step) => step.precondition(),
             Self::Notify { .. } => "the agent has the channel's secret",
         }
     }
 
     /// What is read from the provider before the step counts as done, in words.
-    pub const fn read_back(&self) -> &'static str {
+    pub fn read_back(&self) -> &'static str {
         match self {
-            Self::Rds(step) => step.read_back(),
-            Self::Postgres(step) => step.read_back(),
             Self::Grant => "the commit itself",
-            Self::Dns(step) => step.read_back(),
             Self::HookFence { .. } => "the hook's check ends with exit code 0: closed",
             Self::HookUnfence { .. } => "the hook's check ends with exit code 1: open",
-            Self::ApiGateway(step) => step.read_back(),
             Self::HttpVerify { .. } => "the answers themselves",
             Self::SnsNotify { .. } => "the message id (SNS has no read-back)",
             Self::ClientsLeave { .. } => "the requests that CloudWatch has of the old load balancers",
@@ -429,7 +379,7 @@ impl Action {
             Self::Approve { .. } => "the approvals of enrolled keys",
             Self::OtherRun { .. } => "that run is done",
             Self::Rehearse => "the results of the preflight checks",
-            Self::Kind { act } => act.facts().read_back,
+            Self::Resource(step) => step.read_back(),
             Self::Notify { .. } => "the receiver's answer",
         }
     }

@@ -7,8 +7,7 @@ use self::closing::closing_plan;
 pub use self::closing::fence_steps;
 use crate::health;
 use crate::health::loss::{self, LagSample, Onset};
-use crate::kinds::writer::Draft;
-use crate::kinds::{admit_requests, dns, stop_requests, throttle_warnings};
+use crate::kinds::{Draft, FenceUse, dns};
 use crate::manifest::{Manifest, Severity, WriterMode};
 use crate::model::ids::{RegionId, ServiceId, StepId};
 use crate::plan::shift::Shares;
@@ -171,7 +170,7 @@ pub fn plan_closing(service: &Service, region: &RegionId) -> Option<Plan> {
     };
     let mut plan = closing_plan(&moved);
     plan.steps.retain(|step| step.action.snapshot().is_none());
-    plan.steps.iter_mut().for_each(|step| step.action.spare_replica());
+    plan.steps.iter_mut().for_each(|step| step.action.adapt_fence(FenceUse::Standby));
     (!needs_a_proof(&plan)).then_some(plan)
 }
 
@@ -265,7 +264,8 @@ impl Builder<'_> {
         }
         closed.extend(self.close_declared(looks)?);
         let (manifest, policy) = (self.manifest, &self.manifest.policy);
-        let mut stopped = self.place_all(stop_requests(manifest, self.from), self.from, looks, policy.fence_timeout)?;
+        let throttles = manifest.throttles().filter_map(|throttle| throttle.stop_requests(self.from));
+        let mut stopped = self.place_all(throttles, self.from, looks, policy.fence_timeout)?;
         stopped.extend(self.stop_declared(looks)?);
         // If no step closes the region, the grant waits for the checks as well, not only for the throttle.
         if closed.is_empty() {
@@ -290,7 +290,7 @@ impl Builder<'_> {
             writable.insert(self.open_by_hook(hook, &written)?);
         }
         writable.extend(self.place_all(
-            admit_requests(manifest, self.to),
+            manifest.throttles().filter_map(|throttle| throttle.admit_requests(self.to)),
             self.to,
             &written,
             policy.promote_timeout,
@@ -391,13 +391,14 @@ impl Builder<'_> {
     fn place(
         &mut self,
         name: &str,
-        draft: Draft,
+        draft: Draft<impl Into<Action>>,
         region: &RegionId,
         after: BTreeSet<StepId>,
         timeout: Duration,
     ) -> Result<StepId, PlanError> {
-        let id = step_id(draft.action.name(), name)?;
-        Ok(self.push(id, draft.title, region.clone(), draft.action, after, timeout, RETRY, draft.undo))
+        let (action, undo): (Action, _) = (draft.action.into(), draft.undo.map(Into::into));
+        let id = step_id(action.name(), name)?;
+        Ok(self.push(id, draft.title, region.clone(), action, after, timeout, RETRY, undo))
     }
 
     /// Adds steps that run in parallel.
@@ -494,7 +495,8 @@ fn other_standbys(manifest: &Manifest, from: &RegionId, to: &RegionId) -> Option
 
 /// `has_traffic`: the service has DNS names, even if this plan leaves them out.
 fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId, has_traffic: bool) -> Vec<String> {
-    let mut warnings = Vec::from_iter(dns::warning(manifest, from));
+    let mut warnings: Vec<String> =
+        dns::providers(&manifest.traffic).filter_map(|provider| provider.warning(from)).collect();
     if !has_traffic {
         warnings.push(format!(
             "the manifest has no `traffic`, so no DNS name is changed: clients continue to use {from} unless something \
@@ -503,7 +505,7 @@ fn warnings(manifest: &Manifest, from: &RegionId, to: &RegionId, has_traffic: bo
     }
     warnings.extend(clients::warnings(manifest));
     warnings.extend(custom::warnings(manifest, from));
-    warnings.extend(throttle_warnings(manifest, from));
+    warnings.extend(manifest.throttles().filter_map(|throttle| throttle.best_effort_warning(from)));
     warnings.extend(manifest.resources.iter().filter_map(|resource| kinds::warning(resource, to)));
     warnings
 }

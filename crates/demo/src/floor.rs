@@ -91,9 +91,10 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
+    use mesh_core::kinds::rds::RdsStep;
     use mesh_core::model::ids::{Generation, Hash32, RegionId};
     use mesh_core::model::time::Timestamp;
-    use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, RdsStep, Retry, Reversibility};
+    use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, ResourceStep, Retry, Reversibility};
     use mesh_core::state::run::{Cause, RunState, StepRun, Work, WorkState};
 
     use super::*;
@@ -107,7 +108,7 @@ mod tests {
             id: id.parse().expect("a name"),
             title: String::new(),
             region: region("us-west-2"),
-            action: Action::Rds(RdsStep::Reboot { instance: instance.to_owned() }),
+            action: Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: instance.to_owned() })),
             after: after.iter().map(|id| id.parse().expect("a name")).collect(),
             timeout: Duration::from_secs(60),
             retry: Retry { attempts_max: 1, backoff_min: Duration::ZERO, backoff_max: Duration::ZERO },

@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use mesh_core::health::{RegionVerdict, Sees, Verdict};
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::model::ids::{RunId, ServiceId};
 use mesh_core::model::time::{Timestamp, duration_millis};
-use mesh_core::plan::{Action, DnsStep, PredictedLoss};
+use mesh_core::plan::{Action, PredictedLoss, ResourceStep};
 use mesh_core::state::run::Run;
 use mesh_proto::v1::change_membership_request::Change;
 use mesh_runtime::client::CallLimits;
@@ -220,7 +221,11 @@ async fn raise(dir: &Path, programs: Programs, story: &Story<'_>, by_health: boo
 
 /// When the commit was made that changes what agents answer to health checks.
 fn steered_at(run: &Run) -> Option<Timestamp> {
-    let step = run.plan.steps.iter().find(|step| matches!(step.action, Action::Dns(DnsStep::SteerMove { .. })))?;
+    let step = run
+        .plan
+        .steps
+        .iter()
+        .find(|step| matches!(step.action, Action::Resource(ResourceStep::Dns(DnsStep::SteerMove { .. }))))?;
     run.steps.get(&step.id)?.forward.started_at
 }
 

@@ -11,10 +11,10 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::FenceState;
-use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
+use mesh_core::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, StageStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::kind::{Context, Kind};
 use mesh_providers::survey::{Scene, preflight};
@@ -85,7 +85,7 @@ impl Kind for Stages {
 async fn diagnose(scene: &Scene<'_>, examination: &Examination, of: &ApiStage) -> Finding {
     let subject = format!("{} api-gateway {}/{}", scene.region, of.api, of.stage);
     let serves = examination.active == *scene.region;
-    let action = if serves { of.closing() } else { of.opening() };
+    let action = Action::from(if serves { of.closing() } else { of.opening() });
     let observation = match preflight::observe(scene, examination, &subject, action).await {
         Ok(observation) => observation,
         Err(finding) => return finding,
@@ -126,7 +126,7 @@ fn decide(job: &Job, found: &Stage) -> Observation {
     if let Some(newer) = note.as_ref().filter(|note| note.generation > generation) {
         return Observation::Superseded { found: format!("closed at generation {}", newer.generation) };
     }
-    if let Action::ApiGateway(StageStep::Open { open, .. }) = &job.action {
+    if let Action::Resource(ResourceStep::ApiGateway(StageStep::Open { open, .. })) = &job.action {
         return opened(found, note.as_ref(), *open);
     }
     closed(found, note, generation)

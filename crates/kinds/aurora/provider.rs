@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
 use mesh_core::health::signal::FenceState;
 use mesh_core::kinds::aurora::{Aurora, Does};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::{Declares, Deed, Template};
 use mesh_core::model::aws::rds::DbStatus;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;

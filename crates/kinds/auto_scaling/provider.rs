@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use aws_sdk_autoscaling::{Client, types};
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
 use mesh_core::kinds::auto_scaling::{AutoScaling, Does};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::{Declares, Deed, Template};
 use mesh_core::manifest::Percent;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding, Sight};
 use mesh_core::kinds::eks::{Does, Eks, EksCluster, Nodes};
-use mesh_core::kinds::{Act, Declares, Deed};
+use mesh_core::kinds::{Declares, Deed, ResourceStep};
 use mesh_core::model::aws::states::{State, of_eks_issue, of_eks_nodegroup};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Job, Observation};
@@ -139,8 +139,8 @@ fn kubernetes(aws: &Aws) -> pods::Api {
 }
 
 /// The plan may raise a node group's maximum; whether AWS has that many instances is known only then.
-fn advice(act: &Act, subject: &str, read_back: &str) -> Option<Finding> {
-    let Act::Eks(deed) = act else { return None };
+fn advice(act: &ResourceStep, subject: &str, read_back: &str) -> Option<Finding> {
+    let ResourceStep::Eks(deed) = act else { return None };
     let own = deed.resource.clusters.get(&deed.to).filter(|_| deed.does == Does::CheckNodes)?;
     let (group, Nodes { max, desired, .. }) = own.group()?;
     let found: Sizes = serde_json::from_str(read_back).ok()?;

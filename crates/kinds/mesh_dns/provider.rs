@@ -10,11 +10,12 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::NameDrift;
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{Steer, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{Job, Observation, WARNINGS};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::config::validate::NAME_SERVERS_MAX;
 use mesh_provider_api::records::{mark, token_name};
 use mesh_providers::aws::error::ReadError;
@@ -57,7 +58,9 @@ impl Kind for NameServers {
                     record: traffic.record.clone(),
                     sets: Vec::new(),
                 };
-                findings.extend(preflight::run(scene, examination, &subject, Action::Dns(check)).await.0);
+                findings.extend(
+                    preflight::run(scene, examination, &subject, Action::Resource(ResourceStep::Dns(check))).await.0,
+                );
             }
         }
         findings
@@ -70,8 +73,9 @@ impl Kind for NameServers {
 
 impl NameServers {
     async fn look(&self, job: &Job) -> Observation {
-        let Action::Dns(DnsStep::MeshDnsCheck { zone, record, sets } | DnsStep::MeshDnsAnswer { zone, record, sets }) =
-            &job.action
+        let Action::Resource(ResourceStep::Dns(
+            DnsStep::MeshDnsCheck { zone, record, sets } | DnsStep::MeshDnsAnswer { zone, record, sets },
+        )) = &job.action
         else {
             return Observation::blocked(format!("{} answers no name", job.action.name()));
         };

@@ -12,11 +12,12 @@ use futures::future::join_all;
 use mesh_core::controller::drift::READ_TIMEOUT;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::FenceState;
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::StepSpec;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::time::duration_millis;
+use mesh_core::plan::Direction;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Direction, PostgresStep};
 use mesh_provider_api::probe::ResourceQuestion;
 use mesh_provider_api::{Lag, Replica};
 use mesh_providers::aws::error::ReadError;
@@ -114,9 +115,14 @@ impl Kind for Servers {
     }
 
     async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
-        join_all(examination.manifest.postgres().map(|(_, instances)| diagnose::server(scene, examination, instances)))
-            .await
-            .concat()
+        join_all(
+            examination
+                .manifest
+                .resources_of(Postgresql::of)
+                .map(|(_, Postgresql { instances })| diagnose::server(scene, examination, instances)),
+        )
+        .await
+        .concat()
     }
 
     async fn probe(

@@ -8,13 +8,14 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::FenceState;
-use mesh_core::manifest::RdsInstance;
+use mesh_core::kinds::StepSpec;
+use mesh_core::kinds::rds::{self, FormerInstance, RdsInstance, RdsStep, SecurityGroupPurpose};
 use mesh_core::model::aws::rds::DbStatus;
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::problem::Problem;
 use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Direction;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Direction, FormerInstance, RdsStep, SecurityGroupPurpose};
 use mesh_provider_api::probe::ResourceQuestion;
 use mesh_provider_api::{Lag, Replica};
 use mesh_providers::aws::Aws;
@@ -101,7 +102,7 @@ impl Kind for Databases {
 
     async fn diagnose(&self, scene: &Scene<'_>, examination: &Examination) -> Vec<Finding> {
         let mut checks = Vec::new();
-        for (name, instances, _) in examination.manifest.databases() {
+        for (name, rds::Rds { instances, .. }) in examination.manifest.resources_of(rds::Rds::of) {
             checks.push(async move {
                 let subject = format!("{} {name}", scene.region);
                 bounded(&subject, diagnose::look(scene, examination, instances))

@@ -12,11 +12,12 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{RData, Record, RecordType};
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::NameDrift;
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::config::ZoneConfig;
 use mesh_provider_api::config::validate::UPDATE_SERVERS_MAX;
 use mesh_provider_api::permit;
@@ -100,10 +101,13 @@ impl Kind for Zones {
         };
         let seen = serde_json::from_str::<Before>(before).ok();
         let changes = match (&job.action, &seen) {
-            (Action::Dns(DnsStep::DnsCreateToken { .. }), _) => batch::create_token(record, job.token),
-            (Action::Dns(DnsStep::DnsReplace { sets: wanted, .. }), Some(Before { token, sets }))
-                if token.is_some() || adopts(job, "dns-check") =>
-            {
+            (Action::Resource(ResourceStep::Dns(DnsStep::DnsCreateToken { .. })), _) => {
+                batch::create_token(record, job.token)
+            }
+            (
+                Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { sets: wanted, .. })),
+                Some(Before { token, sets }),
+            ) if token.is_some() || adopts(job, "dns-check") => {
                 if let Err(reason) = batch::refuse_empty(wanted) {
                     return CallResult::Rejected { reason };
                 }
@@ -156,7 +160,7 @@ impl Zones {
     async fn look(&self, job: &Job) -> Result<Observation, Fault> {
         let (zone, record) = place(job).map_err(|reason| Fault::Refused(reason.into()))?;
         let mut link = self.link(zone).await?;
-        if let Action::Dns(DnsStep::DnsCheck { sets, .. }) = &job.action {
+        if let Action::Resource(ResourceStep::Dns(DnsStep::DnsCheck { sets, .. })) = &job.action {
             let seen = inspect(&mut link, zone, record).await?;
             let observation = check::observe(job.token, record, sets, &seen, job.retried_by_person);
             if matches!(observation, Observation::Satisfied { .. }) {
@@ -165,7 +169,7 @@ impl Zones {
             return Ok(observation);
         }
         let listing = listing(&mut link, record).await?;
-        let decision = if let Action::Dns(DnsStep::DnsReplace { sets, .. }) = &job.action {
+        let decision = if let Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { sets, .. })) = &job.action {
             decide::replace(job.token, record, sets, &listing, adopts(job, "dns-check"))
         } else {
             decide::create_token(record, &listing)
@@ -212,11 +216,11 @@ impl Zones {
 }
 
 fn place(job: &Job) -> Result<(&str, &str), String> {
-    let Action::Dns(
+    let Action::Resource(ResourceStep::Dns(
         DnsStep::DnsCheck { zone, record, .. }
         | DnsStep::DnsReplace { zone, record, .. }
         | DnsStep::DnsCreateToken { zone, record },
-    ) = &job.action
+    )) = &job.action
     else {
         return Err(format!("{} changes no name of a zone", job.action.name()));
     };
@@ -320,6 +324,8 @@ async fn others(link: &mut Link, record: &str) -> Result<BTreeSet<String>, Fault
 
 #[cfg(test)]
 mod tests {
+    use mesh_core::plan::ResourceStep;
+
     use super::*;
     use crate::tests::test_jobs;
 
@@ -333,8 +339,11 @@ mod tests {
             data: RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.1".to_owned()] },
         }];
         let (zone, record) = ("example.com", "api.example.com");
-        let action =
-            Action::Dns(DnsStep::DnsCheck { zone: zone.to_owned(), record: record.to_owned(), sets: sets.clone() });
+        let action = Action::Resource(ResourceStep::Dns(DnsStep::DnsCheck {
+            zone: zone.to_owned(),
+            record: record.to_owned(),
+            sets: sets.clone(),
+        }));
         // A person has seen that there is no token.
         let job = Job { retried_by_person: true, ..test_jobs::job("dns-check-api", action) };
         let seen = check::observe(

@@ -10,10 +10,11 @@ use async_trait::async_trait;
 use aws_config::SdkConfig;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::NameDrift;
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{RecordSet, Steer, TrafficRecord};
 use mesh_core::model::ids::{RegionId, Token};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::config::ProvidersConfig;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::clock::unix_now;
@@ -143,7 +144,7 @@ impl Records {
     }
 
     pub(crate) async fn check(&self, job: &Job) -> Observation {
-        let Action::Dns(DnsStep::Route53Check { zone_id, record, sets }) = &job.action else {
+        let Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { zone_id, record, sets })) = &job.action else {
             return Observation::blocked(format!("{} is not a check of a name", job.action.name()));
         };
         match self.inspect(zone_id, record, sets, OTHER_ZONES_WITHIN).await {
@@ -217,7 +218,7 @@ impl Records {
         let Some(listing) = listing else {
             return Ok(Observation::Pending { note: format!("{} is PENDING", accepted.unwrap_or("the change")) });
         };
-        let decision = if let Action::Dns(DnsStep::Route53Replace { sets, .. }) = &job.action {
+        let decision = if let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })) = &job.action {
             decide::replace(job.token, record, sets, &listing, adopts(job, LOOK))
         } else {
             decide::create_token(record, &listing)
@@ -277,7 +278,7 @@ impl Records {
             Err(reason) => return CallResult::Rejected { reason },
         };
         let comment = format!("mesh {} {}", job.token, job.key);
-        let Action::Dns(DnsStep::Route53Replace { sets: wanted, .. }) = &job.action else {
+        let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets: wanted, .. })) = &job.action else {
             return self.route53.change(zone_id, &batch::create_token(record, job.token), &comment).await;
         };
         if let Err(reason) = batch::refuse_empty(wanted) {
@@ -294,8 +295,9 @@ impl Records {
 }
 
 fn place(job: &Job) -> Result<(&str, &str), String> {
-    let Action::Dns(DnsStep::Route53Replace { zone_id, record, .. } | DnsStep::Route53CreateToken { zone_id, record }) =
-        &job.action
+    let Action::Resource(ResourceStep::Dns(
+        DnsStep::Route53Replace { zone_id, record, .. } | DnsStep::Route53CreateToken { zone_id, record },
+    )) = &job.action
     else {
         return Err(format!("{} is not a Route 53 action", job.action.name()));
     };

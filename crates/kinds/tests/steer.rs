@@ -8,9 +8,10 @@
 mod contract;
 mod stand;
 
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::Provider;
 use mesh_support::name_server::Kind;
 
@@ -106,7 +107,7 @@ async fn a_health_check_of_a_private_address_is_used_if_it_is_there_and_never_cr
     let check_of = |address: &str| {
         let about = RegionId::new("us-east-1").expect("a region");
         let url = format!("http://{address}:9184/v1/traffic/maip/us-east-1");
-        stand::job("6.1", Action::Dns(DnsStep::Route53HealthCheck { about, url, passes: true }))
+        stand::job("6.1", Action::Resource(ResourceStep::Dns(DnsStep::Route53HealthCheck { about, url, passes: true })))
     };
     contract::assert_blocked(&stand.observe(&check_of("10.1.0.10")).await, "meshctl traffic private-checks");
     // In place of the operator's `aws` commands.

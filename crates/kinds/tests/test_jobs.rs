@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
-use mesh_core::kinds::{Act, Deed};
-use mesh_core::manifest::{RdsInstance, ResourceKind};
+use mesh_core::kinds::rds::{Rds, RdsInstance};
+use mesh_core::kinds::{Deed, ResourceSpec, ResourceStep};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
 use mesh_core::plan::job::Observation;
@@ -25,7 +25,7 @@ pub fn of_cluster(does: eks::Does) -> Action {
         replicas: 4,
         deployments: BTreeMap::new(),
     };
-    Action::Kind { act: Act::Eks(deed(Eks { clusters: [(here(), cluster)].into() }, does)) }
+    Action::Resource(ResourceStep::Eks(deed(Eks { clusters: [(here(), cluster)].into() }, does)))
 }
 
 /// Do the coordinators learn from it that the database has no primary?
@@ -35,7 +35,7 @@ pub fn shows_standalone(observation: &Observation) -> bool {
 }
 
 /// An RDS instance that has this name in both regions.
-pub fn database(name: &str) -> ResourceKind {
+pub fn database(name: &str) -> ResourceSpec {
     let instance = RdsInstance {
         instance: name.to_owned(),
         security_groups: BTreeSet::new(),
@@ -43,5 +43,5 @@ pub fn database(name: &str) -> ResourceKind {
         placement: Default::default(),
     };
     let instances = [(RegionId::new("us-east-1").expect("a name"), instance.clone()), (here(), instance)].into();
-    ResourceKind::Rds { instances, backup_retention_days: 7 }
+    ResourceSpec::Rds(Rds { instances, backup_retention_days: 7 })
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mesh_core::diagnostics::{Answer, Question};
 use mesh_core::health::signal::{FenceState, NameDrift};
-use mesh_core::manifest::{ResourceKind, TrafficRecord};
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::manifest::TrafficRecord;
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Step;
@@ -70,7 +71,7 @@ pub trait Surveys: Send + Sync {
 /// The copy of a resource in a region that is not the active one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    pub resource: ResourceKind,
+    pub resource: ResourceSpec,
     pub region: RegionId,
     pub active: RegionId,
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::{
-    Check, DnsRecord, Manifest, Metric, Missing, PostgresqlRole, Probe, ResourceKind, Threshold,
-};
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::manifest::{Check, DnsRecord, Manifest, Metric, Missing, PostgresqlRole, Probe, Threshold};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 
@@ -78,7 +77,7 @@ pub struct PrometheusQuestion {
 pub struct ResourceQuestion {
     /// Its name in the manifest.
     pub name: String,
-    pub resource: ResourceKind,
+    pub resource: ResourceSpec,
     /// The role that a database must have; `None` accepts either.
     pub is_primary: Option<bool>,
     pub lag_max: Option<Duration>,
@@ -104,7 +103,7 @@ pub enum Answer {
 
 impl ResourceQuestion {
     /// A probe of the status alone.
-    pub fn new(name: &str, resource: ResourceKind) -> Self {
+    pub fn new(name: &str, resource: ResourceSpec) -> Self {
         Self { name: name.to_owned(), resource, is_primary: None, lag_max: None, lag_bytes_max: None }
     }
 }

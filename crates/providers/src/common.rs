@@ -56,13 +56,10 @@ impl Common {
     /// region's role.
     pub fn misplaced(&self, job: &Job) -> Option<String> {
         let here = match &job.action {
-            Action::Rds(_)
-            | Action::Postgres(_)
-            | Action::HookFence { .. }
+            Action::Resource(step) => step.properties().any_region || job.region == self.region,
+            Action::HookFence { .. }
             | Action::HookUnfence { .. }
             | Action::RunProgram { .. }
-            | Action::ApiGateway(_)
-            | Action::Kind { .. }
             | Action::ResolversAnswer { .. }
             | Action::SnsNotify { .. } => job.region == self.region,
             Action::Grant
@@ -75,7 +72,7 @@ impl Common {
                     job.action.name()
                 ));
             }
-            Action::Dns(_) | Action::Notify { .. } | Action::ClientsLeave { .. } | Action::HttpVerify { .. } => true,
+            Action::Notify { .. } | Action::ClientsLeave { .. } | Action::HttpVerify { .. } => true,
         };
         (!here).then(|| format!("the step is for {}, and this agent acts in {}", job.region, self.region))
     }
@@ -99,9 +96,7 @@ impl Common {
             Action::ResolversAnswer { names } => resolvers::observe(&self.resolver, names).await,
             Action::HookFence { .. } | Action::HookUnfence { .. } => self.hooks.observe(job).await,
             Action::RunProgram { program } => self.programs.observe(job, program, accepted).await,
-            Action::Rds(_) | Action::Postgres(_) | Action::Dns(_) | Action::ApiGateway(_) | Action::Kind { .. } => {
-                Observation::blocked(format!("no provider is registered for {}", job.action.name()))
-            }
+            Action::Resource(_) => Observation::blocked(format!("no provider is registered for {}", job.action.name())),
             Action::Grant
             | Action::Wait { .. }
             | Action::Approve { .. }
@@ -126,11 +121,7 @@ impl Common {
             | Action::OtherRun { .. }
             | Action::Rehearse
             | Action::Grant
-            | Action::Rds(_)
-            | Action::Postgres(_)
-            | Action::Dns(_)
-            | Action::ApiGateway(_)
-            | Action::Kind { .. } => no_call(job),
+            | Action::Resource(_) => no_call(job),
         }
     }
 }

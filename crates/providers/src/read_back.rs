@@ -15,9 +15,10 @@ pub fn with(findings: &Findings, mut rest: Value) -> String {
 mod tests {
     use std::time::Duration;
 
+    use mesh_core::kinds::rds::RdsStep;
     use mesh_core::model::step_output::Lsn;
     use mesh_core::model::time::Timestamp;
-    use mesh_core::plan::{Action, RdsStep};
+    use mesh_core::plan::{Action, ResourceStep};
 
     use super::*;
 
@@ -49,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_step_of_a_database_is_flat_in_json_like_any_other_action() {
-        let reboot = Action::Rds(RdsStep::Reboot { instance: "db".to_owned() });
+        let reboot = Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: "db".to_owned() }));
         let flat = json!({ "type": "rds-reboot", "instance": "db" });
         assert_eq!(json!(reboot), flat);
         assert_eq!(serde_json::from_value::<Action>(flat).expect("an action"), reboot);

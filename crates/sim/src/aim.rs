@@ -1,8 +1,9 @@
 //! What a seed's mix brings about: a region that is lost, a replica that is behind, a cold start, a last loss after
 //! everything has healed; and faults that meet the moments that matter.
 
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::{RunId, StepId};
-use mesh_core::plan::{Action, Direction, PlanKind, PostgresStep};
+use mesh_core::plan::{Action, Direction, PlanKind, ResourceStep};
 use mesh_core::state::Command;
 
 use crate::consensus::coordinator;
@@ -385,8 +386,9 @@ impl World {
             return;
         }
         let Some(plan) = self.judge.fleet.runs.get(run).map(|run| &run.plan) else { return };
-        let closes =
-            plan.step(step).is_some_and(|step| matches!(step.action, Action::Postgres(PostgresStep::Fence { .. })));
+        let closes = plan.step(step).is_some_and(|step| {
+            matches!(step.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })))
+        });
         if plan.kind != PlanKind::Switchover || !closes {
             return;
         }

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
 use mesh_core::model::ids::Generation;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 
 use crate::event::{Call, Event};
 use crate::fault::Point;
@@ -243,27 +243,31 @@ impl World {
         let satisfied = |read_back: String| Observation::Satisfied { read_back };
         let ready = || Observation::Ready { before: "{}".to_owned() };
         let seen = match &job.action {
-            Action::Postgres(PostgresStep::CheckReplica { promoted_ok, .. })
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { promoted_ok, .. }))
                 if server.primary && !promoted_ok && !self.bug(Bug::ReplicaUnlooked) =>
             {
                 Observation::blocked("it is a primary")
             }
-            Action::Postgres(PostgresStep::CheckReplica { .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { .. })) => {
                 satisfied(format!("{{\"timeline\":{}}}", server.timeline))
             }
-            Action::Postgres(PostgresStep::Fence { .. }) if server.fenced => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) if server.fenced => {
                 satisfied(format!("{{\"written\":{}}}", server.written))
             }
-            Action::Postgres(PostgresStep::Fence { .. }) => ready(),
-            Action::Postgres(PostgresStep::Unfence { .. }) if !server.fenced => satisfied("{}".to_owned()),
-            Action::Postgres(PostgresStep::Unfence { .. }) => ready(),
-            Action::Postgres(PostgresStep::AwaitLag { source, lag_max, .. }) => {
-                self.observe_lag(region, source, *lag_max)
-            }
-            Action::Postgres(PostgresStep::AwaitCaughtUp { .. }) if self.bug(Bug::CaughtUpUnasked) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => ready(),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) if !server.fenced => {
                 satisfied("{}".to_owned())
             }
-            Action::Postgres(PostgresStep::AwaitCaughtUp { .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) => ready(),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitLag { source, lag_max, .. })) => {
+                self.observe_lag(region, source, *lag_max)
+            }
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { .. }))
+                if self.bug(Bug::CaughtUpUnasked) =>
+            {
+                satisfied("{}".to_owned())
+            }
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { .. })) => {
                 let last = self.cloud.servers.iter().filter(|other| other.primary).map(|other| other.written).max();
                 if last.is_none_or(|last| server.written >= last) {
                     satisfied("{}".to_owned())
@@ -271,20 +275,26 @@ impl World {
                     Observation::Pending { note: "behind".to_owned() }
                 }
             }
-            Action::Postgres(PostgresStep::Rejoin { .. }) if server.fenced && self.bug(Bug::ClosedIsRebuilt) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { .. }))
+                if server.fenced && self.bug(Bug::ClosedIsRebuilt) =>
+            {
                 satisfied("{}".to_owned())
             }
-            Action::Postgres(PostgresStep::Rejoin { source, .. }) => self.observe_rejoin(region, source),
-            Action::Postgres(PostgresStep::Promote { .. }) if server.primary => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
+                self.observe_rejoin(region, source)
+            }
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) if server.primary => {
                 satisfied(format!("{{\"timeline\":{}}}", server.timeline))
             }
-            Action::Postgres(PostgresStep::Promote { .. }) if server.promoting && self.bug(Bug::PromotingIsDone) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. }))
+                if server.promoting && self.bug(Bug::PromotingIsDone) =>
+            {
                 satisfied("{}".to_owned())
             }
-            Action::Postgres(PostgresStep::Promote { .. }) if server.promoting => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) if server.promoting => {
                 Observation::Pending { note: "promoting".to_owned() }
             }
-            Action::Postgres(PostgresStep::Promote { .. }) => ready(),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => ready(),
             other => panic!("the model has no {}", other.name()),
         };
         (seen, took)
@@ -351,7 +361,7 @@ impl World {
     }
 
     pub fn effect(&mut self, call: Call) {
-        if !call.job.action.is_postgres() {
+        if !matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(_))) {
             self.effect_outside(call);
             return;
         }
@@ -366,20 +376,24 @@ impl World {
         let generation = call.job.token.generation;
         server.touched = server.touched.max(generation);
         match &call.job.action {
-            Action::Postgres(PostgresStep::Fence { .. }) => server.fenced = true,
-            Action::Postgres(PostgresStep::Unfence { .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => server.fenced = true,
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) => {
                 server.fenced = false;
                 self.judge_writers("a server was unfenced");
             }
-            Action::Postgres(PostgresStep::Promote { .. }) if !server.primary && !server.promoting => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. }))
+                if !server.primary && !server.promoting =>
+            {
                 server.promoting = true;
                 let key = call.job.key.clone();
                 self.judge_once(&key, "a promotion began");
                 let took = self.promotion_takes();
                 self.after(took, Event::Promoted { region, generation });
             }
-            Action::Postgres(PostgresStep::Promote { .. }) => {}
-            Action::Postgres(PostgresStep::Rejoin { source, .. }) => self.rejoin(region, &source.host.clone()),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => {}
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
+                self.rejoin(region, &source.host.clone())
+            }
             other => panic!("the model has no call {}", other.name()),
         }
         if self.crashes_here(call.agent, Point::Applied) {

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use mesh_core::agent::execute::repeat;
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::RecordSet;
 use mesh_core::model::ids::Token;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::Fleet;
 
 use crate::event::{Call, Event};
@@ -105,8 +106,8 @@ impl World {
             return (Observation::Satisfied { read_back: "{}".to_owned() }, took);
         }
         let seen = match &job.action {
-            Action::Dns(DnsStep::Route53Check { record, .. }) => self.look_at_name(job, record),
-            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { record, .. })) => self.look_at_name(job, record),
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
                 self.observe_record(job, record, sets, accepted)
             }
             Action::SnsNotify { .. } => self.observe_topic(agent, job, accepted),
@@ -205,7 +206,9 @@ impl World {
             CallResult::NotApplied { reason: "throttled".to_owned() }
         } else {
             match call.job.action.clone() {
-                Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => self.apply_batch(&call, &record, &sets),
+                Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
+                    self.apply_batch(&call, &record, &sets)
+                }
                 Action::SnsNotify { .. } => self.publish(&call),
                 other => panic!("the model has no call {}", other.name()),
             }

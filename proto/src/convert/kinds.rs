@@ -1,9 +1,9 @@
-//! Resources of the kinds that declare their own keys and steps. A new kind adds nothing here.
+//! Resources and their steps, as the kind's name and generic values. A new kind adds nothing here.
 
 use std::collections::BTreeMap;
 
-use mesh_core::kinds::{Act, Declared, Keys};
-use mesh_core::model::time::duration_millis;
+use mesh_core::kinds::{Keys, ResourceSpec, ResourceStep};
+use mesh_core::manifest::Resource;
 use serde_json::Value as Json;
 
 use crate::DecodeError;
@@ -11,51 +11,52 @@ use crate::bounds::LIST_LEN_MAX;
 use crate::fields::{Decoded, Fields};
 use crate::v1::{self, key_value::Value};
 
-by_value!(Act => v1::KindAct);
-
-impl From<&Declared> for v1::DeclaredResource {
-    fn from(declared: &Declared) -> Self {
-        Self { kind: declared.key().to_owned(), keys: encode_keys(&declared.write()) }
+impl From<&Resource> for v1::Resource {
+    fn from(Resource { name, kind }: &Resource) -> Self {
+        Self { name: name.clone(), kind: kind.key().to_owned(), keys: encode_keys(&kind.write()) }
     }
 }
 
-impl TryFrom<v1::DeclaredResource> for Declared {
+impl TryFrom<v1::Resource> for Resource {
     type Error = DecodeError;
 
-    fn try_from(wire: v1::DeclaredResource) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("DeclaredResource");
-        let keys = decode_keys(F, wire.keys)?;
-        Self::read(&wire.kind, &keys).ok_or_else(|| F.refuse("kind", "is unknown, or has other keys"))
+    fn try_from(wire: v1::Resource) -> Result<Self, DecodeError> {
+        const F: Fields = Fields("Resource");
+        let v1::Resource { name, kind, keys } = wire;
+        let kind = decode_exactly(F, &keys, |keys| ResourceSpec::read(&kind, &keys), ResourceSpec::write)?;
+        Ok(Self { name: F.text("name", name)?, kind })
     }
 }
 
-impl From<&Act> for v1::KindAct {
-    fn from(act: &Act) -> Self {
-        let (from, to) = act.way();
-        Self {
-            resource: Some((&act.resource()).into()),
-            does: act.facts().name.to_owned(),
-            from: from.to_string(),
-            to: to.to_string(),
-            as_of: act.as_of().map(ToString::to_string),
-            lag_max_ms: duration_millis(act.lag_max()),
-        }
+impl From<&ResourceStep> for v1::ResourceStep {
+    fn from(step: &ResourceStep) -> Self {
+        Self { kind: step.kind().to_owned(), keys: encode_keys(&step.write()) }
     }
 }
 
-impl TryFrom<v1::KindAct> for Act {
+impl TryFrom<v1::ResourceStep> for ResourceStep {
     type Error = DecodeError;
 
-    fn try_from(wire: v1::KindAct) -> Result<Self, DecodeError> {
-        const F: Fields = Fields("KindAct");
-        let v1::KindAct { resource, does, from, to, as_of, lag_max_ms } = wire;
-        let resource: Declared = F.message("resource", resource)?;
-        let (from, to) = (F.name("from", from)?, F.name("to", to)?);
-        let act =
-            Self::named(&resource, &does, &from, &to).ok_or_else(|| F.refuse("does", "is no step of this kind"))?;
-        let as_of = as_of.map(|step| F.name("as_of", step)).transpose()?;
-        Ok(act.with(as_of, F.duration("lag_max_ms", lag_max_ms)?))
+    fn try_from(wire: v1::ResourceStep) -> Result<Self, DecodeError> {
+        let v1::ResourceStep { kind, keys } = wire;
+        decode_exactly(Fields("ResourceStep"), &keys, |keys| Self::read(&kind, keys), Self::write)
     }
+}
+
+/// Accepts only the one encoding of a value. `serde` alone would ignore an unknown key, and an agent would then carry out
+/// a step without one of its parameters.
+fn decode_exactly<T>(
+    of: Fields,
+    keys: &BTreeMap<String, v1::KeyValue>,
+    read: impl FnOnce(Keys) -> Option<T>,
+    write: fn(&T) -> Keys,
+) -> Decoded<T> {
+    let value =
+        read(decode_keys(of, keys.clone())?).ok_or_else(|| of.refuse("kind", "is unknown, or has other keys"))?;
+    if encode_keys(&write(&value)) != *keys {
+        return Err(of.refuse("keys", "has an unknown or missing key, or a set that is not sorted and unique"));
+    }
+    Ok(value)
 }
 
 pub(super) fn encode_keys(keys: &Keys) -> BTreeMap<String, v1::KeyValue> {
@@ -88,7 +89,10 @@ impl TryFrom<v1::KeyValue> for Json {
         Ok(match F.required("value", wire.value)? {
             Value::Flag(flag) => flag.into(),
             Value::Text(text) => F.text("text", text)?.into(),
-            Value::Number(number) => number.into(),
+            // The bound also keeps the seconds of a duration from overflowing a clock.
+            Value::Number(number) => {
+                u32::try_from(number).map_err(|_| F.refuse("number", "is negative or too large"))?.into()
+            }
             Value::List(v1::KeyList { items }) => Self::Array(F.list("list", items)?),
             Value::ByName(v1::KeyByName { names }) => decode_keys(F, names)?.into(),
         })

@@ -48,23 +48,14 @@ impl Field<i32> for StandbyServes {
     }
 }
 
-impl Field<i32> for Steer {
-    fn to_wire(&self) -> i32 {
-        i32::from(match self {
-            Self::Route53Records => v1::Steer::Route53Records,
-            Self::Route53Health => v1::Steer::Route53Health,
-            Self::Rfc2136 => v1::Steer::Rfc2136,
-            Self::MeshDns => v1::Steer::MeshDns,
-        })
+/// The provider's name, as in a manifest.
+impl Field<String> for Steer {
+    fn to_wire(&self) -> String {
+        serde_json::to_value(self).and_then(serde_json::from_value).unwrap_or_default()
     }
 
-    fn from_wire(wire: i32, at: At<'_>, _: Limits) -> Decoded<Self> {
-        Ok(match known(wire, at)? {
-            v1::Steer::Route53Records => Self::Route53Records,
-            v1::Steer::Route53Health => Self::Route53Health,
-            v1::Steer::Rfc2136 => Self::Rfc2136,
-            v1::Steer::MeshDns => Self::MeshDns,
-        })
+    fn from_wire(wire: String, at: At<'_>, _: Limits) -> Decoded<Self> {
+        serde_json::from_value(wire.into()).map_err(|_| at.refuse("is not a known DNS provider"))
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh_core::diagnostics::{Sight, Thing};
-use mesh_core::kinds::{Declared, KEYS, Keys};
-use mesh_core::manifest::{Resource, ResourceKind};
+use mesh_core::kinds::{KEYS, Keys, ResourceSpec};
+use mesh_core::manifest::Resource;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
 use mesh_manifest::reference::keys_of;
@@ -39,21 +39,22 @@ fn keys(kind: &str) -> Keys {
     members(keys_of(kind).expect("a schema"), 7)
 }
 
-fn declared() -> impl Iterator<Item = Declared> {
-    KEYS.iter().map(|kind| Declared::read(kind, &keys(kind)).expect("its keys fit it"))
+fn declared() -> impl Iterator<Item = ResourceSpec> {
+    KEYS.iter().map(|kind| ResourceSpec::read(kind, &keys(kind)).expect("its keys fit it"))
 }
 
 pub fn resources() -> Vec<Resource> {
-    let resource =
-        |declared: Declared| Resource { name: declared.key().to_owned(), kind: ResourceKind::Declared(declared) };
+    let resource = |declared: ResourceSpec| Resource { name: declared.key().to_owned(), kind: declared };
     declared().map(resource).collect()
 }
 
 pub fn actions() -> Vec<Action> {
     let [from, to] = regions();
-    let acts = declared().flat_map(|declared| declared.acts(&from, &to));
-    let both = acts.flat_map(|act| [act.clone().with(Some(id("look")), Duration::from_millis(30_001)), act]);
-    both.map(|act| Action::Kind { act }).collect()
+    let templates = declared().flat_map(|declared| declared.templates(&from, &to));
+    let both = templates.flat_map(|step| {
+        [step.draft(Some(id("look")), Duration::from_millis(30_001)), step.draft(None, Duration::ZERO)]
+    });
+    both.map(|draft| draft.action.into()).collect()
 }
 
 pub fn things() -> BTreeMap<String, Sight<Vec<Thing>>> {

@@ -2,12 +2,14 @@
 
 use mesh_core::diagnostics::{Answer, Inventory, Question};
 use mesh_core::health::signal::Signal;
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::manifest::{Fence, Manifest, Vantage};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job};
-use mesh_core::plan::{Action, Plan};
+use mesh_core::plan::{Action, Plan, ResourceStep};
 use mesh_core::state::run::{Approval, Outcome, Run};
 use mesh_core::state::{Command, EnrolledKey, Reply, Service};
+use mesh_proto::v1::key_value::Value;
 use mesh_proto::{DecodeError, bounds, v1};
 
 use crate::values;
@@ -81,7 +83,7 @@ fn a_threshold_beyond_what_is_compared_is_refused() {
 fn a_missing_oneof_or_message_is_refused() {
     begins(&manifest(|m| m.policy = None), "Manifest.policy: is missing");
     begins(&manifest(|m| m.checks[1].probe = None), "Manifest.checks[1].probe: is missing");
-    begins(&manifest(|m| m.resources[0].kind = None), "Manifest.resources[0].kind: is missing");
+    begins(&manifest(|m| m.resources[0].kind.clear()), "Manifest.resources[0].kind: is unknown");
     let sets = |m: &mut v1::Manifest| m.traffic[0].active.values_mut().for_each(|sets| sets.sets[0].data = None);
     begins(&manifest(sets), "Manifest.traffic[0].active.us-east-1[0].data: is missing");
     begins(&plan(|p| p.loss = None), "Plan.loss: is missing");
@@ -228,4 +230,20 @@ fn an_error_names_the_member_of_a_oneof_and_the_field_on_the_wire() {
     let note = v1::log_command::Command::NoteReplicas(v1::NoteReplicas { differing: vec![1, 1], ..Default::default() });
     let command = refused::<(Timestamp, Command), _>(v1::LogCommand { at: 1, command: Some(note) }, |_| {});
     begins(&command, "NoteReplicas.differing: holds a member twice");
+}
+
+#[test]
+fn a_step_of_a_resource_is_accepted_only_with_exactly_its_parameters() {
+    let step = ResourceStep::from(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 });
+    let edited = |edit: &dyn Fn(&mut v1::ResourceStep)| refused::<ResourceStep, _>(v1::ResourceStep::from(&step), edit);
+    let with = |key: &str, value: Value| {
+        edited(&|wire| {
+            wire.keys.insert(key.to_owned(), v1::KeyValue { value: Some(value.clone()) });
+        })
+    };
+    begins(&edited(&|wire| wire.kind = "postgresql".to_owned()), "ResourceStep.kind");
+    begins(&edited(&|wire| wire.keys.retain(|key, _| key != "instance")), "ResourceStep.kind");
+    begins(&with("force", Value::Flag(true)), "ResourceStep.keys: has an unknown");
+    begins(&with("instance", Value::Text("x".repeat(bounds::TEXT_BYTES_MAX + 1))), "ResourceStep.keys.text");
+    begins(&with("backup_retention_days", Value::Number(i64::MAX)), "ResourceStep.keys.number");
 }

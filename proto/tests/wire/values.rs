@@ -20,7 +20,11 @@ use mesh_core::diagnostics::{
 };
 use mesh_core::health::signal::{Reading, Signal};
 use mesh_core::health::{Pattern, Quorum, RegionVerdict, Sees, Verdict, View};
-use mesh_core::kinds::api_gateway::{ApiStage, Throttle};
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::kinds::api_gateway::{ApiStage, StageStep, Throttle};
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
+use mesh_core::kinds::rds::{FormerInstance, Placement, Rds, RdsInstance, RdsStep, SecurityGroupPurpose};
 use mesh_core::lease::{AskList, LEASE_DEFAULT, MergedAsks, Proof};
 use mesh_core::manifest::infrastructure::{self as deployed, Bucket, Environment, Infrastructure};
 use mesh_core::manifest::migration::{Copied, Migration};
@@ -29,9 +33,9 @@ use mesh_core::manifest::steps::{
 };
 use mesh_core::manifest::{
     Alarm, AutomaticMode, Channel, Check, Decimal, DnsRecord, Fence, Fencing, LossPolicy, Manifest, Metric, Missing,
-    Notice, Objectives, Outlet, Payload, Placement, Policy, PostgresInstance, PostgresqlRole, Probe, ProtectPolicy,
-    RdsInstance, RecordData, RecordKind, RecordSet, RegionRole, Resource, ResourceKind, Routing, RuleScope, SafetyRule,
-    Severity, Standby, StandbyServes, Steer, Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
+    Notice, Objectives, Outlet, Payload, Policy, PostgresqlRole, Probe, ProtectPolicy, RecordData, RecordKind,
+    RecordSet, RegionRole, Resource, Routing, RuleScope, SafetyRule, Severity, Standby, StandbyServes, Steer,
+    Threshold, TrafficRecord, Vantage, Variant, Verification, WriterMode,
 };
 use mesh_core::model::ids::{
     AgentId, Generation, Hash32, IntentSeq, JournalId, KeyId, RegionId, RunId, ServiceId, StepId, Token,
@@ -41,8 +45,7 @@ use mesh_core::plan::clients::{Clients, Moved};
 use mesh_core::plan::job::{CallResult, Job};
 use mesh_core::plan::shift::Shares;
 use mesh_core::plan::{
-    Action, Again, Alert, Direction, DnsStep, FormerInstance, Plan, PlanKind, PostgresStep, PredictedLoss, Program,
-    RdsStep, Retry, Reversibility, SecurityGroupPurpose, StageStep, Step,
+    Action, Again, Alert, Direction, Plan, PlanKind, PredictedLoss, Program, ResourceStep, Retry, Reversibility, Step,
 };
 use mesh_core::state::aws_event::{AwsEvent, AwsFacts, MissedChannel, SentBy};
 use mesh_core::state::run::{
@@ -495,14 +498,14 @@ fn resources() -> Vec<Resource> {
     vec![
         resource(
             "database",
-            ResourceKind::Rds {
+            ResourceSpec::Rds(Rds {
                 instances: by_region(instance("primary", "sg-8"), instance("replica", "sg-9")),
                 backup_retention_days: 7,
-            },
+            }),
         ),
         resource(
             "ledger",
-            ResourceKind::Postgresql { instances: by_region(server("east", true), server("west", false)) },
+            ResourceSpec::Postgresql(Postgresql { instances: by_region(server("east", true), server("west", false)) }),
         ),
     ]
 }
@@ -571,11 +574,11 @@ fn alert() -> Alert {
 pub fn actions() -> Vec<Action> {
     let instance = "maip-prod-postgres".to_owned();
     let groups = |purpose| {
-        Action::Rds(RdsStep::SetSecurityGroups {
+        Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
             instance: "maip-prod-postgres".to_owned(),
             security_groups: set(["sg-1".to_owned(), "sg-2".to_owned()]),
             purpose,
-        })
+        }))
     };
     let verify = |body: Option<&str>| Action::HttpVerify {
         url: "http://api.maip.example.com/".to_owned(),
@@ -588,27 +591,42 @@ pub fn actions() -> Vec<Action> {
         groups(SecurityGroupPurpose::Fence),
         groups(SecurityGroupPurpose::FencePrimary),
         groups(SecurityGroupPurpose::Unfence),
-        Action::Rds(RdsStep::Reboot { instance: instance.clone() }),
-        Action::Rds(RdsStep::AwaitCaughtUp { instance: instance.clone() }),
+        Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: instance.clone() })),
+        Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { instance: instance.clone() })),
         Action::Grant,
-        Action::Rds(RdsStep::Promote { instance: instance.clone(), backup_retention_days: 7 }),
-        Action::Rds(RdsStep::SetBackupRetention { instance, days: 8 }),
-        Action::Dns(DnsStep::Route53Replace { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::Route53Check { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::Route53CreateToken { zone_id: zone_id.clone(), record: record.clone() }),
-        Action::Dns(DnsStep::Route53HealthCheck {
+        Action::Resource(ResourceStep::Rds(RdsStep::Promote { instance: instance.clone(), backup_retention_days: 7 })),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { instance, days: 8 })),
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace {
+            zone_id: zone_id.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53Check {
+            zone_id: zone_id.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53CreateToken {
+            zone_id: zone_id.clone(),
+            record: record.clone(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53HealthCheck {
             about: id("us-east-1"),
             url: "http://192.0.2.7:9184/v1/traffic/maip/us-east-1".to_owned(),
             passes: true,
-        }),
-        Action::Dns(DnsStep::Route53SetUp {
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp {
             zone_id: zone_id.clone(),
             record: record.clone(),
             sets: record_sets(),
             checked_by: BTreeMap::from([("us-east-1".to_owned(), id("health-check-us-east-1"))]),
-        }),
-        Action::Dns(DnsStep::SteerCheck { zone_id: zone_id.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::SteerMove { zone_id, record, sets: record_sets() }),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::SteerCheck {
+            zone_id: zone_id.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::SteerMove { zone_id, record, sets: record_sets() })),
         verify(Some("us-west-2")),
         verify(None),
         Action::Notify { outlet: mail(), alert: alert() },
@@ -618,13 +636,13 @@ pub fn actions() -> Vec<Action> {
             message: "to us-west-2".to_owned(),
             possible_repeat: false,
         },
-        Action::Rds(RdsStep::CheckReplica {
+        Action::Resource(ResourceStep::Rds(RdsStep::CheckReplica {
             instance: "maip-prod-postgres-replica".to_owned(),
             source_instance: "maip-prod-postgres".to_owned(),
             source_region: region("us-east-1"),
             closed_security_group: "sg-closed".to_owned(),
             standalone_ok: true,
-        }),
+        })),
     ]
     .into_iter()
     .chain(postgres_actions())
@@ -646,16 +664,19 @@ fn server(name: &str, whole: bool) -> PostgresInstance {
 fn postgres_actions() -> Vec<Action> {
     let (instance, source) = (server("east", true), server("west", false));
     vec![
-        Action::Postgres(PostgresStep::Fence { instance: instance.clone(), replica_ok: false }),
-        Action::Postgres(PostgresStep::CheckReplica {
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+            instance: instance.clone(),
+            replica_ok: false,
+        })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
             instance: instance.clone(),
             source: instance.clone(),
             promoted_ok: true,
-        }),
-        Action::Postgres(PostgresStep::Unfence { instance: instance.clone() }),
-        Action::Postgres(PostgresStep::AwaitCaughtUp { instance: instance.clone() }),
-        Action::Postgres(PostgresStep::Promote { instance: instance.clone() }),
-        Action::Postgres(PostgresStep::Rejoin { instance, source }),
+        })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { instance: instance.clone() })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { instance: instance.clone() })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: instance.clone() })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { instance, source })),
     ]
 }
 
@@ -664,11 +685,27 @@ fn postgres_actions() -> Vec<Action> {
 pub fn name_actions() -> Vec<Action> {
     let (zone, record) = ("int.example.com".to_owned(), "api.int.example.com".to_owned());
     vec![
-        Action::Dns(DnsStep::DnsCheck { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::DnsReplace { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::MeshDnsCheck { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::MeshDnsAnswer { zone: zone.clone(), record: record.clone(), sets: record_sets() }),
-        Action::Dns(DnsStep::DnsCreateToken { zone, record }),
+        Action::Resource(ResourceStep::Dns(DnsStep::DnsCheck {
+            zone: zone.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace {
+            zone: zone.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::MeshDnsCheck {
+            zone: zone.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::MeshDnsAnswer {
+            zone: zone.clone(),
+            record: record.clone(),
+            sets: record_sets(),
+        })),
+        Action::Resource(ResourceStep::Dns(DnsStep::DnsCreateToken { zone, record })),
     ]
 }
 
@@ -678,8 +715,11 @@ pub fn hook_actions() -> Vec<Action> {
     vec![
         Action::HookFence { hook: hook() },
         Action::HookUnfence { hook: hook() },
-        Action::Rds(RdsStep::Snapshot { instance, snapshot }),
-        Action::Postgres(PostgresStep::Fence { instance: server("east", true), replica_ok: true }),
+        Action::Resource(ResourceStep::Rds(RdsStep::Snapshot { instance, snapshot })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+            instance: server("east", true),
+            replica_ok: true,
+        })),
     ]
 }
 
@@ -701,21 +741,21 @@ pub fn return_actions() -> Vec<Action> {
         },
     };
     vec![
-        Action::Rds(RdsStep::CheckFormer { former: former() }),
-        Action::Rds(RdsStep::SetAside { former: former() }),
-        Action::Rds(RdsStep::CreateReplica { former: former() }),
-        Action::Rds(RdsStep::SetParameterGroup { former: former() }),
-        Action::Rds(RdsStep::AwaitLag { instance: text("maip"), lag_max: ms(999) }),
-        Action::Postgres(PostgresStep::AwaitLag {
+        Action::Resource(ResourceStep::Rds(RdsStep::CheckFormer { former: former() })),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetAside { former: former() })),
+        Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former: former() })),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetParameterGroup { former: former() })),
+        Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag { instance: text("maip"), lag_max: ms(999) })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitLag {
             instance: server("east", true),
             source: server("west", false),
             lag_max: ms(998),
-        }),
-        Action::Postgres(PostgresStep::Clients {
+        })),
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Clients {
             instance: server("east", true),
             source: server("west", false),
             percent: 98,
-        }),
+        })),
         Action::ResolversAnswer { names: [(text("api.example.com"), record_sets())].into() },
         Action::ClientsLeave {
             from: region("us-east-1"),
@@ -730,8 +770,8 @@ pub fn gateway_actions() -> Vec<Action> {
     let (api, stage) = ("a1b2c3d4e5".to_owned(), "$default".to_owned());
     let open = Throttle { rate: 1001, burst: 502 };
     vec![
-        Action::ApiGateway(StageStep::Close { api: api.clone(), stage: stage.clone() }),
-        Action::ApiGateway(StageStep::Open { api, stage, open }),
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api: api.clone(), stage: stage.clone() })),
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Open { api, stage, open })),
     ]
 }
 

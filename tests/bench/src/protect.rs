@@ -6,8 +6,9 @@
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::{RunId, ServiceId};
-use mesh_core::plan::{Action, PlanKind, RdsStep, Step};
+use mesh_core::plan::{Action, PlanKind, ResourceStep, Step};
 use mesh_core::state::run::Run;
 use mesh_demo::child::Processes;
 use mesh_demo::double::{Activity, Double};
@@ -92,7 +93,7 @@ async fn provider_ms(stand: &Stand) -> anyhow::Result<u64> {
 
 /// RDS publishes a replica's lag once a period. The wait until the data point that ended the step is the provider's time too.
 fn first_lag(run: &Run, step: &Step) -> Option<Activity> {
-    let Action::Rds(RdsStep::AwaitLag { instance, .. }) = &step.action else { return None };
+    let Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag { instance, .. })) = &step.action else { return None };
     let work = &run.steps.get(&step.id)?.forward;
     let read_back: Value = serde_json::from_str(&work.intents.last()?.outcome.as_ref()?.read_back).ok()?;
     Some(Activity {

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::StepId;
-use mesh_core::plan::{Action, Direction, Plan, RdsStep, Reversibility};
+use mesh_core::plan::{Action, Direction, Plan, ResourceStep, Reversibility};
 use mesh_core::state::run::RunState;
 use mesh_models::runs::{Abort, Armed, Broken, Call, Fault, Mesh, judge, places, protect, runbook, switchover};
 
@@ -271,7 +272,11 @@ fn a_switchover_whose_replica_never_catches_up_goes_back_under_every_single_faul
 fn a_switchover_that_does_not_wait_for_the_last_write_is_caught() {
     let mut begun = switchover(&manifest());
     let run = begun.fleet.runs.get_mut(&begun.run).expect("it has begun");
-    let at = run.plan.steps.iter().position(|step| matches!(step.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
+    let at = run
+        .plan
+        .steps
+        .iter()
+        .position(|step| matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))));
     let wait = run.plan.steps.remove(at.expect("the plan waits"));
     run.steps.remove(&wait.id);
     for step in &mut run.plan.steps {

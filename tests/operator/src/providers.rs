@@ -6,11 +6,12 @@ mod aurora;
 mod postgres;
 mod rds;
 
-use mesh_core::kinds::Act;
+use mesh_core::kinds::ResourceStep;
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{RecordData, RecordSet, Routing};
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep, Program};
+use mesh_core::plan::{Action, Program};
 use mesh_core::policy::migration::BEGINS_COPY_BACK;
 
 use crate::setup::{region_in, region_of, service_of};
@@ -20,11 +21,13 @@ use crate::world::{Name, World};
 pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
     let region = region_of(&job.region);
     match &job.action {
-        Action::Postgres(step) => postgres::observe(world, job, step),
-        Action::Rds(step) => rds::observe(world, job, step),
-        Action::Kind { act: Act::Aurora(step) } => aurora::observe(world, job, step, accepted),
-        Action::Dns(_) if !world.is_up(region) => unreadable(),
-        Action::Dns(step) => observe_name(&world.applications[service_of(&job.service)].name, job, step),
+        Action::Resource(ResourceStep::Postgresql(step)) => postgres::observe(world, job, step),
+        Action::Resource(ResourceStep::Rds(step)) => rds::observe(world, job, step),
+        Action::Resource(ResourceStep::Aurora(step)) => aurora::observe(world, job, step, accepted),
+        Action::Resource(ResourceStep::Dns(_)) if !world.is_up(region) => unreadable(),
+        Action::Resource(ResourceStep::Dns(step)) => {
+            observe_name(&world.applications[service_of(&job.service)].name, job, step)
+        }
         Action::HookFence { .. } => done_if(world.regions[region].hook_closed),
         Action::HookUnfence { .. } => done_if(!world.regions[region].hook_closed),
         Action::RunProgram { .. } => done_if(accepted),
@@ -36,16 +39,18 @@ pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
 pub fn call(world: &mut World, job: &Job) -> CallResult {
     let region = region_of(&job.region);
     match &job.action {
-        Action::Postgres(step) => postgres::call(world, job, step),
-        Action::Rds(step) => rds::call(world, job, step),
-        Action::Kind { act: Act::Aurora(step) } => {
+        Action::Resource(ResourceStep::Postgresql(step)) => postgres::call(world, job, step),
+        Action::Resource(ResourceStep::Rds(step)) => rds::call(world, job, step),
+        Action::Resource(ResourceStep::Aurora(step)) => {
             if let Err(reason) = aurora::call(world, step) {
                 return CallResult::Rejected { reason: reason.to_owned() };
             }
         }
-        Action::Dns(DnsStep::Route53SetUp { .. }) => world.applications[service_of(&job.service)].name.edited = false,
-        Action::Dns(step) => {
-            let (shares, ttl) = answers(step.published().expect("only a replacement calls"));
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp { .. })) => {
+            world.applications[service_of(&job.service)].name.edited = false
+        }
+        Action::Resource(ResourceStep::Dns(_)) => {
+            let (shares, ttl) = answers(job.action.published().expect("only a replacement calls").sets);
             let name = &mut world.applications[service_of(&job.service)].name;
             let changed_at = if shares == name.shares { name.changed_at } else { world.now };
             *name = Name { shares, ttl, token: job.token, changed_at, edited: false };
@@ -89,7 +94,7 @@ fn observe_name(name: &Name, job: &Job, step: &DnsStep) -> Observation {
         }
         _ => {}
     }
-    match step.published() {
+    match job.action.published().map(|name| name.sets) {
         None => done_if(true),
         Some(_) if name.token.generation < job.token.generation => done_if(false),
         Some(sets) if answers(sets) == (name.shares, name.ttl) => done_if(true),

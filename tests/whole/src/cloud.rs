@@ -8,9 +8,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mesh_agent::agent::Outside;
 use mesh_core::diagnostics;
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::{AgentId, RegionId};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::{Lag, Probes, Provider, Replica, Surveys, permit, probe};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -158,15 +160,18 @@ impl State {
 
     fn arrive(&mut self, call: Call, now: Duration, site: &Site) {
         let Call { job, before, until, answer } = call;
-        if now > until || (job.action.is_postgres() && self.bad.down.contains(&job.region)) {
+        if now > until
+            || (matches!(job.action, Action::Resource(ResourceStep::Postgresql(_)))
+                && self.bad.down.contains(&job.region))
+        {
             return;
         }
-        if matches!(job.action, Action::Postgres(PostgresStep::Fence { .. })) {
+        if matches!(job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. }))) {
             self.zone.judge_closing(&job, now, site);
         }
         let result = match &job.action {
-            action if action.is_postgres() => self.databases.apply(&job, now, &mut self.rng, site),
-            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
+            Action::Resource(ResourceStep::Postgresql(_)) => self.databases.apply(&job, now, &mut self.rng, site),
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
                 self.zone.replace(&job, record, sets, &before, now, &mut self.rng, site)
             }
             Action::SnsNotify { .. } => self.zone.notify(&job, now, site),
@@ -233,7 +238,11 @@ impl Hand {
         }
         let late = if fate == Fate::Late { state.rng.random_range(LATE) } else { 0 };
         let arrives = now() + state.way() + Duration::from_millis(late);
-        let lifetime = if job.action.is_postgres() { STATEMENT_LIFETIME } else { SIGNATURE_LIFETIME };
+        let lifetime = if matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) {
+            STATEMENT_LIFETIME
+        } else {
+            SIGNATURE_LIFETIME
+        };
         let answer = (fate != Fate::AnswerLost).then_some(answer);
         let call = Call { job: job.clone(), before: before.to_owned(), until: now() + lifetime, answer };
         state.sent += 1;
@@ -246,9 +255,11 @@ impl Hand {
         let mut state = self.cloud.lock();
         let State { databases, zone, rng, .. } = &mut *state;
         match &job.action {
-            action if action.is_postgres() => databases.observe(job),
-            Action::Dns(DnsStep::Route53Check { .. }) => zone.look(job, rng, self.site().planted),
-            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
+            Action::Resource(ResourceStep::Postgresql(_)) => databases.observe(job),
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { .. })) => {
+                zone.look(job, rng, self.site().planted)
+            }
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
                 zone.observe(job, record, sets, accepted, now())
             }
             Action::SnsNotify { .. } => zone.observe_notice(job, accepted, self.site().wall(None)()),
@@ -264,7 +275,11 @@ impl Provider for Hand {
         let (down, bad) = {
             let mut state = self.cloud.lock();
             let often = if state.bad.sick.contains(&job.region) { 0.3 } else { 0.02 };
-            (job.action.is_postgres() && state.bad.down.contains(&job.region), state.rng.random_bool(often))
+            (
+                matches!(job.action, Action::Resource(ResourceStep::Postgresql(_)))
+                    && state.bad.down.contains(&job.region),
+                state.rng.random_bool(often),
+            )
         };
         if down {
             tokio::time::sleep(REFUSED_AFTER).await;

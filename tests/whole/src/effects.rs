@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use mesh_agent::journal::{Book, IntentId};
 use mesh_core::alerts::notification::{self, Telling};
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::lease::Proof;
 use mesh_core::manifest::{RecordSet, Routing};
 use mesh_core::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, Token};
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep};
+use mesh_core::plan::{Action, Direction, ResourceStep};
 use mesh_core::state::run::{Intent, OutcomeResult, Run};
 use mesh_core::state::{Authority, AuthorityState, Fleet, Service};
 
@@ -167,7 +169,7 @@ impl Judge {
     /// It was told as done: is it so, unless something newer was done since?
     fn look_at_done(&mut self, at: Duration, intent: &Intent, action: &Action) {
         let wrong = match action {
-            Action::Dns(DnsStep::Route53Replace { record, sets, .. }) => {
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) => {
                 let shown = &self.effects.names[record];
                 let newer = shown.token.generation > intent.generation;
                 (!newer && (shown.sets != *sets || shown.in_sync > at)).then(|| format!("{record} is {shown:?}"))
@@ -175,7 +177,9 @@ impl Judge {
             Action::SnsNotify { .. } => {
                 (!self.effects.delivered.contains(&intent.key)).then(|| "no notice was delivered".to_owned())
             }
-            action if action.is_postgres() && action.mutates() => self.server_lacks(intent, action),
+            action if matches!(action, Action::Resource(ResourceStep::Postgresql(_))) && action.mutates() => {
+                self.server_lacks(intent, action)
+            }
             _ => None,
         };
         if let Some(wrong) = wrong {
@@ -191,10 +195,10 @@ impl Judge {
         let region = self.effects.servers.keys().find(agents_region)?;
         let shown = &self.effects.servers[region];
         let as_told = match action {
-            Action::Postgres(PostgresStep::Fence { .. }) => shown.fenced,
-            Action::Postgres(PostgresStep::Unfence { .. }) => !shown.fenced,
-            Action::Postgres(PostgresStep::Promote { .. }) => shown.primary,
-            Action::Postgres(PostgresStep::Rejoin { .. }) => !shown.primary,
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => shown.fenced,
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) => !shown.fenced,
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => shown.primary,
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { .. })) => !shown.primary,
             _ => true,
         };
         (!as_told).then(|| format!("{region} is {shown:?}"))
@@ -268,7 +272,8 @@ impl Judge {
             self.violated(at, "UnknownIsNotFailed", text);
         }
         let newest = self.effects.touched.get(&thing).copied();
-        let guarded = job.action.is_postgres() || job.action.provider_checked();
+        let guarded =
+            matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) || job.action.provider_checked();
         if guarded && newest.is_some_and(|newest| newest.generation > job.token.generation) {
             self.violated(at, "FencedGeneration", format!("{thing}: {} after {newest:?}", job.token));
         }
@@ -308,7 +313,7 @@ impl Judge {
         if !sets.iter().any(|set| set.routing != Routing::Weighted(0)) {
             self.violated(at, "NeverEmpty", format!("{name} answers nothing after {}", job.key));
         }
-        if let Action::Dns(DnsStep::Route53Replace { sets: wanted, .. }) = &job.action
+        if let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets: wanted, .. })) = &job.action
             && !sets.is_empty()
             && let Some(set) = wanted.iter().find(|set| !sets.contains(set))
         {

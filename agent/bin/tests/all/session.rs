@@ -6,6 +6,10 @@ use std::time::Duration;
 use mesh_agent::agent;
 use mesh_agent::config::{AgentConfig, TimingConfig};
 use mesh_core::auth::Role;
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::kinds::rds::{Placement, Rds, RdsInstance, RdsStep};
+use mesh_core::manifest::Resource;
+use mesh_core::plan::Action;
 use mesh_proto::v1;
 use mesh_runtime::shutdown::Shutdown;
 use tokio::task::JoinHandle;
@@ -64,7 +68,7 @@ fn start(mesh: &Mesh, coordinators: &[&Coordinator]) -> Agent {
 const LEADS: Stance = Stance::Leads { term: 3 };
 
 fn job(seq: u64) -> v1::Job {
-    let reboot = v1::RdsReboot { instance: "db".to_owned() };
+    let reboot = RdsStep::Reboot { instance: "db".to_owned() };
     v1::Job {
         service: "maip".to_owned(),
         run: "maip-g3".to_owned(),
@@ -74,7 +78,7 @@ fn job(seq: u64) -> v1::Job {
         intent: seq,
         key: "maip-g3/rds-reboot-database".to_owned(),
         region: "us-east-1".to_owned(),
-        action: Some(v1::Action { action: Some(v1::action::Action::RdsReboot(reboot)) }),
+        action: Some(Action::Resource(reboot.into()).into()),
         time_left_ms: 300_000,
         retry: Some(v1::Retry { attempts_max: 3, backoff_min_ms: 100, backoff_max_ms: 1000 }),
         ..v1::Job::default()
@@ -298,13 +302,13 @@ fn watched() -> v1::WatchedService {
         probe: Some(v1::check::Probe::Http(http)),
         ..v1::Check::default()
     };
-    let instance = v1::RdsInstance {
+    let instance = RdsInstance {
         instance: text("replica"),
-        security_groups: vec![text("sg-1")],
+        security_groups: [text("sg-1")].into(),
         closed_security_group: text("sg-0"),
-        placement: None,
+        placement: Placement::default(),
     };
-    let rds = v1::RdsResource { instances: [(text("us-east-1"), instance)].into(), backup_retention_days: 7 };
+    let rds = Rds { instances: [("us-east-1".parse().expect("a region"), instance)].into(), backup_retention_days: 7 };
     let manifest = v1::Manifest {
         service: text("maip"),
         writer: v1::WriterMode::Single.into(),
@@ -316,7 +320,7 @@ fn watched() -> v1::WatchedService {
         rto_ms: 60_000,
         rpo_ms: 60_000,
         checks: vec![check],
-        resources: vec![v1::Resource { name: text("database"), kind: Some(v1::resource::Kind::Rds(rds)) }],
+        resources: vec![(&Resource { name: text("database"), kind: ResourceSpec::Rds(rds) }).into()],
         policy: Some(v1::Policy {
             automatic: v1::AutomaticMode::Off.into(),
             fence_timeout_ms: 1000,

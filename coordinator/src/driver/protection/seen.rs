@@ -5,7 +5,7 @@
 
 use mesh_core::controller::readiness::Seen;
 use mesh_core::model::step_output::Findings;
-use mesh_core::plan::{Action, PostgresStep, RdsStep};
+use mesh_core::plan::Action;
 use mesh_proto::v1::CheckVerdict;
 
 pub fn interpret(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
@@ -22,39 +22,30 @@ pub fn interpret(look: &Action, verdict: CheckVerdict, detail: String) -> Seen {
 
 /// Returns why a target that a failover would accept no longer receives the current writer's writes.
 fn trouble(look: &Action, read_back: &str) -> Option<String> {
-    let Findings { standalone: is_alone, replication_broken: broken, .. } = Findings::read(read_back);
-    if let Action::Rds(RdsStep::CheckReplica { source_instance, .. }) = look {
-        if let Some(broken) = broken {
-            return Some(format!("its replication from {source_instance} is broken ({broken})"));
-        }
-        return is_alone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"));
-    }
-    if let Action::Postgres(PostgresStep::CheckReplica { source, .. }) = look {
-        return is_alone.then(|| format!("it is not a replica, and gets no more writes of {}", source.address()));
-    }
-    broken.map(|broken| format!("it gets no more writes of the present writer ({broken})"))
+    look.as_resource()?.replication_problem(&Findings::read(read_back))
 }
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::kinds::{Act, Deed, eks};
+    use mesh_core::kinds::rds::RdsStep;
+    use mesh_core::kinds::{Deed, ResourceStep, eks};
 
     use super::*;
 
     fn rds() -> Action {
-        Action::Rds(RdsStep::CheckReplica {
+        Action::Resource(ResourceStep::Rds(RdsStep::CheckReplica {
             instance: "west-db".to_owned(),
             source_instance: "east-db".to_owned(),
             source_region: "us-east-1".parse().expect("a region"),
             closed_security_group: "sg-closed".to_owned(),
             standalone_ok: true,
-        })
+        }))
     }
 
     fn nodes() -> Action {
         let here = "us-west-2".parse().expect("a region");
         let resource = eks::Eks { clusters: std::collections::BTreeMap::new() };
-        Action::Kind { act: Act::Eks(Deed::new(resource, eks::Does::CheckNodes, &here, &here)) }
+        Action::Resource(ResourceStep::Eks(Deed::new(resource, eks::Does::CheckNodes, &here, &here)))
     }
 
     fn satisfied(look: &Action, read_back: &str) -> Seen {

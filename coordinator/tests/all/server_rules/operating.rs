@@ -1,6 +1,7 @@
 use mesh_coordinator::consensus::MembershipChange;
 use mesh_core::auth::Role;
-use mesh_core::plan::{Action, PredictedLoss, RdsStep};
+use mesh_core::kinds::rds::RdsStep;
+use mesh_core::plan::{Action, PredictedLoss, ResourceStep};
 use mesh_core::state::Command;
 use mesh_proto::v1;
 use tonic::Code;
@@ -60,7 +61,10 @@ async fn a_plan_whose_hash_does_not_match_is_refused() {
 async fn a_plan_that_the_planner_would_not_make_is_refused_whatever_its_hash() {
     let world = World::start(1).await;
     let mut plan = world.shared.with_fleet(failover);
-    let promote = plan.steps.iter_mut().find(|step| matches!(step.action, Action::Rds(RdsStep::Promote { .. })));
+    let promote = plan
+        .steps
+        .iter_mut()
+        .find(|step| matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))));
     promote.expect("a promotion").after.clear();
     let request = v1::StartRunRequest {
         plan_hash: mesh_proto::plan_hash(&plan).0.to_vec(),

@@ -87,10 +87,6 @@ const POLL_LOOKS: u32 = 2;
 const POLL_LOOKS_MAX: Duration = Duration::from_secs(1);
 /// RDS and Route 53 state changes take seconds to minutes: polling more often would only use up API quota.
 pub const POLL_MAX: Duration = Duration::from_secs(5);
-/// After an accepted or unknown call the provider's reads may lag its writes: a repeat waits at least this long.
-pub const SETTLE: Duration = Duration::from_secs(10);
-/// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
-const SETTLE_POSTGRES: Duration = Duration::from_millis(250);
 /// An intent that opens a region for writes makes its call within this time or not at all, so that the guard decides again
 /// after a pause or a slow provider. It is longer than [`SETTLE`] plus one observation.
 pub const GUARD_VALID_FOR: Duration = Duration::from_secs(20);
@@ -159,7 +155,9 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
     let settle_rest = |since: Duration, wait: Duration| wait.checked_sub(since).filter(|rest| !rest.is_zero());
     if let Some(CallResult::Rejected { reason }) = &progress.last_call {
         // The cause of the refusal may be an earlier call that was applied but is not visible yet.
-        if let Some(rest) = settle_rest(progress.since_call, settle(job)).filter(|_| in_doubt(job, progress)) {
+        if let Some(rest) =
+            settle_rest(progress.since_call, job.action.properties().settle).filter(|_| in_doubt(job, progress))
+        {
             return Next::Wait(rest.min(poll(progress)));
         }
         if is_program {
@@ -181,13 +179,13 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
     }
     let rest = match (&progress.last_call, progress.calls) {
         // Another agent may have sent the same call a moment ago.
-        (_, 0) if job.maybe_sent_since.is_some() => settle_rest(progress.elapsed, settle(job)),
+        (_, 0) if job.maybe_sent_since.is_some() => settle_rest(progress.elapsed, job.action.properties().settle),
         (_, 0) => None,
         (Some(CallResult::NotApplied { .. }), calls) => {
             settle_rest(progress.since_call, backoff(calls.saturating_sub(1), job.retry))
         }
         (Some(CallResult::Accepted { .. } | CallResult::Unknown { .. } | CallResult::Rejected { .. }) | None, _) => {
-            settle_rest(progress.since_call, settle(job))
+            settle_rest(progress.since_call, job.action.properties().settle)
         }
     };
     if let Some(rest) = rest {
@@ -206,11 +204,6 @@ fn after_ready(job: &Job, progress: &Progress, before: &str, permitted: bool) ->
 /// because a person checks before the program runs again.
 fn program_failed(progress: &Progress, reason: &str) -> Next {
     finish(progress, OutcomeResult::Refused { retry: false }, reason, "")
-}
-
-/// How long to wait before repeating a call. PostgreSQL needs less: it shows changes at once and refuses duplicates.
-fn settle(job: &Job) -> Duration {
-    if job.action.is_postgres() { SETTLE_POSTGRES } else { SETTLE }
 }
 
 fn timed_out(cause: &str) -> String {

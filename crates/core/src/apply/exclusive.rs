@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::precondition;
-use crate::kinds::Declared;
 use crate::manifest::Manifest;
 use crate::state::{Fleet, Refusal};
 
@@ -24,32 +23,16 @@ impl Fleet {
 }
 
 /// The identity of each such resource: kind, region and name. Any agent of a region may get any step, so all use one
-/// account. A PostgreSQL server is fenced as a whole, whichever database the manifest connects to.
+/// account.
 fn exclusive(manifest: &Manifest) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
-    for (region, one) in manifest.databases().flat_map(|(_, instances, _)| instances) {
-        all.insert(format!("RDS instance {} in {region}", one.instance.to_ascii_lowercase()));
-    }
-    for (region, one) in manifest.postgres().flat_map(|(_, instances)| instances) {
-        let host = one.host.trim_end_matches('.').to_ascii_lowercase();
-        all.insert(format!("PostgreSQL server {host}:{} in {region}", one.port));
-    }
     for (region, stage) in manifest.fence.throttled().flat_map(|(_, stages)| stages) {
         all.insert(stage.closing().resource(region));
     }
     for (_, declared) in manifest.declared().filter(|(_, declared)| declared.is_taken()) {
         let noun = declared.noun();
         all.extend(declared.shared().map(|name| format!("{noun} {}", name.to_ascii_lowercase())));
-        let names: Vec<_> = if let Declared::LambdaEventSource(sources) = declared {
-            sources
-                .mappings
-                .iter()
-                .flat_map(|(region, uuids)| uuids.iter().map(move |uuid| (region, uuid.clone())))
-                .collect()
-        } else {
-            declared.names().into_iter().collect()
-        };
-        all.extend(names.into_iter().map(|(region, name)| format!("{noun} {} in {region}", name.to_ascii_lowercase())));
+        all.extend(declared.identities().into_iter().map(|(region, name)| format!("{noun} {name} in {region}")));
     }
     all
 }
@@ -57,25 +40,27 @@ fn exclusive(manifest: &Manifest) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use crate::fixtures::{EAST, WEST, at, maip, region, service};
-    use crate::kinds::Declared;
+    use crate::kinds::ResourceSpec;
     use crate::kinds::aurora::Aurora;
-    use crate::manifest::{Manifest, PostgresInstance, RdsInstance, Resource, ResourceKind};
+    use crate::kinds::postgres::{PostgresInstance, Postgresql};
+    use crate::kinds::rds::{Rds, RdsInstance};
+    use crate::manifest::{Manifest, Resource};
     use crate::state::{Command, Fleet, Reply};
 
-    fn rds([east, west]: [&str; 2]) -> ResourceKind {
+    fn rds([east, west]: [&str; 2]) -> ResourceSpec {
         let one = |name: &str| RdsInstance {
             instance: name.to_owned(),
             security_groups: ["sg-1".to_owned()].into(),
             closed_security_group: "sg-0".to_owned(),
             placement: Default::default(),
         };
-        ResourceKind::Rds {
+        ResourceSpec::Rds(Rds {
             instances: [(region(EAST), one(east)), (region(WEST), one(west))].into(),
             backup_retention_days: 7,
-        }
+        })
     }
 
-    fn postgres(database: &str, port: u16) -> ResourceKind {
+    fn postgres(database: &str, port: u16) -> ResourceSpec {
         let one = |host: &str| PostgresInstance {
             host: host.to_owned(),
             port,
@@ -85,14 +70,14 @@ mod tests {
             ca_file: None,
             data_directory: None,
         };
-        ResourceKind::Postgresql {
+        ResourceSpec::Postgresql(Postgresql {
             instances: [(region(EAST), one("e.example.com")), (region(WEST), one("w.example.com"))].into(),
-        }
+        })
     }
 
-    fn aurora(global: &str, cluster: &str) -> ResourceKind {
+    fn aurora(global: &str, cluster: &str) -> ResourceSpec {
         let clusters = [EAST, WEST].map(|name| (region(name), cluster.to_owned())).into();
-        ResourceKind::Declared(Declared::Aurora(Aurora { global_cluster: global.to_owned(), clusters }))
+        ResourceSpec::Aurora(Aurora { global_cluster: global.to_owned(), clusters })
     }
 
     #[test]
@@ -107,7 +92,7 @@ mod tests {
             (aurora("shop", "a"), rds(["a", "shop"]), false),
         ] {
             let mut fleet = Fleet::default();
-            let mut apply = |name: &str, kind: &ResourceKind, expected_version: u64| {
+            let mut apply = |name: &str, kind: &ResourceSpec, expected_version: u64| {
                 let resources = vec![Resource { name: "database".to_owned(), kind: kind.clone() }];
                 let manifest = Box::new(Manifest { service: service(name), resources, ..maip() });
                 let (source, by) = (expected_version.to_string(), "admin".to_owned());

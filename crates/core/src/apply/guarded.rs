@@ -9,7 +9,7 @@ use crate::model::ids::{RegionId, RunId, StepId};
 use crate::model::step_output::Findings;
 use crate::model::time::Timestamp;
 use crate::plan::shift::Shares;
-use crate::plan::{Action, Direction, PlanKind, Role, Step, System};
+use crate::plan::{Action, Direction, PlanKind, Role, Step};
 use crate::policy::guard::{self, Decision};
 use crate::policy::progress::consent::{Approved, keys};
 use crate::policy::progress::fence::{before_grant, was_given_up};
@@ -165,7 +165,7 @@ fn require_replica(run: &mut Run, check: &Step) {
 /// RDS does not show which writes a promoted instance lacks. A failover adopts it and lists the loss; a switchover accepts
 /// no loss.
 fn require_catch_up(run: &mut Run, step: &Step) {
-    let is_catch_up = (step.action.role(), step.action.system()) == (Role::CatchUp, System::Rds);
+    let is_catch_up = step.action.role() == Role::CatchUp && step.action.properties().catch_up_accepts_standalone;
     let Some(work) = run.steps.get_mut(&step.id).map(|step| &mut step.forward).filter(|_| is_catch_up) else { return };
     refuse_standalone(work, step);
 }

@@ -7,7 +7,8 @@ use crate::auth::Role;
 use crate::auth::denied::Holder;
 use crate::controller::rollout::{Rollout, RolloutSpec};
 use crate::controller::routing;
-use crate::manifest::{Manifest, Resource, Steer, TrafficRecord, WriterMode};
+use crate::kinds::dns::Mechanism;
+use crate::manifest::{Manifest, Resource, TrafficRecord, WriterMode};
 use crate::model::ids::{AgentId, RegionId, ServiceId};
 use crate::plan::shift;
 use crate::planner::validation;
@@ -219,7 +220,11 @@ fn asks_the_same(former: &Manifest, manifest: &Manifest) -> bool {
 }
 
 fn answered_by_agents(manifest: &Manifest) -> impl Iterator<Item = &str> {
-    manifest.traffic.iter().filter(|record| record.steer == Steer::MeshDns).map(|record| record.record.as_str())
+    manifest
+        .traffic
+        .iter()
+        .filter(|record| record.steer.mechanism() == Mechanism::AgentAnswers)
+        .map(|record| record.record.as_str())
 }
 
 /// The initial state of a new service: its primary region is active and, for a `single` service, has write authority.

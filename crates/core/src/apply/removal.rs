@@ -2,7 +2,8 @@
 
 use super::{Change, Outcome, conflict, not_found, precondition};
 use crate::controller::routing;
-use crate::manifest::{Steer, TrafficRecord};
+use crate::kinds::dns::Mechanism;
+use crate::manifest::TrafficRecord;
 use crate::model::ids::{Generation, ServiceId};
 use crate::model::time::Timestamp;
 use crate::state::run::Run;
@@ -54,7 +55,7 @@ fn may_leave(service: &Service, now: Timestamp) -> Result<(), Refusal> {
             service.active
         )));
     }
-    let is_answered = |record: &&TrafficRecord| record.steer == Steer::MeshDns;
+    let is_answered = |record: &&TrafficRecord| record.steer.mechanism() == Mechanism::AgentAnswers;
     if let Some(TrafficRecord { name, record, .. }) = service.manifest.traffic.iter().find(is_answered) {
         return Err(precondition(format!(
             "clients could no longer resolve {record}, since only the agents answer it: let another name server answer \

@@ -5,9 +5,11 @@ use std::time::Duration;
 use crate::auth;
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, maip as fleet_manifest, region, service, start, view};
+use crate::kinds::dns::DnsStep;
+use crate::kinds::rds::{RdsStep, SecurityGroupPurpose};
 use crate::manifest::Manifest;
 use crate::model::ids::{KeyId, RunId, StepId};
-use crate::plan::{Action, Direction, DnsStep, RdsStep, SecurityGroupPurpose};
+use crate::plan::{Action, Direction, ResourceStep};
 use crate::state::run::{
     Approval, INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, Stall, StallKind, WorkState,
 };
@@ -153,11 +155,13 @@ fn a_run_does_not_end_while_a_skipped_step_is_still_out_with_an_agent() {
     accept(&mut fleet, 1, &enroll("k1", "ann", 1, Vec::new()));
     accept(&mut fleet, 1, &enroll("k2", "bob", 2, Vec::new()));
     let fencing = |action: &Action| match action {
-        Action::Rds(RdsStep::SetSecurityGroups { .. }) => None,
+        Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })) => None,
         _ => Some(OutcomeResult::Done),
     };
     turns(&mut fleet, 2, &[], &fencing, &|run| {
-        run.open_intents().any(|(step, _, _)| matches!(step.action, Action::Rds(RdsStep::SetSecurityGroups { .. })))
+        run.open_intents().any(|(step, _, _)| {
+            matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })))
+        })
     });
     // As when another database's fence has failed while this one is being carried out.
     let run = fleet.runs.get_mut(&id()).expect("the run");
@@ -179,7 +183,7 @@ fn calls_that_may_still_arrive_outlive_a_run_that_is_given_up_after_its_promotio
     let mut fleet = begun();
     let unlucky = |action: &Action| match action {
         Action::HttpVerify { .. } => Some(OutcomeResult::Refused { retry: false }),
-        Action::Rds(RdsStep::SetBackupRetention { .. }) => Some(OutcomeResult::Unknown),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { .. })) => Some(OutcomeResult::Unknown),
         _ => Some(OutcomeResult::Done),
     };
     let now = turns(
@@ -187,7 +191,9 @@ fn calls_that_may_still_arrive_outlive_a_run_that_is_given_up_after_its_promotio
         2,
         &[],
         &|action| match action {
-            Action::Rds(RdsStep::SetBackupRetention { .. }) => Some(OutcomeResult::Refused { retry: false }),
+            Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { .. })) => {
+                Some(OutcomeResult::Refused { retry: false })
+            }
             other => unlucky(other),
         },
         &held,
@@ -218,8 +224,13 @@ fn a_grant_needs_a_step_that_closes_the_region_which_may_write() {
 fn the_time_of_a_pause_or_of_a_hold_is_not_the_steps_own() {
     let fenced = |run: &Run| {
         run.plan.steps.iter().any(|step| {
-            matches!(&step.action, Action::Rds(RdsStep::SetSecurityGroups { purpose: SecurityGroupPurpose::Fence, .. }))
-                && run.steps[&step.id].forward.state == WorkState::Done
+            matches!(
+                &step.action,
+                Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
+                    purpose: SecurityGroupPurpose::Fence,
+                    ..
+                }))
+            ) && run.steps[&step.id].forward.state == WorkState::Done
         })
     };
     let mut fleet = begun();
@@ -259,10 +270,13 @@ fn a_person_can_leave_what_cannot_be_undone_and_the_service_goes_on() {
 
 #[test]
 fn an_abort_in_the_middle_of_a_call_opens_the_old_region_as_soon_as_the_call_has_ended() {
-    let at_work =
-        |action: &Action| (!matches!(action, Action::Rds(RdsStep::Reboot { .. }))).then_some(OutcomeResult::Done);
-    let reboots =
-        |run: &Run| run.open_intents().any(|(step, _, _)| matches!(step.action, Action::Rds(RdsStep::Reboot { .. })));
+    let at_work = |action: &Action| {
+        (!matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. })))).then_some(OutcomeResult::Done)
+    };
+    let reboots = |run: &Run| {
+        run.open_intents()
+            .any(|(step, _, _)| matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. }))))
+    };
     // Waiting for the call is not the undo's own time.
     for lasts in [1, 500, 3_600] {
         let mut fleet = begun();
@@ -318,7 +332,9 @@ fn two_people_let_a_run_go_on_without_a_step_that_can_never_succeed() {
     accept(&mut fleet, 1, &enroll("bob", "bob", 2, Vec::new()));
     let traffic_fails = |action: &Action| {
         Some(match action {
-            Action::Dns(DnsStep::Route53Replace { .. }) => OutcomeResult::Refused { retry: false },
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. })) => {
+                OutcomeResult::Refused { retry: false }
+            }
             _ => OutcomeResult::Done,
         })
     };
@@ -355,7 +371,8 @@ fn two_people_need_not_wait_for_what_keeps_clients_from_the_new_region() {
     accept(&mut fleet, 1, &enroll("ada", "ada", 1, Vec::new()));
     accept(&mut fleet, 1, &enroll("bob", "bob", 2, Vec::new()));
     let records_wait = |action: &Action| {
-        (!matches!(action, Action::Dns(DnsStep::Route53Replace { .. }))).then_some(OutcomeResult::Done)
+        (!matches!(action, Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. }))))
+            .then_some(OutcomeResult::Done)
     };
     let step = StepId::new("route53-replace-api").expect("a name");
     let is_open = |run: &Run| run.steps[&step].forward.open_intent().is_some();
@@ -380,7 +397,9 @@ fn a_manifest_is_corrected_while_its_run_is_held_except_for_what_the_run_moves()
     let mut fleet = begun();
     let records_refused = |action: &Action| {
         Some(match action {
-            Action::Dns(DnsStep::Route53Replace { .. }) => OutcomeResult::Refused { retry: false },
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. })) => {
+                OutcomeResult::Refused { retry: false }
+            }
             _ => OutcomeResult::Done,
         })
     };

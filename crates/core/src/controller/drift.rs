@@ -23,10 +23,6 @@ mod regions;
 
 pub(crate) use regions::obstacle;
 
-/// A fence is closed again within two of these intervals: one to see it open, one to see the active region's writer after
-/// that. A PostgreSQL server answers from its catalog; AWS limits the calls of an account.
-const POSTGRES_READ_EVERY: Duration = Duration::from_millis(500);
-const READ_EVERY: Duration = Duration::from_secs(10);
 /// The time limit of one reading.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -57,8 +53,8 @@ pub fn subject(fence: &Step) -> String {
     format!("{FENCES}{}", fence.id)
 }
 
-pub const fn read_every(fence: &Step) -> Duration {
-    if fence.action.is_postgres() { POSTGRES_READ_EVERY } else { READ_EVERY }
+pub fn read_every(fence: &Step) -> Duration {
+    fence.action.properties().fence_read_interval
 }
 
 /// The alert that this fence raises when it is open.

@@ -257,7 +257,7 @@ fn vain_looks(run: &Run, view: &View) -> Vec<Command> {
         return Vec::new();
     }
     let fail = |step: &Step| {
-        let provider = if step.action.system() == System::Dns { "the zone's server" } else { "Route 53" };
+        let provider = step.action.record().map_or("the DNS provider", |name| name.steer.provider().noun());
         let reason = format!(
             "{} does not answer, and {provider} does not either: the records are changed when it does",
             run.plan.from

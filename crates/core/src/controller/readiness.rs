@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::engine::first_change::changes;
 use crate::health::loss::LagSample;
-use crate::manifest::{ResourceKind, WriterMode};
+use crate::manifest::WriterMode;
 use crate::model::ids::RegionId;
 use crate::model::text::words;
 use crate::model::time::Timestamp;
@@ -104,13 +104,9 @@ pub fn fitness(
 fn lag(service: &Service, to: &RegionId, lags: &[LagSample], now: Timestamp) -> (Vec<Obstacle>, Vec<String>) {
     let (mut behind, mut unmeasured) = (Vec::new(), Vec::new());
     let objective = service.manifest.objectives.rpo;
-    for resource in &service.manifest.resources {
-        let must_be_known = match &resource.kind {
-            ResourceKind::Rds { .. } | ResourceKind::Postgresql { .. } => service.manifest.writer == WriterMode::Single,
-            // Where every copy accepts writes, no datapoint means that nothing was written.
-            ResourceKind::Declared(declared) if declared.lag().is_some() => declared.is_promoted(),
-            ResourceKind::Declared(_) => continue,
-        };
+    for resource in service.manifest.resources.iter().filter(|resource| resource.kind.lag().is_some()) {
+        // Where every copy accepts writes, no datapoint means that nothing was written.
+        let must_be_known = resource.kind.is_promoted() && service.manifest.writer == WriterMode::Single;
         let name = &resource.name;
         let of_it = lags.iter().filter(|sample| *sample.resource == **name && sample.region == *to);
         match of_it.max_by_key(|sample| (sample.at, sample.lag)) {

@@ -17,9 +17,10 @@
 
 use std::time::Duration;
 
-use crate::manifest::{Manifest, RecordSet, Steer, TrafficRecord, WriterMode};
+use crate::kinds::dns::Mechanism;
+use crate::manifest::{Manifest, RecordSet, TrafficRecord, WriterMode};
 use crate::model::ids::{RegionId, ServiceId};
-use crate::plan::{Action, DnsStep};
+use crate::plan::Action;
 use crate::state::Service;
 use crate::state::run::{Run, Work, WorkState};
 
@@ -115,16 +116,16 @@ pub fn news(service: &Service, run: Option<&Run>) -> Option<News> {
 }
 
 /// Whether the agents' answers decide where the name leads. Only a leader changes those answers.
-pub const fn follows_agents(name: &TrafficRecord) -> bool {
-    match name.steer {
-        Steer::Route53Health | Steer::MeshDns => true,
-        Steer::Route53Records | Steer::Rfc2136 => false,
+pub fn follows_agents(name: &TrafficRecord) -> bool {
+    match name.steer.mechanism() {
+        Mechanism::HealthChecks | Mechanism::AgentAnswers => true,
+        Mechanism::ZoneUpdate => false,
     }
 }
 
 /// Does a name of the service follow health checks?
 pub fn follows_health(manifest: &Manifest) -> bool {
-    manifest.traffic.iter().any(|record| record.steer == Steer::Route53Health)
+    manifest.traffic.iter().any(|record| record.steer.mechanism() == Mechanism::HealthChecks)
 }
 
 /// Why the agents must keep answering for the service. None: without their answers Route 53 leads clients to the same
@@ -132,10 +133,12 @@ pub fn follows_health(manifest: &Manifest) -> bool {
 pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
     let (id, manifest) = (&service.manifest.service, &service.manifest);
     let (to, primary) = (target(service, run), manifest.primary()?);
-    (follows_health(manifest) && to != primary).then(|| {
+    let name = manifest.traffic.iter().find(|name| name.steer.mechanism() == Mechanism::HealthChecks)?;
+    let provider = name.steer.provider().noun();
+    (to != primary).then(|| {
         format!(
-            "clients of {id} reach {to} only while its agents answer the health checks of Route 53: without them, \
-             Route 53 sends the clients to {primary}. Move {id} there first: `meshctl switchover {id} --to {primary}`. \
+            "clients of {id} reach {to} only while its agents answer the health checks of {provider}: without them, \
+             {provider} sends the clients to {primary}. Move {id} there first: `meshctl switchover {id} --to {primary}`. \
              If {primary} is lost for good, make {to} the `primary` in the manifest, and run `meshctl traffic setup \
              {id}`"
         )
@@ -147,7 +150,7 @@ pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
 /// one.
 pub(crate) fn target<'a>(service: &'a Service, run: Option<&'a Run>) -> &'a RegionId {
     let Some(run) = run.filter(|run| run.plan.kind.moves()) else { return &service.active };
-    let steers = run.plan.steps.iter().filter(|step| matches!(step.action, Action::Dns(DnsStep::SteerMove { .. })));
+    let steers = run.plan.steps.iter().filter(|step| step.action.moves_by(Mechanism::HealthChecks).is_some());
     let (mut forward, mut undone) = (false, false);
     for step in steers.filter_map(|step| run.steps.get(&step.id)) {
         forward |= begun(&step.forward);
@@ -179,7 +182,7 @@ pub struct Writer {
 /// changes it, and the first that undoes the step changes it back.
 pub fn served(service: &Service, run: Option<&Run>) -> Vec<ServedName> {
     let service = &*service.published();
-    let names = service.manifest.traffic.iter().filter(|record| record.steer == Steer::MeshDns);
+    let names = service.manifest.traffic.iter().filter(|record| record.steer.mechanism() == Mechanism::AgentAnswers);
     let served = |record: &TrafficRecord| {
         let sets = match service.unconfirmed {
             true => Vec::new(),
@@ -208,8 +211,8 @@ fn writer(manifest: &Manifest, record: &TrafficRecord, sets: &[RecordSet]) -> Op
 /// The record sets that the run has set for the name, or `None` if the run has not touched it.
 fn steered_by(run: &Run, record: &TrafficRecord) -> Option<Vec<RecordSet>> {
     let answers = |action: &Action| {
-        let Action::Dns(DnsStep::MeshDnsAnswer { record: name, sets, .. }) = action else { return None };
-        (*name == record.record).then(|| sets.clone())
+        let name = action.moves_by(Mechanism::AgentAnswers)?;
+        (name.record == record.record).then(|| name.sets.to_vec())
     };
     let (step, after) = run.plan.steps.iter().find_map(|step| Some((step, answers(&step.action)?)))?;
     let work = run.steps.get(&step.id)?;

@@ -6,7 +6,6 @@ use crate::manifest::{Manifest, RecordData};
 use crate::model::ids::{RegionId, ServiceId};
 use crate::model::time::Timestamp;
 use crate::state::run::Run;
-use crate::state::schedule::is_changed;
 use crate::state::{Fleet, Service};
 
 pub use crate::state::schedule::{Scheduled, Ttls};
@@ -18,7 +17,7 @@ pub const TTLS_KEPT: Duration = Duration::from_secs(3600);
 
 /// May resolvers keep any of its answers for longer than the policy wants before a move?
 fn keeps_long(manifest: &Manifest, most: Duration) -> bool {
-    let names = manifest.traffic.iter().filter(|record| is_changed(record.steer));
+    let names = manifest.traffic.iter().filter(|record| record.steer.changes_records());
     names.flat_map(|record| record.active.values().flatten()).any(|set| match &set.data {
         RecordData::Values { ttl_seconds, .. } => u64::from(*ttl_seconds) > most.as_secs(),
         RecordData::Alias { .. } => false,

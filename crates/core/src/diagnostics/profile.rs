@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::diagnostics::Finding;
 use crate::lease::stretched;
-use crate::manifest::{AutomaticMode, Check, Manifest, Probe, ResourceKind, WriterMode};
+use crate::manifest::{AutomaticMode, Check, Manifest, Probe, WriterMode};
 
 /// A profile supplies the times that the manifest omits. Explicit values win, so a parsed manifest holds only times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -158,15 +158,12 @@ fn of_the_writer(manifest: &Manifest) -> impl Iterator<Item = (String, &'static 
         let text = format!("the fence needs up to {reaction:?} to close after the lease has ended");
         (text, "check the lease more often, end sessions at once, then lower its `reaction`")
     });
-    let is_rds = |kind: &ResourceKind| matches!(kind, ResourceKind::Rds { .. });
-    let rds = manifest.resources.iter().find(|resource| is_rds(&resource.kind)).map(|resource| {
-        let text = format!(
-            "{}: RDS needs 5 to 10 minutes for a promotion, so saving seconds before it helps little",
-            resource.name
-        );
-        (text, "a `sustained` of 30s waits out a restart")
+    let promotion = manifest.declared().find_map(|(name, resource)| {
+        let text =
+            format!("{name}: {}, so saving seconds before it helps little", resource.database()?.slow_promotion?);
+        Some((text, "a `sustained` of 30s waits out a restart"))
     });
-    [unclosed, slow, rds].into_iter().flatten()
+    [unclosed, slow, promotion].into_iter().flatten()
 }
 
 fn tenths(time: Duration) -> String {

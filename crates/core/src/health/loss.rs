@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::health::Evidence;
 use crate::health::signal::Reading;
-use crate::manifest::{Manifest, ResourceKind};
+use crate::kinds::ResourceSpec;
+use crate::manifest::Manifest;
 use crate::model::ids::{AgentId, RegionId};
 use crate::model::time::Timestamp;
 use crate::plan::PredictedLoss;
@@ -91,12 +92,7 @@ pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagS
 /// The name of the signal that shows how far a resource's copy is behind.
 fn signal_of(manifest: &Manifest, resource: &str) -> String {
     let kind = manifest.resources.iter().find(|known| known.name == resource).map(|known| &known.kind);
-    let signal = match kind {
-        Some(ResourceKind::Rds { .. }) => "CloudWatch's ReplicaLag",
-        Some(ResourceKind::Postgresql { .. }) => "replayed WAL",
-        Some(ResourceKind::Declared(declared)) => declared.lag().unwrap_or("lag"),
-        None => "lag",
-    };
+    let signal = kind.and_then(ResourceSpec::lag).unwrap_or("lag");
     format!("{signal} of {resource}")
 }
 

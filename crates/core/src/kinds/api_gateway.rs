@@ -4,21 +4,26 @@
 //! AWS applies throttles "on a best-effort basis", so they prove nothing: the grant waits for them, and also for a proof.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::writer::Draft;
-use super::{Arn, Change, Permissions};
+use crate::kinds::{Arn, Change, Context, Declares, Draft, Permissions, ResourceStep, StepProperties, StepSpec};
 use crate::manifest::problems::{FENCE_NAME_MAX, Problems};
-use crate::manifest::{Manifest, WriterMode};
 use crate::model::ids::{RegionId, StepId};
 use crate::model::role::Role;
-use crate::plan::Action;
 
 /// The longest API identifier and stage name that API Gateway accepts.
 const API_ID_MAX: usize = 64;
 const STAGE_NAME_MAX: usize = 128;
+
+/// A throttle of the manifest's `fence`.
+#[derive(Clone, Copy, Debug)]
+pub struct ApiGateway<'m> {
+    pub name: &'m str,
+    pub stages: &'m BTreeMap<RegionId, ApiStage>,
+}
 
 /// One stage of an HTTP API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -55,45 +60,44 @@ pub enum StageStep {
 }
 
 impl ApiStage {
-    pub fn closing(&self) -> Action {
-        Action::ApiGateway(StageStep::Close { api: self.api.clone(), stage: self.stage.clone() })
+    pub fn closing(&self) -> ResourceStep {
+        ResourceStep::ApiGateway(StageStep::Close { api: self.api.clone(), stage: self.stage.clone() })
     }
 
-    pub fn opening(&self) -> Action {
-        Action::ApiGateway(StageStep::Open { api: self.api.clone(), stage: self.stage.clone(), open: self.open })
+    pub fn opening(&self) -> ResourceStep {
+        ResourceStep::ApiGateway(StageStep::Open { api: self.api.clone(), stage: self.stage.clone(), open: self.open })
     }
 }
 
 impl StageStep {
-    pub const PRECONDITION: &str = "the stage of an HTTP API exists, and no newer close or open was there";
+    /// The API and the stage that it acts on.
+    pub fn target(&self) -> (&str, &str) {
+        let (Self::Close { api, stage } | Self::Open { api, stage, .. }) = self;
+        (api, stage)
+    }
+}
 
-    pub const fn name(&self) -> &'static str {
+impl StepSpec for StageStep {
+    fn name(&self) -> &'static str {
         match self {
             Self::Close { .. } => "api-gateway-close",
             Self::Open { .. } => "api-gateway-open",
         }
     }
 
-    pub const fn role(&self) -> Role {
+    fn role(&self) -> Role {
         match self {
             Self::Close { .. } => Role::StopRequests,
             Self::Open { .. } => Role::Admit,
         }
     }
 
-    /// The API and the stage that it acts on.
-    pub fn target(&self) -> (&str, &str) {
-        let (Self::Close { api, stage } | Self::Open { api, stage, .. }) = self;
-        (api, stage)
-    }
-
-    pub fn resource(&self, region: &RegionId) -> String {
+    fn resource(&self, region: &RegionId) -> String {
         let (api, stage) = self.target();
         format!("api-gateway/{region}/{api}/{stage}")
     }
 
-    /// What it does, with its parameters.
-    pub fn details(&self) -> String {
+    fn details(&self, _: fn(Duration) -> String) -> String {
         match self {
             Self::Close { api, stage } => {
                 format!("stage {stage} of API {api}: rate and burst 0 for every route, the former limits noted on it")
@@ -104,120 +108,114 @@ impl StageStep {
         }
     }
 
-    pub const fn read_back(&self) -> &'static str {
+    fn read_back(&self) -> &'static str {
         match self {
             Self::Close { .. } => "rate and burst of the stage and of each route of its own are 0",
             Self::Open { .. } => "the former limits are in force, and the stage lets requests through",
         }
     }
-}
 
-/// The steps that close the stages of a region, each with the name of its fence.
-pub(crate) fn stop_requests<'m>(manifest: &'m Manifest, from: &'m RegionId) -> impl Iterator<Item = (&'m str, Draft)> {
-    stages(manifest, from).map(|(name, found)| {
-        let title = format!("let no request through {} of API {}", found.stage, found.api);
-        (name, Draft { title, action: found.closing(), undo: Some(found.opening()) })
-    })
-}
+    fn precondition(&self) -> &'static str {
+        "the stage of an HTTP API exists, and no newer close or open was there"
+    }
 
-/// The steps that open the target's stages, which an earlier failover closed or which were closed from the start.
-pub(crate) fn admit_requests<'m>(manifest: &'m Manifest, to: &'m RegionId) -> impl Iterator<Item = (&'m str, Draft)> {
-    stages(manifest, to).map(|(name, found)| {
-        let title = format!("let requests through {} of API {}", found.stage, found.api);
-        (name, Draft { title, action: found.opening(), undo: Some(found.closing()) })
-    })
-}
-
-pub(crate) fn throttle_warnings(manifest: &Manifest, from: &RegionId) -> Vec<String> {
-    let warning = |(name, found): (&str, &ApiStage)| {
-        format!(
-            "API Gateway applies the throttle {name} of API {} in {from} on a best-effort basis: requests may still \
-             get through, so it closes nothing by itself",
-            found.api
-        )
-    };
-    stages(manifest, from).map(warning).collect()
-}
-
-/// What the agents of a region need for its stages. These ARNs have no account.
-pub fn permissions(manifest: &Manifest, region: &RegionId) -> Permissions {
-    let arn = |rest: String| Arn { service: "apigateway", region: region.to_string(), rest };
-    let changes = stages(manifest, region).flat_map(|(_, ApiStage { api, stage, .. })| {
-        let (api, stage) = (arn(format!("/apis/{api}")), || arn(format!("/apis/{api}/stages/{stage}")));
-        [
-            Change { name: "LookAtTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
-            Change { name: "CloseAndOpenTheStage", actions: &["apigateway:PATCH"], resources: vec![stage()] },
-        ]
-    });
-    Permissions { changes: changes.collect(), ..Permissions::default() }
-}
-
-/// `path` is that of the fence.
-pub(crate) fn check(
-    manifest: &Manifest,
-    name: &str,
-    stages: &BTreeMap<RegionId, ApiStage>,
-    path: &str,
-    found: &mut Problems,
-) {
-    let path = format!("{path}.api-gateway-throttle");
-    let databases = manifest.promoted().count();
-    found.unless(
-        databases > 0 || manifest.fence.is_leased(),
-        &path,
-        "a throttle is not enough: API Gateway applies it on a best-effort basis, and requests may still get through",
-        "name beside it the fence that closes the region: `lease-endpoint`, `watchdog` or `hook`, or a database",
-    );
-    let twice = manifest.fence.throttled().filter(|(other, _)| *other == name).count() > 1;
-    found.unless(
-        !twice,
-        &format!("{path}.name"),
-        format!("{name:?} is the name of another throttle"),
-        "choose another",
-    );
-    found.unless(
-        StepId::new(name).is_ok() && name.len() <= FENCE_NAME_MAX,
-        &format!("{path}.name"),
-        format!("{name:?} is not a valid step name"),
-        format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}"),
-    );
-    found.unless(!stages.is_empty(), &format!("{path}.stages"), "no stage", "name the stage of at least one region");
-    for (region, stage) in stages {
-        let path = format!("{path}.stages.{region}");
-        found.unless(
-            manifest.regions.contains_key(region),
-            &path,
-            format!("{region} is not a region of the service"),
-            "correct it, or add the region under regions",
-        );
-        let word = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        found.unless(
-            !stage.api.is_empty() && stage.api.len() <= API_ID_MAX && word(&stage.api),
-            &format!("{path}.api"),
-            format!("{:?} is not an API identifier", stage.api),
-            "as `aws apigatewayv2 get-apis` shows it, like a1b2c3d4e5",
-        );
-        let named = stage.stage.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-        found.unless(
-            stage.stage == "$default" || (!stage.stage.is_empty() && stage.stage.len() <= STAGE_NAME_MAX && named),
-            &format!("{path}.stage"),
-            format!("{:?} is not a valid stage name", stage.stage),
-            "as `aws apigatewayv2 get-stages` shows it, like prod or $default",
-        );
-        for (key, number) in [("rate", stage.open.rate), ("burst", stage.open.burst)] {
-            found.unless(
-                number > 0,
-                &format!("{path}.{key}"),
-                "an open stage with a limit of 0 lets nothing through",
-                "the limit that it has while the region serves",
-            );
-        }
+    fn properties(&self) -> StepProperties {
+        StepProperties { stops_all_requests: true, ..StepProperties::DEFAULT }
     }
 }
 
-fn stages<'m>(manifest: &'m Manifest, region: &'m RegionId) -> impl Iterator<Item = (&'m str, &'m ApiStage)> {
-    let single = manifest.writer == WriterMode::Single;
-    manifest.fence.throttled().filter(move |_| single).filter_map(|(name, stages)| Some((name, stages.get(region)?)))
+impl<'m> ApiGateway<'m> {
+    /// The step that closes the stage of a region, with the name of its fence.
+    pub fn stop_requests(self, from: &RegionId) -> Option<(&'m str, Draft)> {
+        let found = self.stages.get(from)?;
+        let title = format!("let no request through {} of API {}", found.stage, found.api);
+        Some((self.name, Draft { title, action: found.closing(), undo: Some(found.opening()) }))
+    }
+
+    /// The step that opens the target's stage, which an earlier failover closed or which was closed from the start.
+    pub fn admit_requests(self, to: &RegionId) -> Option<(&'m str, Draft)> {
+        let found = self.stages.get(to)?;
+        let title = format!("let requests through {} of API {}", found.stage, found.api);
+        Some((self.name, Draft { title, action: found.opening(), undo: Some(found.closing()) }))
+    }
+
+    pub fn best_effort_warning(self, from: &RegionId) -> Option<String> {
+        Some(format!(
+            "API Gateway applies the throttle {} of API {} in {from} on a best-effort basis: requests may still \
+             get through, so it closes nothing by itself",
+            self.name,
+            self.stages.get(from)?.api
+        ))
+    }
+}
+
+impl Declares for ApiGateway<'_> {
+    type Does = StageStep;
+    const KEY: &'static str = "api-gateway-throttle";
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.stages.iter().map(|(region, one)| (region, format!("{}/{}", one.api, one.stage))).collect()
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        let Self { name, stages } = *self;
+        found.unless(
+            StepId::new(name).is_ok() && name.len() <= FENCE_NAME_MAX,
+            &format!("{path}.name"),
+            format!("{name:?} is not a valid step name"),
+            format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}"),
+        );
+        found.unless(
+            !stages.is_empty(),
+            &format!("{path}.stages"),
+            "no stage",
+            "name the stage of at least one region",
+        );
+        for (region, stage) in stages {
+            let path = format!("{path}.stages.{region}");
+            found.unless(
+                context.regions.contains_key(region),
+                &path,
+                format!("{region} is not a region of the service"),
+                "correct it, or add the region under regions",
+            );
+            let word = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+            found.unless(
+                !stage.api.is_empty() && stage.api.len() <= API_ID_MAX && word(&stage.api),
+                &format!("{path}.api"),
+                format!("{:?} is not an API identifier", stage.api),
+                "as `aws apigatewayv2 get-apis` shows it, like a1b2c3d4e5",
+            );
+            let named = stage.stage.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+            found.unless(
+                stage.stage == "$default" || (!stage.stage.is_empty() && stage.stage.len() <= STAGE_NAME_MAX && named),
+                &format!("{path}.stage"),
+                format!("{:?} is not a valid stage name", stage.stage),
+                "as `aws apigatewayv2 get-stages` shows it, like prod or $default",
+            );
+            for (key, number) in [("rate", stage.open.rate), ("burst", stage.open.burst)] {
+                found.unless(
+                    number > 0,
+                    &format!("{path}.{key}"),
+                    "an open stage with a limit of 0 lets nothing through",
+                    "the limit that it has while the region serves",
+                );
+            }
+        }
+    }
+
+    /// What the agents of a region need for its stages. These ARNs have no account.
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        let arn = |rest: String| Arn { service: "apigateway", region: region.to_string(), rest };
+        let changes = self.stages.get(region).into_iter().flat_map(|ApiStage { api, stage, .. }| {
+            let (api, stage) = (arn(format!("/apis/{api}")), || arn(format!("/apis/{api}/stages/{stage}")));
+            [
+                Change { name: "LookAtTheStage", actions: &["apigateway:GET"], resources: vec![api, stage()] },
+                Change { name: "CloseAndOpenTheStage", actions: &["apigateway:PATCH"], resources: vec![stage()] },
+            ]
+        });
+        Permissions { changes: changes.collect(), ..Permissions::default() }
+    }
 }
 
 #[cfg(test)]

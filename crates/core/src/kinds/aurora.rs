@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
+use crate::kinds::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, template};
+use crate::manifest::WriterMode;
 use crate::manifest::problems::{Problems, check_in_every_region, check_text};
-use crate::manifest::{Manifest, WriterMode};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
 
@@ -31,8 +31,7 @@ pub struct Aurora {
     pub clusters: BTreeMap<RegionId, String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
     AwaitNear,
@@ -43,8 +42,8 @@ pub enum Does {
     AwaitReplica,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[
+impl Template for Does {
+    const ALL: &'static [Self] = &[
         Self::Check,
         Self::AwaitNear,
         Self::HandOver,
@@ -54,7 +53,7 @@ impl Does {
         Self::AwaitReplica,
     ];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         match self {
             Self::HandOver => Some(Self::HandBack),
             Self::Check
@@ -66,7 +65,7 @@ impl Does {
         }
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "aurora-check",
@@ -151,15 +150,19 @@ impl Declares for Aurora {
         Some(&self.global_cluster)
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         check_text(&self.global_cluster, &format!("{path}.global-cluster"), found);
         let at = format!("{path}.clusters");
-        check_in_every_region(manifest, &self.clusters, &at, found);
+        check_in_every_region(context, &self.clusters, &at, found);
         for (region, cluster) in &self.clusters {
             check_text(cluster, &format!("{at}.{region}"), found);
         }
         found.unless(
-            manifest.writer == WriterMode::Single,
+            context.writer == WriterMode::Single,
             path,
             "one region of a global cluster writes, and `writer` says that all do",
             "say `writer: single`",

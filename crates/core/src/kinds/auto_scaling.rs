@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::manifest::{Manifest, Percent};
+use crate::kinds::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, template};
+use crate::manifest::Percent;
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -27,25 +27,24 @@ pub struct AutoScaling {
     pub percent: Percent,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
     Scale,
     Restore,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[Self::Check, Self::Scale, Self::Restore];
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         match self {
             Self::Scale => Some(Self::Restore),
             Self::Check | Self::Restore => None,
         }
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "auto-scaling-check",
@@ -88,9 +87,13 @@ impl Declares for AutoScaling {
         self.groups.iter().map(|(region, group)| (region, group.clone())).collect()
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         let at = format!("{path}.groups");
-        check_regions(manifest, self.groups.keys(), &at, found);
+        check_regions(context, self.groups.keys(), &at, found);
         for (region, group) in &self.groups {
             check_text(group, &format!("{at}.{region}"), found);
         }

@@ -1,36 +1,159 @@
-//! DNS names: the `traffic` list of a manifest. A name's [`Steer`] decides which steps move it.
+//! DNS names: the `traffic` list of a manifest. A name's [`Steer`] selects the [`DnsProvider`] that moves it.
 
-use super::writer::Draft;
-use super::{Arn, Change, Permissions};
-use crate::manifest::{Manifest, RecordData, RecordSet, Steer, TrafficRecord};
-use crate::model::aws::partition;
-use crate::model::ids::RegionId;
-use crate::plan::Action;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::kinds::{Context, Declares, Draft, Permissions, ResourceStep, mesh_dns, rfc2136, route53};
+use crate::manifest::problems::Problems;
+use crate::manifest::{RecordData, RecordSet, Steer, TrafficRecord};
+use crate::model::ids::{NameError, RegionId, ServiceId, StepId};
 
 mod check;
-mod setup;
+pub(crate) mod plain;
 mod step;
 
-pub(crate) use check::check;
-pub(crate) use setup::{adopt, set_up, setup_warnings};
-pub use setup::{failover_sets, is_private, url};
 pub use step::DnsStep;
 
-/// The IAM statement that allows changes of records. It is limited to [`changed_names`].
-pub const MOVE_RECORDS: &str = "MoveRecordsAndTheirTokens";
+/// What the planner asks of a system that answers for a DNS name.
+pub trait DnsProvider {
+    /// What messages call it.
+    fn noun(&self) -> &'static str;
+
+    fn mechanism(&self) -> Mechanism;
+
+    /// Its own rules for a name of the manifest.
+    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems);
+
+    /// The step that checks whether the name could get these record sets.
+    fn would_accept(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
+
+    /// The step after which the name is answered with these record sets.
+    fn publish(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
+
+    /// The step that creates the name's fencing token. `None`: it needs no token.
+    fn create_token(&self, zone: String, record: String) -> Option<ResourceStep>;
+
+    /// Why the name's traffic cannot be divided among regions, and what to do. `None`: it can.
+    fn refuses_weights(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String>;
+
+    /// The record sets that the name has while `region` is active.
+    fn record_sets(&self, _: &Context<'_>, name: &TrafficRecord, region: &RegionId) -> Result<Vec<RecordSet>, String> {
+        answers(name, region)
+    }
+
+    /// The one-time setup of all its names, if fencing tokens are not enough.
+    fn set_up(&self, _: &Context<'_>, _active: &RegionId) -> Result<Setup, NameError> {
+        Ok(Setup::default())
+    }
+
+    /// Whether a switchover may move the name before the fence. Agents that answer health checks or queries expect it to
+    /// move after the promotion.
+    fn may_move_first(&self) -> bool {
+        false
+    }
+
+    /// The warning of a move away from this region.
+    fn warning(&self, _from: &RegionId) -> Option<String> {
+        None
+    }
+
+    /// What the agents of every region need for the name. These ARNs have no account.
+    fn permissions(&self, _: &TrafficRecord) -> Permissions {
+        Permissions::default()
+    }
+
+    /// The IAM condition key that limits those changes, and its allowed values.
+    fn iam_condition(&self, _: &TrafficRecord) -> Option<(&'static str, Vec<String>)> {
+        None
+    }
+}
+
+/// How a provider changes the answer for a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    /// A call changes the records in a zone.
+    ZoneUpdate,
+    /// The records stay. Agents answer the provider's health checks from the committed state.
+    HealthChecks,
+    /// Agents answer the queries from the committed state.
+    AgentAnswers,
+}
+
+/// The name and the record sets that a step checks or publishes.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordStep<'a> {
+    pub steer: Steer,
+    pub zone: &'a str,
+    pub record: &'a str,
+    pub sets: &'a [RecordSet],
+}
+
+#[derive(Default)]
+pub struct Setup {
+    /// Each step with its id, and the steps that it waits for.
+    pub steps: Vec<(StepId, Draft, BTreeSet<StepId>)>,
+    pub warnings: Vec<String>,
+}
+
+impl Steer {
+    pub fn provider(self) -> &'static dyn DnsProvider {
+        match self {
+            Self::Route53Records => &route53::Records,
+            Self::Route53Health => &route53::HealthChecks,
+            Self::Rfc2136 => &rfc2136::Rfc2136,
+            Self::MeshDns => &mesh_dns::MeshDns,
+        }
+    }
+
+    pub fn mechanism(self) -> Mechanism {
+        self.provider().mechanism()
+    }
+
+    /// Whether a move changes the name's records. If not, the name keeps those of its setup.
+    pub fn changes_records(self) -> bool {
+        match self.mechanism() {
+            Mechanism::ZoneUpdate | Mechanism::AgentAnswers => true,
+            Mechanism::HealthChecks => false,
+        }
+    }
+
+    /// Whether the name has records in a zone, which others can change.
+    pub fn is_editable(self) -> bool {
+        match self.mechanism() {
+            Mechanism::ZoneUpdate | Mechanism::HealthChecks => true,
+            Mechanism::AgentAnswers => false,
+        }
+    }
+}
+
+impl Declares for TrafficRecord {
+    type Does = DnsStep;
+    const KEY: &'static str = "dns";
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.active.keys().map(|region| (region, self.record.clone())).collect()
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check::check(context, self, path, found);
+    }
+
+    fn permissions(&self, _: &RegionId) -> Permissions {
+        self.steer.provider().permissions(self)
+    }
+}
 
 /// The step that checks whether the name can be moved to `to`.
-pub(crate) fn look(manifest: &Manifest, name: &TrafficRecord, to: &RegionId) -> Result<Draft, String> {
-    let (title, sets) = match has_changing_records(name) {
-        true => (format!("look whether {} can be pointed at {to}", name.record), answers(name, to)?),
-        false => (format!("look whether agents of {to} can move {}", name.record), failover_sets(manifest, name)),
+pub fn look(context: &Context<'_>, name: &TrafficRecord, to: &RegionId) -> Result<Draft, String> {
+    let title = match name.steer.changes_records() {
+        true => format!("look whether {} can be pointed at {to}", name.record),
+        false => format!("look whether agents of {to} can move {}", name.record),
     };
-    Ok(Draft::new(title, would_accept(name, sets)))
+    Ok(Draft::new(title, would_accept(name, name.steer.provider().record_sets(context, name, to)?)))
 }
 
 /// The step that moves the name.
 pub(crate) fn point(name: &TrafficRecord, from: &RegionId, to: &RegionId) -> Result<Draft, String> {
-    let title = match has_changing_records(name) {
+    let title = match name.steer.changes_records() {
         true => format!("point {} at {to}", name.record),
         false => format!("answer health checks so that {} leads to {to}", name.record),
     };
@@ -42,65 +165,33 @@ pub(crate) fn answers(name: &TrafficRecord, region: &RegionId) -> Result<Vec<Rec
     name.active.get(region).cloned().ok_or_else(|| format!("{} has no record sets for {region}", name.record))
 }
 
-/// The action that checks whether the name could get these record sets.
-pub(crate) fn would_accept(name: &TrafficRecord, sets: Vec<RecordSet>) -> Action {
-    let (zone, record) = (name.zone_id.clone(), name.record.clone());
-    Action::Dns(match name.steer {
-        Steer::Route53Records => DnsStep::Route53Check { zone_id: zone, record, sets },
-        Steer::Route53Health => DnsStep::SteerCheck { zone_id: zone, record, sets },
-        Steer::Rfc2136 => DnsStep::DnsCheck { zone, record, sets },
-        Steer::MeshDns => DnsStep::MeshDnsCheck { zone, record, sets },
+/// The step that checks whether the name could get these record sets.
+pub fn would_accept(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
+    name.steer.provider().would_accept(name.zone_id.clone(), name.record.clone(), sets)
+}
+
+pub fn replace(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
+    name.steer.provider().publish(name.zone_id.clone(), name.record.clone(), sets)
+}
+
+/// The setup of a name whose records a move changes. `current` gives its answers, for a name without a fencing token.
+pub fn adopt(name: &TrafficRecord, current: impl FnOnce() -> Result<Vec<RecordSet>, String>) -> Result<Draft, String> {
+    let TrafficRecord { zone_id: zone, record, .. } = name;
+    Ok(match name.steer.provider().create_token(zone.clone(), record.clone()) {
+        Some(step) => Draft::new(format!("create the fencing token of {record} and adopt its records"), step),
+        None => Draft::new(format!("see the name servers of {zone} answer {record}"), replace(name, current()?)),
     })
 }
 
-pub(crate) fn replace(name: &TrafficRecord, sets: Vec<RecordSet>) -> Action {
-    let (zone, record) = (name.zone_id.clone(), name.record.clone());
-    Action::Dns(match name.steer {
-        Steer::Route53Records => DnsStep::Route53Replace { zone_id: zone, record, sets },
-        Steer::Route53Health => DnsStep::SteerMove { zone_id: zone, record, sets },
-        Steer::Rfc2136 => DnsStep::DnsReplace { zone, record, sets },
-        Steer::MeshDns => DnsStep::MeshDnsAnswer { zone, record, sets },
-    })
-}
-
-/// The name of the manifest and the record sets of an action that can publish shares of traffic.
-pub(crate) fn shiftable<'a, 'm>(
-    manifest: &'m Manifest,
-    action: &'a mut Action,
-) -> Option<(&'m TrafficRecord, &'a mut Vec<RecordSet>)> {
-    let Action::Dns(
-        DnsStep::Route53Replace { record, sets, zone_id: zone } | DnsStep::MeshDnsAnswer { record, sets, zone },
-    ) = action
-    else {
-        return None;
-    };
-    Some((manifest.traffic.iter().find(|name| name.record == *record && name.zone_id == *zone)?, sets))
-}
-
-/// Whether a move changes the name's records. If not, health checks move it.
-pub(crate) const fn has_changing_records(name: &TrafficRecord) -> bool {
-    match name.steer {
-        Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => true,
-        Steer::Route53Health => false,
+/// The providers of these names, each once.
+pub fn providers(names: &[TrafficRecord]) -> impl Iterator<Item = &'static dyn DnsProvider> {
+    let mut used = Vec::new();
+    for name in names {
+        if !used.contains(&name.steer) {
+            used.push(name.steer);
+        }
     }
-}
-
-/// Whether a switchover may move the name before the fence. Agents that answer health checks or queries expect it to
-/// move after the promotion.
-pub(crate) fn may_move_first(name: &TrafficRecord) -> bool {
-    name.steer == Steer::Route53Records
-}
-
-/// The warning of a move away from `from`.
-pub(crate) fn warning(manifest: &Manifest, from: &RegionId) -> Option<String> {
-    manifest.traffic.iter().any(|name| name.steer == Steer::Route53Records).then(|| {
-        let control = partition::of_region(from.as_str()).global_region;
-        let lost = if from.as_str() == control { ", the region this plan leaves" } else { "" };
-        format!(
-            "changing Route 53 records needs the Route 53 control plane in {control}{lost}: while it is down, the \
-             traffic steps wait"
-        )
-    })
+    used.into_iter().map(Steer::provider)
 }
 
 /// The warnings of a shift that divides traffic with these record sets.
@@ -124,40 +215,6 @@ pub(crate) fn weight_warnings(sets: &[RecordSet]) -> Vec<String> {
         );
     }
     warnings
-}
-
-/// What the agents of every region need for a name. The ARN of a zone has no account.
-pub fn permissions(name: &TrafficRecord) -> Vec<Permissions> {
-    let zone = Arn { service: "route53", region: String::new(), rest: format!("hostedzone/{}", name.zone_id) };
-    let records = Permissions {
-        // `meshctl doctor` looks for the table of a DNS controller that would revert the records.
-        looks: &["dynamodb:DescribeTable"],
-        looks_elsewhere: &[
-            "route53:GetChange",
-            "route53:GetHealthCheck",
-            "route53:GetHostedZone",
-            "route53:ListHostedZones",
-            "route53:ListResourceRecordSetProtections",
-            "route53:ListResourceRecordSets",
-        ],
-        changes: vec![Change {
-            name: MOVE_RECORDS,
-            actions: &["route53:ChangeResourceRecordSets"],
-            resources: vec![zone],
-        }],
-    };
-    let looks_elsewhere = &["route53:CreateHealthCheck", "route53:GetHealthCheckStatus", "route53:ListHealthChecks"];
-    match name.steer {
-        Steer::Route53Records => vec![records],
-        Steer::Route53Health => vec![records, Permissions { looks_elsewhere, ..Permissions::default() }],
-        // These name servers are not AWS services.
-        Steer::Rfc2136 | Steer::MeshDns => Vec::new(),
-    }
-}
-
-/// The names whose records the steps change: the name itself, and its fencing token.
-pub fn changed_names(name: &TrafficRecord) -> [String; 2] {
-    [name.record.clone(), format!("_mesh.{}", name.record)]
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
-use crate::manifest::Manifest;
+use crate::kinds::{
+    Arn, Change, Context, Declares, Facts, Object, PartOf, Permissions, Template, TemplateStep, template,
+};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -23,21 +24,20 @@ pub struct DynamodbGlobalTable {
     pub regions: BTreeSet<RegionId>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
     AwaitLag,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[Self::Check, Self::AwaitLag];
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::AwaitLag];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         None
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "dynamodb-check",
@@ -84,9 +84,13 @@ impl Declares for DynamodbGlobalTable {
         Some(Change { name: "CountItemsForSafetyRules", actions: &["dynamodb:Scan"], resources: vec![table] })
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         check_text(&self.table, &format!("{path}.table"), found);
-        check_regions(manifest, self.regions.iter(), &format!("{path}.regions"), found);
+        check_regions(context, self.regions.iter(), &format!("{path}.regions"), found);
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::manifest::Manifest;
+use crate::kinds::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, template};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -28,25 +27,24 @@ pub struct EcsService {
     pub tasks: u32,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
     Scale,
     Restore,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[Self::Check, Self::Scale, Self::Restore];
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         match self {
             Self::Scale => Some(Self::Restore),
             Self::Check | Self::Restore => None,
         }
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "ecs-check",
@@ -98,9 +96,13 @@ impl Declares for Ecs {
         vec![("{cluster}", cluster), ("{service}", service), ("{tasks}", tasks.to_string())]
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         let at = format!("{path}.services");
-        check_regions(manifest, self.services.keys(), &at, found);
+        check_regions(context, self.services.keys(), &at, found);
         for (region, own) in &self.services {
             check_text(&own.cluster, &format!("{at}.{region}.cluster"), found);
             check_text(&own.service, &format!("{at}.{region}.service"), found);

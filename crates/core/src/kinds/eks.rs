@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, Object, PartOf, Permissions};
-use crate::manifest::Manifest;
+use crate::kinds::{
+    Arn, Change, Context, Declares, Facts, Object, PartOf, Permissions, Template, TemplateStep, template,
+};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -50,8 +51,7 @@ pub struct Nodes {
     pub desired: u32,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     CheckNodes,
     CheckPods,
@@ -61,11 +61,11 @@ pub enum Does {
     RestorePods,
 }
 
-impl Does {
-    pub const ALL: &[Self] =
+impl Template for Does {
+    const ALL: &'static [Self] =
         &[Self::CheckNodes, Self::CheckPods, Self::ScaleNodes, Self::ScalePods, Self::RestoreNodes, Self::RestorePods];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         match self {
             Self::ScaleNodes => Some(Self::RestoreNodes),
             Self::ScalePods => Some(Self::RestorePods),
@@ -73,7 +73,7 @@ impl Does {
         }
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::CheckNodes => &Facts {
                 name: "eks-check-nodegroup",
@@ -189,9 +189,13 @@ impl Declares for Eks {
         ))
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         let at = format!("{path}.clusters");
-        check_regions(manifest, self.clusters.keys(), &at, found);
+        check_regions(context, self.clusters.keys(), &at, found);
         for (region, own) in &self.clusters {
             own.check(&format!("{at}.{region}"), found);
         }

@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::manifest::Manifest;
+use crate::kinds::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, template};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -25,25 +24,24 @@ pub struct Elasticache {
     pub groups: BTreeMap<RegionId, String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
     Open,
     GiveBack,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[Self::Check, Self::Open, Self::GiveBack];
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Open, Self::GiveBack];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         match self {
             Self::Open => Some(Self::GiveBack),
             Self::Check | Self::GiveBack => None,
         }
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "elasticache-check",
@@ -90,10 +88,14 @@ impl Declares for Elasticache {
         Some(&self.global_datastore)
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         check_text(&self.global_datastore, &format!("{path}.global-datastore"), found);
         let at = format!("{path}.groups");
-        check_regions(manifest, self.groups.keys(), &at, found);
+        check_regions(context, self.groups.keys(), &at, found);
         for (region, group) in &self.groups {
             check_text(group, &format!("{at}.{region}"), found);
         }

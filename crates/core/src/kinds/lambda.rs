@@ -9,8 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Arn, Change, Declares, Facts, PartOf, Permissions};
-use crate::manifest::Manifest;
+use crate::kinds::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, template};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -26,8 +25,7 @@ pub struct LambdaEventSource {
     pub mappings: BTreeMap<RegionId, BTreeSet<String>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
     Disable,
@@ -36,10 +34,10 @@ pub enum Does {
     DisableAgain,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[Self::Check, Self::Disable, Self::EnableAgain, Self::Enable, Self::DisableAgain];
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Disable, Self::EnableAgain, Self::Enable, Self::DisableAgain];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         match self {
             Self::Disable => Some(Self::EnableAgain),
             Self::Enable => Some(Self::DisableAgain),
@@ -47,7 +45,7 @@ impl Does {
         }
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "lambda-check",
@@ -108,9 +106,20 @@ impl Declares for LambdaEventSource {
         self.mappings.iter().map(|(region, uuids)| (region, joined(uuids))).collect()
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn identities(&self) -> Vec<(&RegionId, String)> {
+        self.mappings
+            .iter()
+            .flat_map(|(region, uuids)| uuids.iter().map(move |uuid| (region, uuid.to_ascii_lowercase())))
+            .collect()
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         let at = format!("{path}.mappings");
-        check_regions(manifest, self.mappings.keys(), &at, found);
+        check_regions(context, self.mappings.keys(), &at, found);
         for (region, uuids) in &self.mappings {
             let at = format!("{at}.{region}");
             let hint = "1 to 16 UUIDs, as `aws lambda list-event-source-mappings` shows them";

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Declares, Facts, PartOf, Permissions};
-use crate::manifest::Manifest;
+use crate::kinds::{Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, template};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 use crate::model::role::Role;
@@ -18,20 +17,19 @@ pub struct Msk {
     pub clusters: BTreeMap<RegionId, String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Does {
     Check,
 }
 
-impl Does {
-    pub const ALL: &[Self] = &[Self::Check];
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check];
 
-    pub const fn undo(self) -> Option<Self> {
+    fn undo(self) -> Option<Self> {
         None
     }
 
-    pub const fn facts(self) -> &'static Facts {
+    fn facts(self) -> &'static Facts {
         match self {
             Self::Check => &Facts {
                 name: "msk-check",
@@ -59,9 +57,13 @@ impl Declares for Msk {
         self.clusters.iter().map(|(region, cluster)| (region, cluster.clone())).collect()
     }
 
-    fn check(&self, manifest: &Manifest, path: &str, found: &mut Problems) {
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
         let at = format!("{path}.clusters");
-        check_regions(manifest, self.clusters.keys(), &at, found);
+        check_regions(context, self.clusters.keys(), &at, found);
         for (region, name) in &self.clusters {
             check_text(name, &format!("{at}.{region}"), found);
         }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::Manifest;
+use crate::kinds::writer::{DatabaseProperties, Found};
+use crate::kinds::{Context, Declares, Permissions};
 use crate::manifest::problems::{Problems, check_regions, check_text};
 use crate::model::ids::RegionId;
 
@@ -14,11 +16,17 @@ mod step;
 mod writer;
 
 pub use step::PostgresStep;
-pub(crate) use writer::writers;
 
 /// PostgreSQL cuts longer names.
 const NAME_MAX: usize = 63;
 const PATH_MAX: usize = 255;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Postgresql {
+    /// The server in every region of the service.
+    pub instances: BTreeMap<RegionId, PostgresInstance>,
+}
 
 /// How an agent of its region reaches the server of one region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -68,14 +76,53 @@ impl PostgresInstance {
     }
 }
 
-pub(crate) fn check_instances(
-    manifest: &Manifest,
+impl Declares for Postgresql {
+    type Does = PostgresStep;
+    const KEY: &'static str = "postgresql";
+    const DOC: &'static str = "A PostgreSQL primary and its streaming replicas.";
+    const LAG: Option<&'static str> = Some("replayed WAL");
+    /// A replica is queried directly and reports its current lag. The age of the last answer counts as loss.
+    const LAG_INTERVAL: Duration = Duration::from_secs(1);
+    const NOUN: &'static str = "PostgreSQL server";
+    const DATABASE: Option<DatabaseProperties> = Some(DatabaseProperties {
+        fence_drops_packets: false,
+        active_fence: true,
+        rebuilds_in_place: true,
+        counts_rows: true,
+        slow_promotion: None,
+    });
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.instances.iter().map(|(region, one)| (region, one.address())).collect()
+    }
+
+    /// A server is fenced as a whole, whichever database the manifest connects to.
+    fn identities(&self) -> Vec<(&RegionId, String)> {
+        let host = |one: &PostgresInstance| one.host.trim_end_matches('.').to_ascii_lowercase();
+        self.instances.iter().map(|(region, one)| (region, format!("{}:{}", host(one), one.port))).collect()
+    }
+
+    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<Found<'m>> {
+        Some(writer::of(self, name, from, to))
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check_instances(context, &self.instances, &format!("{path}.instances"), found);
+    }
+
+    fn permissions(&self, _: &RegionId) -> Permissions {
+        Permissions::default()
+    }
+}
+
+fn check_instances(
+    context: &Context<'_>,
     instances: &BTreeMap<RegionId, PostgresInstance>,
     at: &str,
     found: &mut Problems,
 ) {
-    check_regions(manifest, instances.keys(), at, found);
-    for region in manifest.regions.keys().filter(|region| !instances.contains_key(region)) {
+    check_regions(context, instances.keys(), at, found);
+    for region in context.regions.keys().filter(|region| !instances.contains_key(region)) {
         found.add(
             at,
             format!("no server in {region}"),

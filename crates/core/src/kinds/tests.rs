@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::manifest::{RegionRole, Resource, WriterMode};
+use crate::manifest::{Manifest, RegionRole, Resource, WriterMode};
 use crate::model::ids::StepId;
 use crate::plan::{Action, Plan, PredictedLoss, Reversibility};
 use crate::planner::validation::check;
@@ -15,28 +15,28 @@ fn both(east: &str, west: &str) -> BTreeMap<RegionId, String> {
     BTreeMap::from([(region(EAST), east.to_owned()), (region(WEST), west.to_owned())])
 }
 
-fn aurora() -> Declared {
-    Declared::Aurora(aurora::Aurora { global_cluster: "shop".to_owned(), clusters: both("shop-east", "shop-west") })
+fn aurora() -> ResourceSpec {
+    ResourceSpec::Aurora(aurora::Aurora { global_cluster: "shop".to_owned(), clusters: both("shop-east", "shop-west") })
 }
 
-fn elasticache() -> Declared {
+fn elasticache() -> ResourceSpec {
     let (global_datastore, groups) = ("ldgnf-shop".to_owned(), both("cache-east", "cache-west"));
-    Declared::Elasticache(elasticache::Elasticache { global_datastore, groups })
+    ResourceSpec::Elasticache(elasticache::Elasticache { global_datastore, groups })
 }
 
-fn auto_scaling() -> Declared {
+fn auto_scaling() -> ResourceSpec {
     let (groups, percent) = (both("web-east", "web-west"), crate::manifest::Percent(100));
-    Declared::AutoScaling(auto_scaling::AutoScaling { groups, at_least: 2, percent })
+    ResourceSpec::AutoScaling(auto_scaling::AutoScaling { groups, at_least: 2, percent })
 }
 
-fn lambda() -> Declared {
+fn lambda() -> ResourceSpec {
     let mappings = both("uuid-east", "uuid-west").into_iter().map(|(region, uuid)| (region, BTreeSet::from([uuid])));
-    Declared::LambdaEventSource(lambda::LambdaEventSource { mappings: mappings.collect() })
+    ResourceSpec::LambdaEventSource(lambda::LambdaEventSource { mappings: mappings.collect() })
 }
 
-fn table(regions: &[&str]) -> Declared {
+fn table(regions: &[&str]) -> ResourceSpec {
     let regions = regions.iter().map(|name| region(name)).collect();
-    Declared::DynamodbGlobalTable(dynamodb::DynamodbGlobalTable { table: "orders".to_owned(), regions })
+    ResourceSpec::DynamodbGlobalTable(dynamodb::DynamodbGlobalTable { table: "orders".to_owned(), regions })
 }
 
 fn cluster() -> eks::EksCluster {
@@ -50,28 +50,26 @@ fn cluster() -> eks::EksCluster {
     }
 }
 
-fn eks(cluster: eks::EksCluster) -> Declared {
-    Declared::Eks(eks::Eks { clusters: [(region(WEST), cluster)].into() })
+fn eks(cluster: eks::EksCluster) -> ResourceSpec {
+    ResourceSpec::Eks(eks::Eks { clusters: [(region(WEST), cluster)].into() })
 }
 
-fn ecs() -> Declared {
+fn ecs() -> ResourceSpec {
     let service = ecs::EcsService { cluster: "shop".to_owned(), service: "web".to_owned(), tasks: 4 };
-    Declared::Ecs(ecs::Ecs { services: [(region(WEST), service)].into() })
+    ResourceSpec::Ecs(ecs::Ecs { services: [(region(WEST), service)].into() })
 }
 
-fn all() -> Vec<Declared> {
-    let msk = Declared::Msk(msk::Msk { clusters: both("kafka-east", "kafka-west") });
+fn all() -> Vec<ResourceSpec> {
+    let msk = ResourceSpec::Msk(msk::Msk { clusters: both("kafka-east", "kafka-west") });
     vec![table(&[EAST, WEST]), eks(cluster()), ecs(), msk, aurora(), elasticache(), auto_scaling(), lambda()]
 }
 
-fn served(resources: Vec<Declared>) -> Service {
+fn served(resources: Vec<ResourceSpec>) -> Service {
     written_in(WriterMode::Single, resources)
 }
 
-fn written_in(writer: WriterMode, resources: Vec<Declared>) -> Service {
-    let resources = resources
-        .into_iter()
-        .map(|declared| Resource { name: declared.key().to_owned(), kind: ResourceKind::Declared(declared) });
+fn written_in(writer: WriterMode, resources: Vec<ResourceSpec>) -> Service {
+    let resources = resources.into_iter().map(|declared| Resource { name: declared.key().to_owned(), kind: declared });
     let manifest = Manifest { writer, resources: resources.collect(), ..maip() };
     assert_eq!(check(&manifest), Vec::new());
     let before = fleet().services[&service("maip")].clone();
@@ -91,15 +89,25 @@ fn set(ids: &[&str]) -> BTreeSet<String> {
 fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() {
     let (from, to) = (region(EAST), region(WEST));
     let mut names = BTreeSet::new();
-    assert_eq!(all().len(), KEYS.len(), "each kind is in this test");
-    for declared in all() {
-        assert_eq!(Declared::read(declared.key(), &declared.write()).as_ref(), Some(&declared));
-        for act in declared.acts(&from, &to) {
-            let facts = act.facts();
+    let postgresql = ResourceSpec::Postgresql(postgres::Postgresql { instances: BTreeMap::new() });
+    let all = [all(), vec![maip().resources.remove(0).kind, postgresql]].concat();
+    assert_eq!(all.len(), KEYS.len(), "each kind is in this test");
+    for declared in all {
+        assert_eq!(ResourceSpec::read(declared.key(), &declared.write()).as_ref(), Some(&declared));
+        assert_eq!(declared.database().is_some(), declared.writer("db", &from, &to).is_some());
+        let templates = declared.templates(&from, &to);
+        assert_eq!(templates.is_empty(), declared.database().is_some(), "{} has steps in one way", declared.key());
+        for template in &templates {
+            let (facts, Draft { title, action, undo }) = (template.facts(), template.draft(None, Duration::ZERO));
             assert!(names.insert(facts.name), "{} names two steps", facts.name);
-            assert_eq!(Act::named(&declared, facts.name, &from, &to), Some(act.clone()));
-            assert!(act.undo().is_none_or(|undo| undo.facts().part_of == PartOf::Undo), "{}", facts.name);
-            let words = format!("{} {}", act.title(), act.details(|lag| format!("{lag:?}")));
+            assert_eq!(ResourceStep::read(declared.key(), action.write()).as_ref(), Some(&action));
+            let json = serde_json::to_value(Action::from(action.clone())).expect("JSON");
+            assert_eq!(json["type"], facts.name);
+            assert_eq!(serde_json::from_value::<Action>(json).ok(), Some(action.clone().into()));
+            let is_undo =
+                |name| templates.iter().any(|it| it.facts().name == name && it.facts().part_of == PartOf::Undo);
+            assert!(undo.is_none_or(|undo| is_undo(undo.name())), "{}", facts.name);
+            let words = format!("{title} {}", action.details(|lag| format!("{lag:?}")));
             assert!(!words.contains(['{', '}']), "{}: {words}", facts.name);
             // With the longest name of a resource behind it.
             assert!(facts.name.len() + 1 + 32 <= 63 - "second-".len(), "{} is too long", facts.name);
@@ -135,8 +143,10 @@ fn a_region_that_was_not_named_as_the_writer_hands_its_cluster_over_to_the_one_t
     service.active = region(WEST);
     service.manifest.regions.insert(region("eu-central-1"), RegionRole::Standby);
     let plan = plan_closing(&service, &region(EAST)).expect("a plan");
-    let Some(Action::Kind { act }) = plan.steps.first().map(|step| &step.action) else { panic!("no switchover") };
-    assert_eq!(act.way(), (&region(EAST), &region(WEST)));
+    let Some(Action::Resource(ResourceStep::Aurora(step))) = plan.steps.first().map(|step| &step.action) else {
+        panic!("no switchover")
+    };
+    assert_eq!((&step.from, &step.to), (&region(EAST), &region(WEST)));
 }
 
 #[test]
@@ -188,15 +198,15 @@ fn nodes_and_pods_are_two_objects_and_each_is_restored_from_its_own_look() {
         ("kubernetes-scale-eks", "kubernetes/us-west-2/shop/web", "kubernetes-check-eks"),
     ] {
         let step = plan.step(&StepId::new(id).expect("a name")).expect("it is there");
-        let Some(Action::Kind { act }) = &step.undo else { panic!("{id} has no undo") };
-        assert_eq!((act.thing(&step.region).as_str(), act.as_of().map(StepId::as_str)), (thing, Some(look)));
+        let Some(Action::Resource(act)) = &step.undo else { panic!("{id} has no undo") };
+        assert_eq!((act.resource(&step.region).as_str(), act.write()["as_of"].as_str()), (thing, Some(look)));
     }
 }
 
 #[test]
 fn a_cluster_without_a_node_group_has_no_step_for_nodes() {
     let declared = eks(eks::EksCluster { node_group: None, nodes: None, deployments: BTreeMap::new(), ..cluster() });
-    assert_eq!(Declared::read("eks", &declared.write()).as_ref(), Some(&declared));
+    assert_eq!(ResourceSpec::read("eks", &declared.write()).as_ref(), Some(&declared));
     let plan = plan_failover(&served(vec![aurora(), declared]), &region(WEST), &Evidence::default()).expect("a plan");
     assert!(after(&plan, "kubernetes-scale-eks").contains("kubernetes-check-eks"));
     assert!(plan.steps.iter().all(|step| !step.id.as_str().contains("nodegroup")));
@@ -210,15 +220,16 @@ fn a_table_is_awaited_within_the_objective_if_both_regions_have_it() {
         plan_failover(&service, &region(WEST), &Evidence::default()).expect("a plan").step(&wait).cloned()
     };
     let step = planned(&[EAST, WEST]).expect("a step");
-    let Action::Kind { act } = &step.action else { panic!("{step:?}") };
-    assert_eq!((act.lag_max(), step.timeout), (maip().objectives.rpo, maip().policy.gate_timeout));
+    let Action::Resource(ResourceStep::DynamodbGlobalTable(act)) = &step.action else { panic!("{step:?}") };
+    assert_eq!((act.lag_max, step.timeout), (maip().objectives.rpo, maip().policy.gate_timeout));
     assert_eq!(planned(&[WEST]), None);
 }
 
 #[test]
 fn a_table_is_compared_with_the_region_that_serves() {
     let other_end = |here: &str, active: &str| {
-        table(&["a", "b", "c"]).looks(&region(active), &region(here)).first().map(|act| act.way().0.clone())
+        let check = table(&["a", "b", "c"]).checks(&region(active), &region(here)).first()?.draft(None, Duration::ZERO);
+        check.action.write()["from"].as_str().map(region)
     };
     assert_eq!(other_end("c", "b"), Some(region("b")));
     assert_eq!(other_end("b", "b"), Some(region("a")));

@@ -3,12 +3,26 @@
 
 use std::time::Duration;
 
-use crate::manifest::Manifest;
+use crate::kinds::{Context, Draft, ResourceStep};
 use crate::model::ids::Generation;
-use crate::plan::Action;
 
 /// A database of the manifest, or why it cannot be moved between these regions.
 pub type Found<'m> = Result<Box<dyn Writer + 'm>, String>;
+
+/// The properties of a kind that has a [`Writer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatabaseProperties {
+    /// Its fence drops packets, so clients wait for their timeouts. Otherwise it refuses them.
+    pub fence_drops_packets: bool,
+    /// `active` under the manifest's `fence` may refer to its fence.
+    pub active_fence: bool,
+    /// A rebuild replaces the data of the former primary. Otherwise that is kept beside the new replica.
+    pub rebuilds_in_place: bool,
+    /// A safety rule may count the rows of a table.
+    pub counts_rows: bool,
+    /// A sentence on how long a promotion takes, if that is minutes.
+    pub slow_promotion: Option<&'static str>,
+}
 
 /// One database in a move: the source is in the active region, the target in another one.
 pub trait Writer {
@@ -19,7 +33,7 @@ pub trait Writer {
     fn look(&self, promoted_ok: bool) -> Draft;
 
     /// Waits until the target is at most `lag_max` behind. Returns the target's name, and the action.
-    fn await_lag(&self, lag_max: Duration) -> (String, Action);
+    fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep);
 
     /// After these steps, one after the other, the source accepts no writes.
     fn fence(&self) -> Vec<Draft>;
@@ -36,23 +50,10 @@ pub trait Writer {
     fn watch_clients(&self, percent: u32) -> Option<Draft>;
 
     /// Makes the target a replica of the source again.
-    fn protect(&self, manifest: &Manifest, past: Past) -> Protection;
+    fn protect(&self, context: &Context<'_>, past: Past) -> Protection;
 
     /// The same on the target's own host, for `meshctl rejoin`. None: the mesh has no access to that host.
-    fn rejoin(&self, manifest: &Manifest) -> Option<Rebuild>;
-}
-
-/// A step that has no place in a plan yet.
-pub struct Draft {
-    pub title: String,
-    pub action: Action,
-    pub undo: Option<Action>,
-}
-
-impl Draft {
-    pub const fn new(title: String, action: Action) -> Self {
-        Self { title, action, undo: None }
-    }
+    fn rejoin(&self, context: &Context<'_>) -> Option<Rebuild>;
 }
 
 /// What is known of the region that becomes a standby.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Manifest, ResourceKind};
+use super::Manifest;
 use crate::model::ids::{Name, RegionId};
 
 mod decimal;
@@ -337,17 +337,6 @@ impl Check {
             Vantage::Own => observer == region,
             Vantage::Others => observer != region,
             Vantage::Both => true,
-        }
-    }
-}
-
-impl ResourceKind {
-    /// Where it is.
-    pub fn regions(&self) -> Vec<&RegionId> {
-        match self {
-            Self::Rds { instances, .. } => instances.keys().collect(),
-            Self::Postgresql { instances } => instances.keys().collect(),
-            Self::Declared(declared) => declared.names().into_keys().collect(),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::manifest::Manifest;
+use crate::kinds::Context;
 use crate::model::ids::RegionId;
 
 /// Bounds that keep a plan and a log entry small. No runbook seen so far has a third of them.
@@ -46,13 +46,13 @@ impl Problems {
 
 /// Checks that a database has its primary or a replica in each region of the service.
 pub(crate) fn check_in_every_region<T>(
-    manifest: &Manifest,
+    context: &Context<'_>,
     instances: &BTreeMap<RegionId, T>,
     path: &str,
     found: &mut Problems,
 ) {
-    check_regions(manifest, instances.keys(), path, found);
-    for region in manifest.regions.keys().filter(|region| !instances.contains_key(region)) {
+    check_regions(context, instances.keys(), path, found);
+    for region in context.regions.keys().filter(|region| !instances.contains_key(region)) {
         found.add(
             path,
             format!("no instance in {region}"),
@@ -62,7 +62,7 @@ pub(crate) fn check_in_every_region<T>(
 }
 
 pub(crate) fn check_regions<'a>(
-    manifest: &Manifest,
+    context: &Context<'_>,
     regions: impl Iterator<Item = &'a RegionId>,
     path: &str,
     found: &mut Problems,
@@ -71,7 +71,7 @@ pub(crate) fn check_regions<'a>(
     for region in regions {
         any = true;
         found.unless(
-            manifest.regions.contains_key(region),
+            context.regions.contains_key(region),
             &format!("{path}.{region}"),
             format!("{region} is not a region of this service"),
             "list it under regions, or correct the name",

@@ -4,7 +4,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Manifest;
-use super::problems::Problems;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -37,11 +36,6 @@ impl Risk {
 impl Manifest {
     pub fn accepts(&self, risk: Risk) -> bool {
         self.accepted_risks.contains(&risk)
-    }
-
-    /// Reports a problem at `path` unless the manifest accepts the risk. `alternative` avoids the risk.
-    pub(crate) fn require_accepted(&self, risk: Risk, path: &str, harm: &str, alternative: &str, found: &mut Problems) {
-        found.unless(self.accepts(risk), path, harm, format!("{alternative}, or {}", risk.how_to_accept()));
     }
 }
 

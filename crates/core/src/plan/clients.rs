@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::manifest::steps::CustomStep;
-use crate::manifest::{Manifest, RecordData, ResourceKind, TrafficRecord, WriterMode};
+use crate::manifest::{Manifest, RecordData, TrafficRecord, WriterMode};
 use crate::model::aws::elb;
 use crate::model::ids::RegionId;
 
@@ -213,10 +213,9 @@ pub fn forecast(manifest: &Manifest) -> Vec<Forecast> {
     known.map(of).collect()
 }
 
-/// RDS can be closed by its security group alone, and that drops packets. A PostgreSQL server refuses.
+/// Whether the fence of a database drops its clients' packets.
 pub fn drops_packets(manifest: &Manifest) -> bool {
-    let is_rds = |kind: &ResourceKind| matches!(kind, ResourceKind::Rds { .. });
-    manifest.writer == WriterMode::Single && manifest.resources.iter().any(|resource| is_rds(&resource.kind))
+    manifest.writer == WriterMode::Single && manifest.databases().any(|database| database.fence_drops_packets)
 }
 
 /// How long resolvers may cache the answers for the service's names.

@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::manifest::problems::RECORD_SETS_MAX;
-use crate::manifest::{Manifest, RecordKind, RecordSet, Routing, StandbyServes, Steer, TrafficRecord, WriterMode};
+use crate::manifest::{Manifest, RecordKind, RecordSet, Routing, StandbyServes, TrafficRecord, WriterMode};
 use crate::model::ids::RegionId;
 
 /// Route 53's highest weight.
@@ -142,23 +142,8 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
     let id = &manifest.service;
     let is_shared = *shares != Shares::whole(active.as_str());
     for record in manifest.shared_names().filter(|_| is_shared) {
-        match record.steer {
-            Steer::Route53Records | Steer::MeshDns => {}
-            Steer::Route53Health => {
-                return Err(format!(
-                    "{} follows health checks, which cannot be weighted: its traffic goes to one region at a time. Write `steer: \
-                     route53-records` for it, then `meshctl traffic repair {id}`, to shift it",
-                    record.record
-                ));
-            }
-            Steer::Rfc2136 => {
-                return Err(format!(
-                    "{} is in zone {}, whose server does not support weights: its traffic goes to one region at a time. To shift \
-                     it, make it a CNAME of a name with `steer: mesh-dns` or `steer: route53-records`, and put that name \
-                     into the manifest instead",
-                    record.record, record.zone_id
-                ));
-            }
+        if let Some(reason) = record.steer.provider().refuses_weights(id, record) {
+            return Err(reason);
         }
     }
     for destination in shares.0.keys() {

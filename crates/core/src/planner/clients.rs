@@ -134,7 +134,7 @@ fn may_go_first(manifest: &Manifest) -> bool {
     manifest.writer == WriterMode::Single
         && manifest.standby_serves == StandbyServes::Everything
         && manifest.shared_names().next().is_some()
-        && manifest.traffic.iter().all(dns::may_move_first)
+        && manifest.traffic.iter().all(|name| name.steer.provider().may_move_first())
         && is_order_free(manifest)
 }
 

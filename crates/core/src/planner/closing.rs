@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::kinds::{Draft, FenceUse};
 use crate::manifest::Manifest;
 use crate::model::ids::{RegionId, StepId};
-use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, RdsStep, Retry, Reversibility, Role, Step};
+use crate::plan::{Plan, PlanKind, PredictedLoss, Retry, Reversibility, Role, Step};
 use crate::policy::progress::fence::leaves_old_region;
 
 /// How often a silent region is asked. After the region returns, its writer stays open for at most this pause plus the
@@ -20,9 +21,7 @@ pub(crate) fn closing_plan(failover: &Plan) -> Plan {
     let given_up = |step: &&Step| leaves_old_region(failover, step) && step.region == failover.from;
     let mut steps = detached(failover.steps.iter().filter(given_up).cloned().collect());
     for step in &mut steps {
-        if let Action::Postgres(PostgresStep::Fence { replica_ok, .. }) = &mut step.action {
-            *replica_ok = true;
-        }
+        step.action.adapt_fence(FenceUse::ReturnedRegion);
     }
     steps.extend(steps.clone().iter().filter_map(|step| copy(failover, step)));
     Plan {
@@ -41,7 +40,7 @@ pub fn fence_steps(manifest: &Manifest, region: &RegionId) -> Vec<Step> {
     let mut others = manifest.regions.keys().filter(|other| *other != region && manifest.regions.contains_key(region));
     let mut steps = others.find_map(|other| super::built_in(manifest, region, other).ok()).unwrap_or_default();
     steps.retain(|step| step.region == *region && matches!(step.action.role(), Role::Fence | Role::StopRequests));
-    steps.iter_mut().for_each(|step| step.action.spare_replica());
+    steps.iter_mut().for_each(|step| step.action.adapt_fence(FenceUse::Standby));
     detached(steps)
 }
 
@@ -55,18 +54,17 @@ fn detached(mut steps: Vec<Step>) -> Vec<Step> {
     steps
 }
 
-/// The snapshot after a reboot. Nothing writes by then, so it has every write.
-fn copy(failover: &Plan, rebooted: &Step) -> Option<Step> {
-    let Action::Rds(RdsStep::Reboot { instance }) = &rebooted.action else { return None };
-    let snapshot = format!("{instance}-left-at-g{}", failover.generation);
-    let action = Action::Rds(RdsStep::Snapshot { instance: instance.clone(), snapshot });
-    let resource = rebooted.id.as_str().strip_prefix(rebooted.action.name())?;
+/// The step that keeps the lost writes after this fence, if its kind has one.
+fn copy(failover: &Plan, fence: &Step) -> Option<Step> {
+    let Draft { title, action, .. } =
+        fence.action.as_resource()?.keep_lost_writes(failover.generation, &failover.to)?;
+    let resource = fence.id.as_str().strip_prefix(fence.action.name())?;
     Some(Step {
         id: StepId::new(format!("{}{resource}", action.name())).ok()?,
-        title: format!("keep a snapshot of {instance}: it may have writes that {} lacks", failover.to),
-        region: rebooted.region.clone(),
-        action,
-        after: BTreeSet::from([rebooted.id.clone()]),
+        title,
+        region: fence.region.clone(),
+        action: action.into(),
+        after: BTreeSet::from([fence.id.clone()]),
         timeout: SNAPSHOT_TIMEOUT,
         retry: LOOK,
         reversibility: Reversibility::NothingToUndo,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError};
-use crate::kinds::writer::Draft;
+use crate::kinds::Draft;
 use crate::model::ids::StepId;
 use crate::plan::Action;
 

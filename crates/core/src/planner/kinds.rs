@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::kinds::{Act, Declared, Facts, PartOf};
-use crate::manifest::{Policy, Resource, ResourceKind, WriterMode};
+use crate::kinds::{Draft, Facts, PartOf, ResourceSpec, TemplateStep};
+use crate::manifest::{Policy, Resource, WriterMode};
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Role};
 
@@ -79,14 +79,15 @@ impl Builder<'_> {
         let manifest = self.manifest;
         let mut added = Vec::new();
         for (name, declared) in manifest.declared() {
-            let fits = |act: &Act| act.facts().part_of == part_of && roles.contains(&act.facts().role);
+            let fits = |facts: &Facts| facts.part_of == part_of && roles.contains(&facts.role);
             let mut changed: Option<StepId> = None;
-            for act in declared.acts(self.from, self.to).into_iter().filter(|act| fits(act) && act.has_object()) {
-                let act = self.with_terms(act, name, declared)?;
-                let (id, title) = (step_id(&format!("{nth}{}", act.facts().name), name)?, act.title());
-                let (region, timeout) = (act.region().clone(), timeout(&manifest.policy, &act));
-                let undo = act.undo().map(|act| Action::Kind { act });
-                let action = Action::Kind { act };
+            for step in
+                declared.templates(self.from, self.to).iter().filter(|step| fits(step.facts()) && step.has_object())
+            {
+                let Draft { title, action, undo } = self.draft(&**step, name, declared)?;
+                let (action, undo) = (Action::from(action), undo.map(Action::from));
+                let id = step_id(&format!("{nth}{}", action.name()), name)?;
+                let (region, timeout) = (step.region().clone(), timeout(&manifest.policy, step.facts()));
                 let before = if action.mutates() { changed.replace(id.clone()) } else { None };
                 added.retain(|other| Some(other) != before.as_ref());
                 let after = before.map_or_else(|| after.clone(), |before| BTreeSet::from([before]));
@@ -97,19 +98,18 @@ impl Builder<'_> {
     }
 
     /// Capacity is restored to what the look at the same object recorded. Data may be as far behind as the objective allows.
-    fn with_terms(&self, act: Act, name: &str, declared: &Declared) -> Result<Act, PlanError> {
-        let Facts { role, part_of, .. } = *act.facts();
-        let is_its_look = |look: &Act| role == Role::Capacity && look.object(self.to) == act.object(self.to);
-        let look = declared.looks(self.from, self.to).into_iter().find(is_its_look);
+    fn draft(&self, step: &dyn TemplateStep, name: &str, declared: &ResourceSpec) -> Result<Draft, PlanError> {
+        let Facts { role, part_of, .. } = *step.facts();
+        let mut checks = declared.checks(self.from, self.to).into_iter();
+        let look = checks.find(|check| role == Role::Capacity && check.object(self.to) == step.object(self.to));
         let as_of = look.map(|look| step_id(look.facts().name, name)).transpose()?;
         let awaits_data = (role, part_of) == (Role::AwaitLag, PartOf::Moves);
-        Ok(act.with(as_of, if awaits_data { self.manifest.objectives.rpo } else { Duration::ZERO }))
+        Ok(step.draft(as_of, if awaits_data { self.manifest.objectives.rpo } else { Duration::ZERO }))
     }
 }
 
 /// The warning about a resource's settings, if any.
-pub(super) fn warning(Resource { name, kind }: &Resource, to: &RegionId) -> Option<String> {
-    let ResourceKind::Declared(declared) = kind else { return None };
+pub(super) fn warning(Resource { name, kind: declared }: &Resource, to: &RegionId) -> Option<String> {
     if !declared.names().contains_key(to) {
         return Some(format!(
             "{name}: the manifest names no {} in {to}, so nothing is done for it there",
@@ -122,8 +122,8 @@ pub(super) fn warning(Resource { name, kind }: &Resource, to: &RegionId) -> Opti
 /// AWS makes a replica of many terabytes in another region within hours.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-fn timeout(policy: &Policy, act: &Act) -> Duration {
-    match (act.facts().role, act.facts().part_of) {
+fn timeout(policy: &Policy, facts: &Facts) -> Duration {
+    match (facts.role, facts.part_of) {
         (_, PartOf::Protection) => REPLICA_TIMEOUT,
         (Role::AwaitLag, PartOf::Moves) => policy.gate_timeout,
         (Role::LookAtTarget | Role::Fence | Role::StopRequests, _) => policy.fence_timeout,

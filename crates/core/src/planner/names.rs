@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, finish, unfit};
+use crate::kinds::Draft;
 use crate::kinds::dns;
-use crate::kinds::writer::Draft;
 use crate::manifest::TrafficRecord;
 use crate::model::ids::StepId;
 use crate::plan::{Plan, PlanKind, PredictedLoss, Role, Step};
@@ -17,8 +17,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The plan that prepares each name for moves, without changing its answers.
 pub fn plan_traffic_setup(service: &Service) -> Result<Plan, PlanError> {
-    let steps = set_up_then(service, |record| dns::adopt(record, || service.answers_now(record)))?;
-    let warnings = dns::setup_warnings(&steps);
+    let (steps, warnings) = set_up_then(service, |record| dns::adopt(record, || service.answers_now(record)))?;
     finish(service, PlanKind::TrafficSetup, &service.active, steps, warnings, PredictedLoss::Nothing)
 }
 
@@ -26,37 +25,42 @@ pub fn plan_traffic_setup(service: &Service) -> Result<Plan, PlanError> {
 /// or a manual edit left others.
 pub fn plan_traffic_repair(service: &Service) -> Result<Plan, PlanError> {
     let target = if service.shares.is_empty() { service.active.to_string() } else { service.shares.to_string() };
-    let steps = set_up_then(service, |record| {
+    let (steps, _) = set_up_then(service, |record| {
         let action = dns::replace(record, service.answers_now(record)?);
         Ok(Draft::new(format!("point {} at {target} again", record.record), action))
     })?;
     finish(service, PlanKind::TrafficRepair, &service.active, steps, Vec::new(), PredictedLoss::Nothing)
 }
 
-/// The setup of the names that health checks move, and one `draft` for each other name.
+/// The setup of the names that health checks move, and one `draft` for each other name. Also returns the warnings.
 fn set_up_then(
     service: &Service,
     draft: impl Fn(&TrafficRecord) -> Result<Draft, String>,
-) -> Result<Vec<Step>, PlanError> {
+) -> Result<(Vec<Step>, Vec<String>), PlanError> {
     let (manifest, active) = (&service.manifest, &service.active);
     if manifest.traffic.is_empty() {
         return Err(PlanError::NoTraffic { service: manifest.service.clone() });
     }
     let timeout = manifest.policy.traffic_timeout;
     let mut builder = Builder { manifest, from: active, to: active, target_is_new: false, steps: Vec::new() };
-    for (id, Draft { title, action, undo }, after) in dns::set_up(manifest, active).map_err(unfit)? {
-        builder.push(id, title, active.clone(), action, after, timeout, RETRY, undo);
+    let mut warnings = Vec::new();
+    for provider in dns::providers(&manifest.traffic) {
+        let setup = provider.set_up(&manifest.context(), active).map_err(unfit)?;
+        for (id, Draft { title, action, undo }, after) in setup.steps {
+            builder.push(id, title, active.clone(), action.into(), after, timeout, RETRY, undo.map(Into::into));
+        }
+        warnings.extend(setup.warnings);
     }
-    let changing = manifest.traffic.iter().filter(|record| dns::has_changing_records(record));
+    let changing = manifest.traffic.iter().filter(|record| record.steer.changes_records());
     builder.place_names(changing, draft, &BTreeSet::new(), timeout)?;
-    Ok(builder.steps)
+    Ok((builder.steps, warnings))
 }
 
 impl<'m> Builder<'m> {
     /// Nothing is fenced for a move that no client would see.
     pub(super) fn look_at_names(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
         let (manifest, to) = (self.manifest, self.to);
-        let look = |record: &TrafficRecord| dns::look(manifest, record, to);
+        let look = |record: &TrafficRecord| dns::look(&manifest.context(), record, to);
         self.place_names(&manifest.traffic, look, &BTreeSet::new(), self.names_look_timeout())
     }
 

@@ -2,7 +2,6 @@
 
 use super::{Builder, PlanError, finish};
 use crate::kinds::writer::Past;
-use crate::kinds::writers;
 use crate::model::ids::{Generation, RegionId};
 use crate::plan::{Plan, PlanKind, PredictedLoss};
 use crate::state::{AuthorityState, Service, has_databases};
@@ -30,8 +29,8 @@ pub fn plan_protect(service: &Service, region: Option<&RegionId>) -> Result<Plan
     let mut builder = Builder { manifest, from: &service.active, to: region, target_is_new: false, steps: Vec::new() };
     let mut kept = lost_writes(service, region);
     let past = past(service, region);
-    for writer in writers(manifest, &service.active, region).flatten() {
-        let protection = writer.protect(manifest, past);
+    for writer in manifest.writers(&service.active, region).flatten() {
+        let protection = writer.protect(&manifest.context(), past);
         builder.rebuild(&*writer, protection.steps)?;
         kept.extend(protection.warning);
     }
@@ -49,10 +48,10 @@ pub fn plan_rejoin(service: &Service, region: &RegionId) -> Result<Plan, PlanErr
     let manifest = &service.manifest;
     let mut builder = Builder { manifest, from: &service.active, to: region, target_is_new: false, steps: Vec::new() };
     let mut kept = lost_writes(service, region);
-    for writer in writers(manifest, &service.active, region).flatten() {
-        let Some(rejoin) = writer.rejoin(manifest) else { continue };
+    for writer in manifest.writers(&service.active, region).flatten() {
+        let Some(rejoin) = writer.rejoin(&manifest.context()) else { continue };
         builder.rebuild(&*writer, Some(rejoin))?;
-        kept.extend(writer.protect(manifest, past(service, region)).warning);
+        kept.extend(writer.protect(&manifest.context(), past(service, region)).warning);
     }
     if builder.steps.is_empty() {
         let reason = format!("{} has no postgresql in {region}: there is nothing to rejoin", manifest.service);

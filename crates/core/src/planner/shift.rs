@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError, RETRY_NOTICE, finish, kinds, step_id, unfit};
+use crate::kinds::Draft;
 use crate::kinds::dns;
-use crate::kinds::writer::Draft;
 use crate::manifest::{Severity, StandbyServes, TrafficRecord, WriterMode};
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::shift::{self, Shares};
@@ -64,8 +64,12 @@ pub(super) fn undo_to_shares(service: &Service, steps: &mut [Step]) -> Result<()
         return Ok(());
     }
     for undo in steps.iter_mut().filter_map(|step| step.undo.as_mut()) {
-        if let Some((record, sets)) = dns::shiftable(&service.manifest, undo) {
-            *sets = service.answers_now(record).map_err(unfit)?;
+        let Some(step) = undo.published() else { continue };
+        let name = service.manifest.traffic.iter().find(|name| name.record == step.record && name.zone_id == step.zone);
+        if let Some(name) =
+            name.filter(|name| name.steer.provider().refuses_weights(&service.manifest.service, name).is_none())
+        {
+            *undo = dns::replace(name, service.answers_now(name).map_err(unfit)?).into();
         }
     }
     Ok(())

@@ -131,7 +131,7 @@ impl Builder<'_> {
             let (replica, action) = writer.await_lag(LAG_MAX);
             let id = step_id(&format!("{nth}{}", action.name()), writer.name())?;
             let title = format!("wait until {replica} is less than a second behind");
-            near.insert(self.push(id, title, self.to.clone(), action, after.clone(), timeout, RETRY, None));
+            near.insert(self.push(id, title, self.to.clone(), action.into(), after.clone(), timeout, RETRY, None));
         }
         near.extend(self.await_declared(after, nth)?);
         Ok(near)

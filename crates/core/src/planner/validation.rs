@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::kinds::{dns, postgres, rds};
+use crate::kinds::Declares;
 use crate::manifest::clients::{Clients, Moved};
 use crate::manifest::problems::{check_regions, is_host};
-use crate::manifest::{
-    Channel, Manifest, Notice, Outlet, RegionRole, Resource, ResourceKind, Verification, WriterMode,
-};
+use crate::manifest::{Channel, Manifest, Notice, Outlet, RegionRole, Resource, Verification, WriterMode};
 use crate::model::ids::RegionId;
 use crate::plan::clients::CLIENTS;
 
@@ -36,7 +34,7 @@ pub fn check(manifest: &Manifest) -> Vec<Problem> {
         check_resource(manifest, resource, &format!("resources[{i}]"), &mut found);
     }
     for (i, record) in manifest.traffic.iter().enumerate() {
-        dns::check(manifest, record, &format!("traffic[{i}]"), &mut found);
+        record.check(&manifest.context(), &format!("traffic[{i}]"), &mut found);
     }
     for (i, spec) in manifest.rollouts.iter().enumerate() {
         rollouts::check_rollout(manifest, spec, &format!("rollouts[{i}]"), &mut found);
@@ -170,15 +168,7 @@ fn check_names(manifest: &Manifest, found: &mut Problems) {
 }
 
 fn check_resource(manifest: &Manifest, resource: &Resource, path: &str, found: &mut Problems) {
-    match &resource.kind {
-        ResourceKind::Rds { instances, backup_retention_days } => {
-            rds::check(manifest, instances, *backup_retention_days, path, found);
-        }
-        ResourceKind::Postgresql { instances } => {
-            postgres::check_instances(manifest, instances, &format!("{path}.postgresql.instances"), found);
-        }
-        ResourceKind::Declared(declared) => declared.check(manifest, &format!("{path}.{}", declared.key()), found),
-    }
+    resource.kind.check(&manifest.context(), &format!("{path}.{}", resource.kind.key()), found);
 }
 
 fn check_verification(verification: &Verification, path: &str, found: &mut Problems) {
@@ -242,7 +232,7 @@ fn check_secret(file: &str, path: &str, found: &mut Problems) {
 }
 
 fn check_topics(manifest: &Manifest, topics: &BTreeMap<RegionId, String>, at: &str, found: &mut Problems) {
-    check_regions(manifest, topics.keys(), at, found);
+    check_regions(&manifest.context(), topics.keys(), at, found);
     for region in manifest.regions.keys().filter(|region| !topics.contains_key(region)) {
         found.add(at, format!("no topic in {region}"), "a notice is sent from the target region, so each needs one");
     }

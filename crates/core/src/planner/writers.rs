@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::kinds::writer::{Draft, Rebuild, Writer};
-use crate::kinds::writers;
+use crate::kinds::Draft;
+use crate::kinds::writer::{Rebuild, Writer};
 use crate::manifest::WriterMode;
 use crate::model::ids::StepId;
 use crate::plan::Retry;
@@ -64,7 +64,7 @@ impl<'m> Builder<'m> {
             let region = if at_source { self.from } else { self.to };
             let after = after.into_iter().map(|name| step_id(name, writer.name())).collect::<Result<_, _>>()?;
             let retry = Retry { attempts_max: attempts_max.unwrap_or(RETRY.attempts_max), ..RETRY };
-            self.push(id, title, region.clone(), action, after, timeout, retry, undo);
+            self.push(id, title, region.clone(), action.into(), after, timeout, retry, undo.map(Into::into));
         }
         Ok(())
     }
@@ -74,7 +74,8 @@ impl<'m> Builder<'m> {
         if self.manifest.writer == WriterMode::Multi {
             return Ok(Vec::new());
         }
-        writers(self.manifest, self.from, self.to)
+        self.manifest
+            .writers(self.from, self.to)
             .map(|found| found.map_err(|reason| PlanError::Unfit { reason }))
             .collect()
     }

@@ -5,7 +5,7 @@ use self::fence::closes_old_region;
 use crate::manifest::steps::Question;
 use crate::model::ids::StepId;
 use crate::model::step_output::Findings;
-use crate::plan::{Action, Direction, LAST_COPY, PlanKind, Reversibility, Role, Step, System};
+use crate::plan::{Action, Direction, LAST_COPY, PlanKind, Reversibility, Role, Step};
 use crate::policy::safety;
 use crate::state::Fleet;
 use crate::state::run::{OutcomeResult, Run, RunState, Stall, WorkState};
@@ -107,7 +107,7 @@ pub fn can_be_skipped(run: &Run, id: &StepId) -> bool {
 pub(crate) fn shows_standby(run: &Run, step: &Step) -> bool {
     let action = &step.action;
     matches!(run.plan.kind, PlanKind::Rejoin | PlanKind::Protect)
-        && matches!((action.role(), action.system()), (Role::AwaitLag, _) | (Role::Rebuild, System::Postgresql))
+        && (action.role() == Role::AwaitLag || action.properties().rebuild_awaits_replication)
 }
 
 /// Whether the step's last result showed that the target's database accepts writes.

@@ -63,7 +63,7 @@ impl Cause {
     }
 
     /// The cause to report when this check fails.
-    pub(crate) const fn of_look(action: &Action) -> Self {
+    pub(crate) fn of_look(action: &Action) -> Self {
         if action.looks_at_replica() {
             Self::Replica
         } else if action.looks_at_name() {

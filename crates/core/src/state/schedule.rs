@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::{RecordData, Steer};
+use crate::manifest::RecordData;
 use crate::model::ids::{RegionId, RunId};
 use crate::model::time::Timestamp;
 use crate::plan::PlanKind;
@@ -43,7 +43,7 @@ impl Service {
             return Cow::Borrowed(self);
         };
         let mut service = self.clone();
-        let names = service.manifest.traffic.iter_mut().filter(|record| is_changed(record.steer));
+        let names = service.manifest.traffic.iter_mut().filter(|record| record.steer.changes_records());
         let sets = names.flat_map(|record| {
             record.active.values_mut().chain(record.variants.values_mut().map(|variant| &mut variant.answers)).flatten()
         });
@@ -63,13 +63,5 @@ impl Service {
                 true
             }
         };
-    }
-}
-
-/// Whether a move changes the name's records. A name that follows health checks keeps the records of its setup.
-pub(crate) const fn is_changed(steer: Steer) -> bool {
-    match steer {
-        Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => true,
-        Steer::Route53Health => false,
     }
 }

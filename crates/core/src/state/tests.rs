@@ -6,9 +6,11 @@ use crate::apply::{CALL_LIFETIME, writers};
 use crate::auth;
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service, start, view};
+use crate::kinds::dns::DnsStep;
+use crate::kinds::rds::RdsStep;
 use crate::model::ids::{Generation, KeyId, RunId};
 use crate::model::time::Timestamp;
-use crate::plan::{Action, Direction, DnsStep, RdsStep, Step};
+use crate::plan::{Action, Direction, ResourceStep, Step};
 use crate::state::run::{Approval, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
 use crate::state::{AuthorityState, Command, Fleet, RefusalCode, Reply};
 
@@ -264,7 +266,9 @@ fn an_abort_before_the_promotion_gives_the_old_region_back_at_a_higher_generatio
     let begin = start(&fleet, WEST);
     accepted(&mut fleet, at(1), &begin);
     play(&mut fleet, 2, &[], &mut |_, _, job| match job.action {
-        Action::Rds(RdsStep::AwaitCaughtUp { .. }) => Some(outcome(OutcomeResult::Refused { retry: false })),
+        Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })) => {
+            Some(outcome(OutcomeResult::Refused { retry: false }))
+        }
         _ => Some(outcome(OutcomeResult::Done)),
     });
     assert!(matches!(run(&fleet).state, RunState::Held { .. }));
@@ -290,14 +294,16 @@ fn an_abort_after_the_promotion_may_have_been_sent_is_refused() {
         accepted(&mut fleet, at(1), &begin);
         let mut promotions = 0;
         play(&mut fleet, 2, &[], &mut |_, _, job| match job.action {
-            Action::Rds(RdsStep::Promote { .. }) if promotions == 0 => {
+            Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) if promotions == 0 => {
                 promotions += 1;
                 Some(outcome(result))
             }
             // What follows the promotion is refused for good, so that the run is held there.
-            Action::Rds(RdsStep::Promote { .. })
-            | Action::Dns(DnsStep::Route53Replace { .. })
-            | Action::Rds(RdsStep::SetBackupRetention { .. }) => Some(outcome(OutcomeResult::Refused { retry: false })),
+            Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))
+            | Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. }))
+            | Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { .. })) => {
+                Some(outcome(OutcomeResult::Refused { retry: false }))
+            }
             _ => Some(outcome(OutcomeResult::Done)),
         });
         assert_eq!(promotions, 1);
@@ -314,7 +320,9 @@ fn a_lost_executor_is_followed_by_the_other_agent_of_its_region_who_is_told_to_l
     accepted(&mut fleet, at(1), &begin);
     let mut promoters = Vec::new();
     play(&mut fleet, 2, &[], &mut |_, view, job| {
-        let Action::Rds(RdsStep::Promote { .. }) = job.action else { return Some(outcome(OutcomeResult::Done)) };
+        let Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) = job.action else {
+            return Some(outcome(OutcomeResult::Done));
+        };
         promoters.push((view.now, job.maybe_sent_since, job.key.clone()));
         let first = job.maybe_sent_since.is_none();
         Some(outcome(if first { OutcomeResult::Unknown } else { OutcomeResult::Done }))
@@ -322,7 +330,11 @@ fn a_lost_executor_is_followed_by_the_other_agent_of_its_region_who_is_told_to_l
     assert_eq!(run(&fleet).state, RunState::Done);
     assert!(promoters[0].1.is_none() && promoters[1].1.is_some());
     assert_eq!(promoters[0].2, promoters[1].2, "all attempts share the idempotency key");
-    let step = run(&fleet).plan.steps.iter().find(|step| matches!(step.action, Action::Rds(RdsStep::Promote { .. })));
+    let step = run(&fleet)
+        .plan
+        .steps
+        .iter()
+        .find(|step| matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))));
     let intents = &run(&fleet).steps[&step.expect("a promotion").id].forward.intents;
     assert_ne!(intents[0].agent, intents[1].agent);
 }
@@ -411,7 +423,11 @@ fn an_intent_for_a_step_whose_turn_it_is_not_is_refused() {
     let mut fleet = fleet();
     let begin = start(&fleet, WEST);
     accepted(&mut fleet, at(1), &begin);
-    let promote = run(&fleet).plan.steps.iter().find(|s| matches!(s.action, Action::Rds(RdsStep::Promote { .. })));
+    let promote = run(&fleet)
+        .plan
+        .steps
+        .iter()
+        .find(|s| matches!(s.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))));
     let step = promote.expect("a promotion").id.clone();
     let open = Command::OpenIntent { run: run_id(), step, direction: Direction::Forward, agent: agent("west-a") };
     assert_eq!(refused(&mut fleet, at(2), &open), RefusalCode::Precondition);
@@ -430,8 +446,10 @@ fn an_undo_waits_until_a_doubtful_call_of_the_older_generation_can_no_longer_arr
     accepted(&mut fleet, at(1), &begin);
     // The fence is unknown, then its agents are gone.
     let now = play(&mut fleet, 2, &[], &mut |_, _, job| match (&job.action, job.maybe_sent_since) {
-        (Action::Rds(RdsStep::SetSecurityGroups { .. }), None) => Some(outcome(OutcomeResult::Unknown)),
-        (Action::Rds(RdsStep::SetSecurityGroups { .. }), Some(_)) => {
+        (Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })), None) => {
+            Some(outcome(OutcomeResult::Unknown))
+        }
+        (Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })), Some(_)) => {
             Some(outcome(OutcomeResult::Refused { retry: false }))
         }
         _ => Some(outcome(OutcomeResult::Done)),
@@ -580,7 +598,7 @@ fn play_until_looking(fleet: &mut Fleet) -> u64 {
         let open: Vec<_> =
             run(fleet).open_intents().map(|(s, d, i)| (s.id.clone(), d, i.seq, s.action.clone())).collect();
         for (step, direction, seq, action) in open {
-            if matches!(action, Action::Rds(RdsStep::AwaitCaughtUp { .. })) {
+            if matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))) {
                 return second;
             }
             let outcome = outcome(OutcomeResult::Done);

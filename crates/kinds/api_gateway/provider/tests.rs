@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::kinds::api_gateway::{StageStep, Throttle};
 use mesh_core::plan::job::{Job, Observation};
-use mesh_core::plan::{Action, StageStep};
+use mesh_core::plan::{Action, ResourceStep};
 
 use super::client::{Change, Limits, Stage};
 use super::note::{NOTE, Note};
@@ -24,7 +24,8 @@ fn stage(default: Limits, routes: &[(&str, Limits)]) -> Stage {
 }
 
 fn close() -> Job {
-    let action = Action::ApiGateway(StageStep::Close { api: "a1".to_owned(), stage: "prod".to_owned() });
+    let action =
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api: "a1".to_owned(), stage: "prod".to_owned() }));
     test_jobs::job("api-gateway-close-web", action)
 }
 
@@ -33,7 +34,11 @@ const OURS: u64 = 7;
 
 fn open() -> Job {
     let open = Throttle { rate: 100, burst: 50 };
-    let action = Action::ApiGateway(StageStep::Open { api: "a1".to_owned(), stage: "prod".to_owned(), open });
+    let action = Action::Resource(ResourceStep::ApiGateway(StageStep::Open {
+        api: "a1".to_owned(),
+        stage: "prod".to_owned(),
+        open,
+    }));
     test_jobs::job("api-gateway-open-web", action)
 }
 

@@ -1,9 +1,7 @@
 //! Rules of the ECS actions, as tables over plain values.
 
-use std::time::Duration;
-
-use mesh_core::kinds::Act;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::kinds::{Deed, ResourceStep};
 use mesh_core::model::ids::StepId;
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{Job, Observation};
@@ -37,12 +35,12 @@ fn deployment(status: &str, rollout: &str) -> Deployment {
 fn job(step: &str, does: Does, tasks: u32) -> Job {
     let service = EcsService { cluster: "dr".to_owned(), service: "web".to_owned(), tasks };
     let deed = test_jobs::deed(Ecs { services: [(test_jobs::here(), service)].into() }, does);
-    let act = Act::Ecs(deed).with(StepId::new("ecs-check-web").ok(), Duration::ZERO);
-    test_jobs::job(step, Action::Kind { act })
+    let act = ResourceStep::Ecs(Deed { as_of: StepId::new("ecs-check-web").ok(), ..deed });
+    test_jobs::job(step, Action::Resource(act))
 }
 
 fn decide(job: &Job, found: &Service, accepted: bool) -> Observation {
-    let Action::Kind { act: Act::Ecs(deed) } = &job.action else { panic!("no step of ECS") };
+    let Action::Resource(ResourceStep::Ecs(deed)) = &job.action else { panic!("no step of ECS") };
     super::decide(job, deed, deed.resource.services[&deed.to].tasks, found, accepted)
 }
 

@@ -88,7 +88,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Admission<S> {
 
 #[cfg(test)]
 mod tests {
-    use mesh_core::manifest::PostgresInstance;
+    use mesh_core::kinds::postgres::PostgresInstance;
     use mesh_providers::dns::Resolver;
     use mesh_providers::trouble::Trouble;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

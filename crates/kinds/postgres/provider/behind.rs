@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_providers::clock::unix_now;
 use serde::Deserialize;
 

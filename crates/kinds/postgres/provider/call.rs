@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
 use mesh_core::plan::job::{CallResult, Job};
 use mesh_provider_api::permit;

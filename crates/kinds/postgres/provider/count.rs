@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 
 use super::Servers;
 use super::connect::LOOKING;

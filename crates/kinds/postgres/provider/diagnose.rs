@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use mesh_core::diagnostics::{Examination, Finding, Level};
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
 use mesh_core::model::ids::RegionId;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_providers::survey::{Scene, preflight};
 
 pub(super) async fn server(
@@ -24,7 +24,8 @@ pub(super) async fn server(
     let promoted_ok = examination.active == *scene.region;
     let source = instances.get(&examination.active).unwrap_or(instance).clone();
     let check = PostgresStep::CheckReplica { instance: instance.clone(), source, promoted_ok };
-    let (mut findings, _) = preflight::run(scene, examination, &subject, Action::Postgres(check)).await;
+    let (mut findings, _) =
+        preflight::run(scene, examination, &subject, Action::Resource(ResourceStep::Postgresql(check))).await;
     for finding in findings.iter_mut().filter(|finding| finding.level == Level::Unknown) {
         finding.mend =
             "check that the server runs, and that the agent reaches it and may log in (docs/postgresql.md)".to_owned();

@@ -7,7 +7,7 @@
 //! found. Until it appears in pg_stat_activity it holds a virtual transaction in pg_locks. So locks are read first,
 //! sessions second.
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
 use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::Findings;

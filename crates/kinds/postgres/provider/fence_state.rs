@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesh_core::health::signal::FenceState;
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use serde::Deserialize;
 
 use super::Servers;

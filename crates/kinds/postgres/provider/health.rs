@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_providers::trouble::Trouble;
 
 use super::probe::ServerSeen;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::time::Timestamp;
 use mesh_providers::trouble::Trouble;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
 use mesh_core::model::step_output::{Findings, Lsn};
 use mesh_core::plan::job::{CallResult, Job, Observation};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 
 /// More than any manifest has.
 const PRIMARIES_MAX: usize = 256;

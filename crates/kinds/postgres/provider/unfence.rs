@@ -1,6 +1,6 @@
 //! Un-fence: restores exactly the limits and the setting that the fence recorded.
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_core::model::ids::Token;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::manifest::RdsInstance;
+use mesh_core::kinds::rds::RdsInstance;
 use mesh_core::model::aws::partition;
 use mesh_core::model::aws::rds::{BUSY_FOR, DbStatus};
 use mesh_core::model::ids::{RegionId, ServiceId};

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use mesh_core::kinds::rds::{ASIDE, FormerInstance};
 use mesh_core::plan::job::Observation;
-use mesh_core::plan::{ASIDE, FormerInstance};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

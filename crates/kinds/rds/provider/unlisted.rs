@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use mesh_core::diagnostics::alike::{Claim, claim};
 use mesh_core::diagnostics::{Database, Examination, Finding};
-use mesh_core::manifest::ResourceKind;
 use mesh_providers::aws::lists::{Listed, cut};
 use mesh_providers::survey::{Scene, bounded, failed};
 
@@ -28,21 +27,10 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
 
 fn judge(subject: &str, examination: &Examination, region: &str, databases: &[Database]) -> Option<Finding> {
     let manifest = &examination.manifest;
-    let listed: BTreeSet<String> = manifest
-        .resources
-        .iter()
-        .filter_map(|resource| match &resource.kind {
-            ResourceKind::Rds { instances, .. } => {
-                Some(instances.values().map(|instance| instance.instance.to_ascii_lowercase()).collect())
-            }
-            // A cluster's instances have their own names, so the cluster is matched instead.
-            ResourceKind::Declared(declared) if declared.is_promoted() => {
-                Some(declared.names().into_values().map(|name| name.to_ascii_lowercase()).collect::<Vec<String>>())
-            }
-            ResourceKind::Postgresql { .. } | ResourceKind::Declared(_) => None,
-        })
-        .flatten()
-        .collect();
+    // A cluster's instances have their own names, so the cluster is matched instead.
+    let promoted = manifest.resources.iter().filter(|resource| resource.kind.is_promoted());
+    let listed: BTreeSet<String> =
+        promoted.flat_map(|resource| resource.kind.identities()).map(|(_, name)| name).collect();
     let is_own = |database: &&Database| {
         let claimed = claim(manifest.service.as_str(), &BTreeSet::new(), &database.instance, &database.tags);
         // A replica in its primary's region has no data that the primary lacks.

@@ -3,11 +3,12 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use mesh_core::kinds::dns::is_private;
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::route53::is_private;
 use mesh_core::manifest::{RecordSet, Routing, TrafficRecord};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::records::normal_set;
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::clock::unix_now;
@@ -65,7 +66,8 @@ const TURNS_WITHIN: Duration = Duration::from_secs(40);
 /// Converts a setup to the job that replaces a name's record sets, with the health check ids filled in. Returns `Err`
 /// while a health check is missing. A person requested the setup, so a missing fencing token is created.
 pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, Observation> {
-    let Action::Dns(DnsStep::Route53SetUp { zone_id, record, sets, checked_by }) = &job.action else {
+    let Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp { zone_id, record, sets, checked_by })) = &job.action
+    else {
         return Err(Observation::blocked(format!("{} does not set up a name", job.action.name())));
     };
     let mut sets = sets.clone();
@@ -84,7 +86,11 @@ pub(crate) fn as_replace(job: &Job, now: Timestamp) -> Result<Job, Observation> 
         }
         set.health_check_id = Some(id);
     }
-    let action = Action::Dns(DnsStep::Route53Replace { zone_id: zone_id.clone(), record: record.clone(), sets });
+    let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace {
+        zone_id: zone_id.clone(),
+        record: record.clone(),
+        sets,
+    }));
     Ok(Job { action, retried_by_person: true, ..job.clone() })
 }
 

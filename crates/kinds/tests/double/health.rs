@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::kinds::Declared;
+use mesh_core::kinds::ResourceSpec;
 use mesh_core::kinds::ecs::{Ecs, EcsService};
 use mesh_core::kinds::eks::Eks;
 use mesh_core::kinds::msk::Msk;
-use mesh_core::manifest::{Metric, Missing, ResourceKind, Threshold};
-use mesh_core::plan::{Action, RdsStep};
+use mesh_core::kinds::rds::RdsStep;
+use mesh_core::manifest::{Metric, Missing, Threshold};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_double::wire::request::{Call, Protocol, Service};
 use mesh_provider_api::probe::{Answer, MetricQuestion, Question, ResourceQuestion};
 use mesh_provider_api::{Probes, Provider};
@@ -47,21 +48,21 @@ fn rds(instance: &str) -> Question {
     Question::Resource(ResourceQuestion::new("database", database(instance)))
 }
 
-fn status(resource: Declared) -> Question {
-    Question::Resource(ResourceQuestion::new(resource.key(), ResourceKind::Declared(resource)))
+fn status(resource: ResourceSpec) -> Question {
+    Question::Resource(ResourceQuestion::new(resource.key(), resource))
 }
 
 fn eks() -> Question {
-    status(Declared::Eks(Eks { clusters: [(region(WEST), cluster())].into() }))
+    status(ResourceSpec::Eks(Eks { clusters: [(region(WEST), cluster())].into() }))
 }
 
 fn ecs(service: &str) -> Question {
     let service = EcsService { cluster: "maip-prod-dr-ecs".to_owned(), service: service.to_owned(), tasks: 1 };
-    status(Declared::Ecs(Ecs { services: [(region(WEST), service)].into() }))
+    status(ResourceSpec::Ecs(Ecs { services: [(region(WEST), service)].into() }))
 }
 
 fn msk(cluster: &str) -> Question {
-    status(Declared::Msk(Msk { clusters: [(region(WEST), cluster.to_owned())].into() }))
+    status(ResourceSpec::Msk(Msk { clusters: [(region(WEST), cluster.to_owned())].into() }))
 }
 
 async fn control(rig: &Rig, path: &str, order: Value) {
@@ -93,7 +94,11 @@ async fn what_aws_says_of_each_kind_counts() {
 async fn an_instance_that_reboots_does_not_answer() {
     let rig = Rig::start(|file| file.settings.reboot_ms = 3_000).await;
     let instance = "maip-prod-postgres-replica";
-    let reboot = job("rds-reboot", "7.1", Action::Rds(RdsStep::Reboot { instance: instance.to_owned() }));
+    let reboot = job(
+        "rds-reboot",
+        "7.1",
+        Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: instance.to_owned() })),
+    );
     rig.providers.call(&reboot, "{}").await;
     failed(ask(&rig, rds(instance), WEST).await, "rebooting");
 }

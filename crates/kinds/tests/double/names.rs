@@ -1,8 +1,9 @@
 //! What else decides whether clients follow a change of a name: other zones, other records, controllers, locks and protections.
 
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_double::WorldFile;
 use mesh_double::route53::Zone;
 use mesh_provider_api::Provider;
@@ -61,7 +62,10 @@ fn west() -> Vec<RecordSet> {
 
 /// As `meshctl traffic setup` does.
 async fn set_up(rig: &Rig, zone: &str, record: &str) {
-    let action = Action::Dns(DnsStep::Route53CreateToken { zone_id: zone.to_owned(), record: record.to_owned() });
+    let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53CreateToken {
+        zone_id: zone.to_owned(),
+        record: record.to_owned(),
+    }));
     let create = job("route53-create-token-api", "6.1", action);
     rig.carry_out(&create).await;
 }
@@ -70,13 +74,20 @@ fn look(zone: &str, record: &str) -> Job {
     job(
         "route53-check-api",
         "7.1",
-        Action::Dns(DnsStep::Route53Check { zone_id: zone.to_owned(), record: record.to_owned(), sets: west() }),
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53Check {
+            zone_id: zone.to_owned(),
+            record: record.to_owned(),
+            sets: west(),
+        })),
     )
 }
 
 fn replace(record: &str) -> Job {
-    let action =
-        Action::Dns(DnsStep::Route53Replace { zone_id: ZONE.to_owned(), record: record.to_owned(), sets: west() });
+    let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace {
+        zone_id: ZONE.to_owned(),
+        record: record.to_owned(),
+        sets: west(),
+    }));
     job("route53-replace-api", "7.2", action)
 }
 

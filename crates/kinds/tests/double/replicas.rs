@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh_core::manifest::Placement;
+use mesh_core::kinds::rds::{FormerInstance, Placement, RdsStep};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, FormerInstance, RdsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_double::WorldFile;
 use mesh_double::rds::shape::Shape;
 use mesh_provider_api::Provider;
@@ -67,15 +67,23 @@ fn former() -> FormerInstance {
 }
 
 fn check() -> Job {
-    job("rds-check-former-database", "7.1", Action::Rds(RdsStep::CheckFormer { former: former() }))
+    job(
+        "rds-check-former-database",
+        "7.1",
+        Action::Resource(ResourceStep::Rds(RdsStep::CheckFormer { former: former() })),
+    )
 }
 
 fn set_aside() -> Job {
-    job("rds-set-aside-database", "7.2", Action::Rds(RdsStep::SetAside { former: former() }))
+    job("rds-set-aside-database", "7.2", Action::Resource(ResourceStep::Rds(RdsStep::SetAside { former: former() })))
 }
 
 fn create() -> Job {
-    job("rds-create-replica-database", "7.3", Action::Rds(RdsStep::CreateReplica { former: former() }))
+    job(
+        "rds-create-replica-database",
+        "7.3",
+        Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former: former() })),
+    )
 }
 
 impl Rig {
@@ -98,18 +106,24 @@ async fn an_old_primary_is_set_aside_and_its_replica_has_what_it_was_set_up_with
     );
     let (renamed, _) = rig.carry_out(&set_aside()).await;
     assert_eq!(renamed["kept"], true);
-    let snapshot = Action::Rds(RdsStep::Snapshot { instance: ASIDE.to_owned(), snapshot: ASIDE.to_owned() });
+    let snapshot = Action::Resource(ResourceStep::Rds(RdsStep::Snapshot {
+        instance: ASIDE.to_owned(),
+        snapshot: ASIDE.to_owned(),
+    }));
     let mut snapshot = job("rds-snapshot-database", "7.4", snapshot);
     snapshot.evidence.insert(step("rds-set-aside-database"), renamed.to_string());
     rig.carry_out(&snapshot).await;
 
     let (created, sent) = rig.carry_out(&create()).await;
     assert!(matches!(sent.as_slice(), [CallResult::Accepted { .. }]), "{sent:?}");
-    let action = Action::Rds(RdsStep::AwaitLag { instance: INSTANCE.to_owned(), lag_max: Duration::from_secs(5) });
+    let action = Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag {
+        instance: INSTANCE.to_owned(),
+        lag_max: Duration::from_secs(5),
+    }));
     let mut follows = job("rds-await-lag-database", "7.5", action);
     follows.evidence.insert(step("rds-create-replica-database"), created.to_string());
     rig.carry_out(&follows).await;
-    let parameters = Action::Rds(RdsStep::SetParameterGroup { former: former() });
+    let parameters = Action::Resource(ResourceStep::Rds(RdsStep::SetParameterGroup { former: former() }));
     let (group, sent) = rig.carry_out(&job("rds-parameter-group-database", "7.6", parameters)).await;
     assert_eq!((group["parameter_group"].as_str(), sent.len()), (Some("maip-postgres15"), 2), "set, then a reboot");
 
@@ -170,7 +184,9 @@ async fn in_a_new_region_the_replica_has_the_settings_of_its_source_and_what_the
     };
     let rig = Rig::start(world).await;
     let nowhere = FormerInstance { instance: NEW.to_owned(), aside: format!("{NEW}-left-at-g1"), ..former() };
-    let look = |former| job("rds-check-former-database", "7.1", Action::Rds(RdsStep::CheckFormer { former }));
+    let look = |former| {
+        job("rds-check-former-database", "7.1", Action::Resource(ResourceStep::Rds(RdsStep::CheckFormer { former })))
+    };
     let seen = rig.observe(&look(nowhere.clone())).await;
     let Observation::Blocked { reason } = seen else { panic!("nothing says where it belongs: {seen:?}") };
     assert!(reason.to_string().contains("`subnet-group`"), "{reason}");
@@ -187,16 +203,24 @@ async fn in_a_new_region_the_replica_has_the_settings_of_its_source_and_what_the
     let config = config(&rig.double, ("AKIAMESHUSE1A", "secret-of-use1-a"));
     let east =
         Providers::new(ProvidersConfig { region: region(EAST), ..config }).await.expect("the configuration is right");
-    let action = Action::Rds(RdsStep::SetBackupRetention { instance: SOURCE.to_owned(), days: 1 });
+    let action =
+        Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { instance: SOURCE.to_owned(), days: 1 }));
     let mut backed_up = Job { region: region(EAST), ..job("rds-backup-retention-database", "7.2", action) };
     backed_up.evidence.insert(step("rds-check-former-database"), looked.to_string());
     let seen = east.observe(&backed_up, None).await;
     let Observation::Satisfied { read_back: primary } = seen else { panic!("{SOURCE} has backups: {seen:?}") };
 
-    let aside = job("rds-set-aside-database", "7.3", Action::Rds(RdsStep::SetAside { former: former() }));
+    let aside = job(
+        "rds-set-aside-database",
+        "7.3",
+        Action::Resource(ResourceStep::Rds(RdsStep::SetAside { former: former() })),
+    );
     assert_eq!(rig.carry_out(&aside).await.0["kept"], false);
-    let mut create =
-        job("rds-create-replica-database", "7.4", Action::Rds(RdsStep::CreateReplica { former: former() }));
+    let mut create = job(
+        "rds-create-replica-database",
+        "7.4",
+        Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former: former() })),
+    );
     create.evidence.insert(step("rds-backup-retention-database"), primary);
     rig.carry_out(&create).await;
     let (replica, source) = rig.shape_of(NEW);
@@ -216,7 +240,10 @@ async fn a_promotion_that_rds_refuses_during_storage_optimization_is_repeated() 
             .world(|world| world.rds.find_mut(WEST, INSTANCE).expect("the replica").optimizing_storage = on);
     };
     optimize(true);
-    let action = Action::Rds(RdsStep::Promote { instance: INSTANCE.to_owned(), backup_retention_days: 7 });
+    let action = Action::Resource(ResourceStep::Rds(RdsStep::Promote {
+        instance: INSTANCE.to_owned(),
+        backup_retention_days: 7,
+    }));
     let promote = job("rds-promote-database", "7.1", action);
     let before = rig.before(&promote).await;
     assert!(before.contains("storage-optimization"), "{before}");

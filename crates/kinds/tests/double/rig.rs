@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
-use mesh_core::kinds::{Act, Deed};
+use mesh_core::kinds::{Deed, ResourceStep};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, Direction, Retry};
@@ -161,7 +161,7 @@ pub fn cluster() -> EksCluster {
 }
 
 pub fn of_cluster(cluster: EksCluster, does: eks::Does, as_of: Option<&str>) -> Action {
-    Action::Kind { act: Act::Eks(deed(Eks { clusters: [(region("us-west-2"), cluster)].into() }, does, as_of)) }
+    Action::Resource(ResourceStep::Eks(deed(Eks { clusters: [(region("us-west-2"), cluster)].into() }, does, as_of)))
 }
 
 pub fn job(step_name: &str, token: &str, action: Action) -> Job {

@@ -1,4 +1,4 @@
-use mesh_core::kinds::Act;
+use mesh_core::kinds::ResourceStep;
 use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
 use mesh_core::kinds::msk::{self, Msk};
 use mesh_core::plan::Action;
@@ -13,7 +13,7 @@ const SERVICE: &str = "maip-reports";
 fn action(does: Does, cluster: &str, service: &str, tasks: u32) -> Action {
     let service = EcsService { cluster: cluster.to_owned(), service: service.to_owned(), tasks };
     let resource = Ecs { services: [(region("us-west-2"), service)].into() };
-    Action::Kind { act: Act::Ecs(deed(resource, does, Some("ecs-check-reports"))) }
+    Action::Resource(ResourceStep::Ecs(deed(resource, does, Some("ecs-check-reports"))))
 }
 
 fn look() -> Job {
@@ -90,7 +90,7 @@ async fn a_broker_cluster_is_found_by_its_whole_name() {
     let rig = Rig::start(|_| {}).await;
     let check = |cluster: &str| {
         let resource = Msk { clusters: [(region("us-west-2"), cluster.to_owned())].into() };
-        job("msk-check-events", "7.4", Action::Kind { act: Act::Msk(deed(resource, msk::Does::Check, None)) })
+        job("msk-check-events", "7.4", Action::Resource(ResourceStep::Msk(deed(resource, msk::Does::Check, None))))
     };
     let (seen, _) = rig.carry_out(&check("maip-prod-dr-kafka")).await;
     assert_eq!(seen["state"], "ACTIVE");

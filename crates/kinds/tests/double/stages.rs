@@ -1,6 +1,6 @@
-use mesh_core::kinds::api_gateway::Throttle;
+use mesh_core::kinds::api_gateway::{StageStep, Throttle};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, StageStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_double::WorldFile;
 use serde_json::{Value, json};
 
@@ -10,12 +10,17 @@ const API: &str = "awest12345";
 const OPEN: Throttle = Throttle { rate: 1000, burst: 500 };
 
 fn close() -> Job {
-    let action = Action::ApiGateway(StageStep::Close { api: API.to_owned(), stage: "prod".to_owned() });
+    let action =
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api: API.to_owned(), stage: "prod".to_owned() }));
     job("api-gateway-close-web", "7.8", action)
 }
 
 fn open() -> Job {
-    let action = Action::ApiGateway(StageStep::Open { api: API.to_owned(), stage: "prod".to_owned(), open: OPEN });
+    let action = Action::Resource(ResourceStep::ApiGateway(StageStep::Open {
+        api: API.to_owned(),
+        stage: "prod".to_owned(),
+        open: OPEN,
+    }));
     job("api-gateway-open-web", "9.2", action)
 }
 
@@ -141,7 +146,10 @@ async fn what_is_no_http_api_is_left_to_a_hook() {
         ("asocket123", "$default", "it is a WEBSOCKET API"),
     ] {
         let mut other = close();
-        other.action = Action::ApiGateway(StageStep::Close { api: api.to_owned(), stage: stage.to_owned() });
+        other.action = Action::Resource(ResourceStep::ApiGateway(StageStep::Close {
+            api: api.to_owned(),
+            stage: stage.to_owned(),
+        }));
         let seen = rig.observe(&other).await;
         let Observation::Blocked { reason } = &seen else { panic!("{seen:?}") };
         assert!(reason.to_string().contains(words) && reason.to_string().contains("`hook`"), "{reason}");

@@ -1,8 +1,7 @@
 use std::time::Duration;
 
 use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
-use mesh_core::kinds::{Act, Declared};
-use mesh_core::manifest::ResourceKind;
+use mesh_core::kinds::{Deed, ResourceSpec, ResourceStep};
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{Job, Observation};
 use mesh_double::world::RegionState;
@@ -18,13 +17,13 @@ fn global(table: &str) -> DynamodbGlobalTable {
 }
 
 fn look(table: &str) -> Job {
-    let act = Act::DynamodbGlobalTable(deed(global(table), Does::Check, None));
-    job("dynamodb-check-analytics", "7.9", Action::Kind { act })
+    let act = ResourceStep::DynamodbGlobalTable(deed(global(table), Does::Check, None));
+    job("dynamodb-check-analytics", "7.9", Action::Resource(act))
 }
 
 fn gate(lag_max: Duration) -> Job {
-    let act = Act::DynamodbGlobalTable(deed(global(TABLE), Does::AwaitLag, None)).with(None, lag_max);
-    job("dynamodb-await-lag-analytics", "7.10", Action::Kind { act })
+    let act = ResourceStep::DynamodbGlobalTable(Deed { lag_max, ..deed(global(TABLE), Does::AwaitLag, None) });
+    job("dynamodb-await-lag-analytics", "7.10", Action::Resource(act))
 }
 
 #[tokio::test]
@@ -89,7 +88,7 @@ async fn a_throttled_or_forbidden_look_does_not_open_the_gate() {
 #[tokio::test]
 async fn a_strongly_consistent_table_is_never_behind_and_is_not_taken_for_an_idle_one() {
     let rig = Rig::start(|file| file.dynamodb[0].strong = true).await;
-    let resource = ResourceKind::Declared(Declared::DynamodbGlobalTable(global(TABLE)));
+    let resource = ResourceSpec::DynamodbGlobalTable(global(TABLE));
     let replica = Replica { resource, region: region("us-east-1"), active: region("us-west-2") };
     let lag = rig.providers.lag(&replica, Duration::from_secs(5)).await;
     assert!(matches!(lag, Ok(Some(Lag::Published(Duration::ZERO, _)))), "{lag:?}");

@@ -1,7 +1,8 @@
 //! The primary is lost.
 
 use super::rig::{Rig, carry_out};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::kinds::postgres::PostgresStep;
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::run::OutcomeResult;
 use mesh_support::postgres::{APP, Pair};
 
@@ -29,7 +30,10 @@ async fn a_lost_primary_cannot_be_fenced_and_nobody_says_that_it_was() {
     let Some(mut rig) = Rig::start().await else { return };
     rig.pair.primary.kill();
     let mut run = rig.run(1);
-    let mut job = run.job(Action::Postgres(PostgresStep::Fence { instance: rig.east.clone(), replica_ok: false }));
+    let mut job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+        instance: rig.east.clone(),
+        replica_ok: false,
+    })));
     job.time_left = std::time::Duration::from_millis(300);
     let outcome = carry_out(&rig.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: true }, "{}", outcome.detail);
@@ -39,7 +43,10 @@ async fn a_lost_primary_cannot_be_fenced_and_nobody_says_that_it_was() {
 async fn a_primary_that_hangs_is_unknown_and_not_fenced() {
     let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
-    let mut job = run.job(Action::Postgres(PostgresStep::Fence { instance: rig.east.clone(), replica_ok: false }));
+    let mut job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+        instance: rig.east.clone(),
+        replica_ok: false,
+    })));
     job.time_left = std::time::Duration::from_secs(3);
     rig.pair.primary.freeze();
     let outcome = carry_out(&rig.providers, &job).await;
@@ -70,7 +77,8 @@ async fn the_wait_for_the_last_write_ends_only_when_the_replica_has_it() {
     rig.pair.replica.sql("SELECT pg_wal_replay_pause()").await.expect("paused");
     writer.until(|written| written.len() > 30).await;
     run.fence().await;
-    let mut job = run.job(Action::Postgres(PostgresStep::AwaitCaughtUp { instance: rig.west.clone() }));
+    let mut job =
+        run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { instance: rig.west.clone() })));
     job.time_left = std::time::Duration::from_millis(300);
     let outcome = carry_out(&rig.providers, &job).await;
     assert_ne!(outcome.result, OutcomeResult::Done, "replay stands still");

@@ -1,7 +1,8 @@
 //! What a fence stops, and that an un-fence leaves nothing of it.
 
 use super::rig::{Rig, carry_out};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::kinds::postgres::PostgresStep;
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::run::OutcomeResult;
 use mesh_support::postgres::APP;
 use std::time::Duration;
@@ -78,7 +79,10 @@ async fn a_setting_that_was_there_before_the_fence_is_there_after_it() {
 async fn what_was_never_fenced_is_unfenced_already_and_refuses_the_fence_that_comes_late() {
     let Some(rig) = Rig::start().await else { return };
     let mut older = rig.run(1);
-    let late = older.job(Action::Postgres(PostgresStep::Fence { instance: rig.east.clone(), replica_ok: false }));
+    let late = older.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+        instance: rig.east.clone(),
+        replica_ok: false,
+    })));
     rig.run(2).unfence().await;
     let outcome = carry_out(&rig.providers, &late).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false }, "{}", outcome.detail);
@@ -89,7 +93,10 @@ async fn what_was_never_fenced_is_unfenced_already_and_refuses_the_fence_that_co
 async fn a_replica_is_not_fenced_in_the_place_of_a_primary() {
     let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
-    let job = run.job(Action::Postgres(PostgresStep::Fence { instance: rig.west.clone(), replica_ok: false }));
+    let job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+        instance: rig.west.clone(),
+        replica_ok: false,
+    })));
     let outcome = carry_out(&rig.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false });
     assert!(outcome.detail.contains("replica"), "{}", outcome.detail);

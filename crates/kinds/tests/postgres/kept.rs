@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::Observation;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::run::{Outcome, OutcomeResult};
 use mesh_support::postgres::{MESH, PASSWORD, Pair, Server};
 use serde_json::Value;
@@ -26,7 +27,10 @@ async fn switched_over(rig: &Rig) -> Run {
 }
 
 async fn attempt(run: &mut Run) -> Outcome {
-    let job = run.job(Action::Postgres(PostgresStep::Rejoin { instance: run.from.clone(), source: run.to.clone() }));
+    let job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin {
+        instance: run.from.clone(),
+        source: run.to.clone(),
+    })));
     carry_out(&run.providers, &job).await
 }
 
@@ -188,7 +192,7 @@ async fn writers_that_pass_the_fence_are_named_and_a_subscription_stops_a_switch
     rig.pair.primary.sql("ALTER SUBSCRIPTION feed ENABLE").await.expect("enabled");
     let lag_max = std::time::Duration::from_secs(1);
     let step = PostgresStep::AwaitLag { instance: rig.west.clone(), source: rig.east.clone(), lag_max };
-    let observed = observe(&rig.providers, &run.job(Action::Postgres(step))).await;
+    let observed = observe(&rig.providers, &run.job(Action::Resource(ResourceStep::Postgresql(step)))).await;
     assert!(
         matches!(&observed, Observation::Blocked { reason } if reason.to_string().contains("(feed)")),
         "{observed:?}"

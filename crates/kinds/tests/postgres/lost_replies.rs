@@ -1,7 +1,7 @@
 //! The statement is carried out and its reply is lost, once for each statement that changes something.
 
 use super::rig::{Rig, Run};
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use mesh_support::postgres::{APP, Pair, Relay, Server};
 
 /// A part of each mutating statement of a fence.

@@ -1,6 +1,7 @@
 //! The old primary comes back as a replica, and takes over again.
 
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::kinds::postgres::PostgresStep;
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::run::OutcomeResult;
 use mesh_provider_api::config::PostgresConfig;
 use mesh_support::postgres::{Pair, bin_dir, wrappers};
@@ -87,7 +88,12 @@ async fn a_rejoin_is_refused_where_the_agents_own_configuration_does_not_allow_i
     let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
     run.switch_over().await;
-    let action = || Action::Postgres(PostgresStep::Rejoin { instance: rig.east.clone(), source: rig.west.clone() });
+    let action = || {
+        Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin {
+            instance: rig.east.clone(),
+            source: rig.west.clone(),
+        }))
+    };
     let off = carry_out(&rig.providers, &run.job(action())).await;
     assert_eq!(off.result, OutcomeResult::Refused { retry: false });
     assert!(off.detail.contains("rejoining is off"), "{}", off.detail);
@@ -101,7 +107,10 @@ async fn a_primary_is_not_made_a_replica_of_its_own_replica() {
     let Some(rig) = Rig::start().await else { return };
     let mut run = rig.run(1);
     run.providers = providers(&rig.credentials, allowed(&rig).await).await;
-    let job = run.job(Action::Postgres(PostgresStep::Rejoin { instance: rig.east.clone(), source: rig.west.clone() }));
+    let job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin {
+        instance: rig.east.clone(),
+        source: rig.west.clone(),
+    })));
     let outcome = carry_out(&run.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false });
     assert_eq!(rig.pair.primary.value("SELECT pg_is_in_recovery()").await.expect("it answers"), "f");

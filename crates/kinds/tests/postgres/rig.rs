@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mesh_core::agent::execute::{self, Next, Progress};
-use mesh_core::manifest::{PostgresInstance, ResourceKind};
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
 use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, Direction, PostgresStep, Retry};
+use mesh_core::plan::{Action, Direction, ResourceStep, Retry};
 use mesh_core::state::run::{Outcome, OutcomeResult};
 use mesh_provider_api::config::{AwsConfig, PostgresConfig, ProvidersConfig};
 use mesh_provider_api::{Provider, Replica};
@@ -48,7 +49,7 @@ impl Rig {
     pub fn replica(&self) -> Replica {
         let [active, region] = [EAST, "us-west-2"].map(|name| RegionId::new(name).expect("a region"));
         let instances = [(active.clone(), self.east.clone()), (region.clone(), self.west.clone())].into();
-        Replica { resource: ResourceKind::Postgresql { instances }, region, active }
+        Replica { resource: ResourceSpec::Postgresql(Postgresql { instances }), region, active }
     }
 
     pub fn run(&self, generation: u64) -> Run {
@@ -116,29 +117,39 @@ pub struct Run {
 impl Run {
     pub async fn look(&mut self) -> Value {
         let (instance, source) = (self.to.clone(), self.from.clone());
-        let action = Action::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok: false });
+        let action = Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
+            instance,
+            source,
+            promoted_ok: false,
+        }));
         self.done(action).await
     }
 
     pub async fn fence(&mut self) -> Value {
-        self.done(Action::Postgres(PostgresStep::Fence { instance: self.from.clone(), replica_ok: false })).await
+        self.done(Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+            instance: self.from.clone(),
+            replica_ok: false,
+        })))
+        .await
     }
 
     pub async fn unfence(&mut self) -> Value {
-        self.done(Action::Postgres(PostgresStep::Unfence { instance: self.from.clone() })).await
+        self.done(Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { instance: self.from.clone() })))
+            .await
     }
 
     pub async fn await_caught_up(&mut self) -> Value {
-        self.done(Action::Postgres(PostgresStep::AwaitCaughtUp { instance: self.to.clone() })).await
+        self.done(Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { instance: self.to.clone() })))
+            .await
     }
 
     pub async fn promote(&mut self) -> Value {
-        self.done(Action::Postgres(PostgresStep::Promote { instance: self.to.clone() })).await
+        self.done(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: self.to.clone() }))).await
     }
 
     pub async fn rejoin(&mut self) -> Value {
         let (instance, source) = (self.from.clone(), self.to.clone());
-        self.done(Action::Postgres(PostgresStep::Rejoin { instance, source })).await
+        self.done(Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { instance, source }))).await
     }
 
     pub async fn switch_over(&mut self) {

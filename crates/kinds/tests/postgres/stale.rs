@@ -1,8 +1,9 @@
 //! Whoever wakes late finds that something newer was there.
 
 use super::rig::{Rig, call, carry_out, observe};
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::plan::job::{CallResult, Observation};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::run::OutcomeResult;
 use mesh_support::postgres::APP;
 
@@ -13,7 +14,8 @@ async fn a_promotion_of_an_aborted_run_that_wakes_late_does_nothing() {
     old.look().await;
     old.fence().await;
     old.await_caught_up().await;
-    let late = old.job(Action::Postgres(PostgresStep::Promote { instance: rig.west.clone() }));
+    let late =
+        old.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: rig.west.clone() })));
     // The run is aborted: its old primary writes again, and the replica hears of it.
     rig.run(2).unfence().await;
     let received = "SELECT generation FROM mesh.fence";
@@ -34,7 +36,10 @@ async fn a_fence_of_an_older_generation_does_not_close_what_a_newer_one_opened()
     let Some(rig) = Rig::start().await else { return };
     let mut old = rig.run(1);
     old.look().await;
-    let late = old.job(Action::Postgres(PostgresStep::Fence { instance: rig.east.clone(), replica_ok: false }));
+    let late = old.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence {
+        instance: rig.east.clone(),
+        replica_ok: false,
+    })));
     rig.run(2).fence().await;
     rig.run(3).unfence().await;
     let result = call(&*rig.other_providers().await, &late).await;
@@ -49,7 +54,8 @@ async fn an_unfence_of_an_older_generation_does_not_open_what_a_newer_one_closed
     let Some(rig) = Rig::start().await else { return };
     rig.run(1).fence().await;
     let mut old = rig.run(2);
-    let late = old.job(Action::Postgres(PostgresStep::Unfence { instance: rig.east.clone() }));
+    let late =
+        old.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { instance: rig.east.clone() })));
     rig.run(3).fence().await;
     let result = call(&*rig.other_providers().await, &late).await;
     assert!(matches!(result, CallResult::NotApplied { .. }), "{result:?}");
@@ -83,11 +89,12 @@ async fn a_server_that_somebody_else_promoted_is_told_apart() {
     let primary = &rig.pair.primary;
     primary.sql("INSERT INTO ledger SELECT generate_series(1, 50)").await.expect("written after it");
     run.fence().await;
-    let job = run.job(Action::Postgres(PostgresStep::AwaitCaughtUp { instance: rig.west.clone() }));
+    let job =
+        run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { instance: rig.west.clone() })));
     let outcome = carry_out(&rig.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false }, "{}", outcome.detail);
     assert!(outcome.detail.contains("somebody promoted"), "{}", outcome.detail);
-    let job = run.job(Action::Postgres(PostgresStep::Promote { instance: rig.west.clone() }));
+    let job = run.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance: rig.west.clone() })));
     let outcome = carry_out(&rig.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false }, "{}", outcome.detail);
 }
@@ -110,11 +117,11 @@ async fn a_former_writer_with_old_data_is_no_target() {
     let Some(rig) = Rig::start().await else { return };
     rig.run(1).switch_over().await;
     let mut back = rig.run(2);
-    let job = back.job(Action::Postgres(PostgresStep::CheckReplica {
+    let job = back.job(Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
         instance: rig.east.clone(),
         source: rig.west.clone(),
         promoted_ok: false,
-    }));
+    })));
     let outcome = carry_out(&rig.providers, &job).await;
     assert_eq!(outcome.result, OutcomeResult::Refused { retry: false });
     assert!(outcome.detail.contains("a former writer"), "{}", outcome.detail);

@@ -1,9 +1,9 @@
 //! A planned switchover with a writer that does not stop.
 
 use super::rig::{Rig, observe};
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
 use mesh_core::plan::job::Observation;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_support::postgres::{APP, Pair};
 use std::time::Duration;
 
@@ -33,8 +33,11 @@ async fn clients_have_moved_when_those_that_the_fence_ended_are_at_the_new_serve
     assert_eq!(fenced["ended_clients"][0]["application"].as_str(), Some("a test"), "{fenced}");
     run.await_caught_up().await;
     run.promote().await;
-    let action =
-        Action::Postgres(PostgresStep::Clients { instance: rig.west.clone(), source: rig.east.clone(), percent: 99 });
+    let action = Action::Resource(ResourceStep::Postgresql(PostgresStep::Clients {
+        instance: rig.west.clone(),
+        source: rig.east.clone(),
+        percent: 99,
+    }));
     let job = run.job(action);
     let Observation::Pending { note } = observe(&rig.providers, &job).await else { panic!("nobody is there yet") };
     assert!(note.contains("1 a test ("), "{note}");

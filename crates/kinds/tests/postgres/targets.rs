@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
 use mesh_core::plan::job::Observation;
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::config::PostgresConfig;
 use mesh_support::postgres::{MESH, Server, Settings};
 
@@ -17,11 +17,11 @@ async fn until(server: &Server, question: &str, answer: &str) {
 }
 
 async fn refusal(rig: &Rig) -> Option<String> {
-    let action = Action::Postgres(PostgresStep::CheckReplica {
+    let action = Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
         instance: rig.west.clone(),
         source: rig.east.clone(),
         promoted_ok: false,
-    });
+    }));
     match observe(&rig.providers, &rig.run(1).job(action)).await {
         Observation::Blocked { reason } => Some(reason.to_string()),
         Observation::Satisfied { .. } => None,
@@ -59,7 +59,11 @@ async fn a_slot_that_nobody_reads_and_users_whom_the_replica_would_refuse_are_na
     let Some(rig) = Rig::start().await else { return };
     let looked = async |instance: &PostgresInstance| {
         let (instance, source) = (instance.clone(), rig.east.clone());
-        let action = Action::Postgres(PostgresStep::CheckReplica { instance, source, promoted_ok: true });
+        let action = Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
+            instance,
+            source,
+            promoted_ok: true,
+        }));
         match observe(&rig.providers, &rig.run(1).job(action)).await {
             Observation::Satisfied { read_back } => read_back,
             other => panic!("{other:?}"),

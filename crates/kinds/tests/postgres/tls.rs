@@ -1,10 +1,11 @@
 //! A server's certificate is verified, by the manifest's authorities alone.
 
 use super::rig::Rig;
-use mesh_core::manifest::PostgresInstance;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::time::Duration;
+
+use mesh_core::kinds::postgres::PostgresInstance;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_of_the_named_authority_is_accepted_and_no_other() {

@@ -5,10 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::plan::job::{Job, Observation};
-use mesh_core::plan::{Action, Direction, DnsStep, Retry};
+use mesh_core::plan::{Action, Direction, ResourceStep, Retry};
 use mesh_double::{Running, WorldFile};
 use mesh_provider_api::Provider;
 use mesh_provider_api::config::{AwsConfig, ProvidersConfig, ZoneConfig};
@@ -109,8 +110,12 @@ impl Stand {
     pub async fn set_up(&self) {
         let (zone, record) = (self.zone.clone(), self.record.clone());
         let action = match self.server {
-            Server::Route53 { .. } => Action::Dns(DnsStep::Route53CreateToken { zone_id: zone, record }),
-            Server::Updated { .. } | Server::Gone => Action::Dns(DnsStep::DnsCreateToken { zone, record }),
+            Server::Route53 { .. } => {
+                Action::Resource(ResourceStep::Dns(DnsStep::Route53CreateToken { zone_id: zone, record }))
+            }
+            Server::Updated { .. } | Server::Gone => {
+                Action::Resource(ResourceStep::Dns(DnsStep::DnsCreateToken { zone, record }))
+            }
         };
         self.carry_out(&job("6.1", action)).await;
     }
@@ -118,8 +123,12 @@ impl Stand {
     pub async fn look(&self, wanted: &[RecordSet]) -> Observation {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
         let action = match self.server {
-            Server::Route53 { .. } => Action::Dns(DnsStep::Route53Check { zone_id: zone, record, sets }),
-            Server::Updated { .. } | Server::Gone => Action::Dns(DnsStep::DnsCheck { zone, record, sets }),
+            Server::Route53 { .. } => {
+                Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { zone_id: zone, record, sets }))
+            }
+            Server::Updated { .. } | Server::Gone => {
+                Action::Resource(ResourceStep::Dns(DnsStep::DnsCheck { zone, record, sets }))
+            }
         };
         self.observe(&job("7.1", action)).await
     }
@@ -127,8 +136,12 @@ impl Stand {
     pub fn replace(&self, token: &str, wanted: &[RecordSet]) -> Job {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
         let action = match self.server {
-            Server::Route53 { .. } => Action::Dns(DnsStep::Route53Replace { zone_id: zone, record, sets }),
-            Server::Updated { .. } | Server::Gone => Action::Dns(DnsStep::DnsReplace { zone, record, sets }),
+            Server::Route53 { .. } => {
+                Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { zone_id: zone, record, sets }))
+            }
+            Server::Updated { .. } | Server::Gone => {
+                Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { zone, record, sets }))
+            }
         };
         job(token, action)
     }
@@ -136,12 +149,15 @@ impl Stand {
     /// The step that moves the name, for each way to steer that needs no AWS: `rfc2136`, `route53-health` and `mesh-dns`.
     pub fn moves(&self, wanted: &[RecordSet]) -> [Job; 3] {
         let (zone, record, sets) = (self.zone.clone(), self.record.clone(), wanted.to_vec());
-        let steered =
-            Action::Dns(DnsStep::SteerMove { zone_id: zone.clone(), record: record.clone(), sets: sets.clone() });
+        let steered = Action::Resource(ResourceStep::Dns(DnsStep::SteerMove {
+            zone_id: zone.clone(),
+            record: record.clone(),
+            sets: sets.clone(),
+        }));
         [
             self.replace("7.1", wanted),
             job("7.1", steered),
-            job("7.1", Action::Dns(DnsStep::MeshDnsAnswer { zone, record, sets })),
+            job("7.1", Action::Resource(ResourceStep::Dns(DnsStep::MeshDnsAnswer { zone, record, sets }))),
         ]
     }
 

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::rds::{RdsStep, SecurityGroupPurpose};
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, Direction, DnsStep, RdsStep, Retry, SecurityGroupPurpose};
+use mesh_core::plan::{Action, Direction, ResourceStep, Retry};
 
 pub fn job(step: &str, action: Action) -> Job {
     Job {
@@ -34,18 +36,21 @@ pub fn job(step: &str, action: Action) -> Job {
 pub fn fence() -> Job {
     job(
         "rds-fence-database",
-        Action::Rds(RdsStep::SetSecurityGroups {
+        Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
             instance: "maip-db".to_owned(),
             security_groups: ["sg-closed".to_owned()].into(),
             purpose: SecurityGroupPurpose::Fence,
-        }),
+        })),
     )
 }
 
 pub fn promote() -> Job {
     job(
         "rds-promote-database",
-        Action::Rds(RdsStep::Promote { instance: "maip-db".to_owned(), backup_retention_days: 7 }),
+        Action::Resource(ResourceStep::Rds(RdsStep::Promote {
+            instance: "maip-db".to_owned(),
+            backup_retention_days: 7,
+        })),
     )
 }
 
@@ -63,11 +68,11 @@ pub fn replace() -> Job {
     };
     job(
         "route53-replace-api",
-        Action::Dns(DnsStep::Route53Replace {
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace {
             zone_id: "Z1".to_owned(),
             record: "api.example.com".to_owned(),
             sets: vec![set],
-        }),
+        })),
     )
 }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Observation};
-use mesh_core::plan::{Action, RdsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::{Probes, Provider, Replica};
 use serde_json::Value;
 
@@ -65,11 +66,11 @@ async fn the_fences_read_back_holds_the_providers_own_time_and_the_restarts_list
 async fn an_unfence_asks_for_no_events() {
     let stub = Stub::start(|_| Reply::Text(200, instance("available", "sg-open", "active", ""))).await;
     let mut job = jobs::fence();
-    job.action = mesh_core::plan::Action::Rds(RdsStep::SetSecurityGroups {
+    job.action = mesh_core::plan::Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
         instance: "maip-db".to_owned(),
         security_groups: ["sg-open".to_owned()].into(),
-        purpose: mesh_core::plan::SecurityGroupPurpose::Unfence,
-    });
+        purpose: mesh_core::kinds::rds::SecurityGroupPurpose::Unfence,
+    }));
     let observed = stub.providers().await.observe(&job, None).await;
     assert!(matches!(observed, Observation::Satisfied { .. }), "{observed:?}");
     assert_eq!(stub.seen_with("Action=DescribeEvents").len(), 0);
@@ -104,7 +105,7 @@ async fn a_fence_sends_exactly_the_closed_groups_at_once() {
 async fn a_reboot_is_proven_by_a_restart_event_later_than_the_fence() {
     let mut job = jobs::job(
         "rds-reboot-database",
-        mesh_core::plan::Action::Rds(RdsStep::Reboot { instance: "maip-db".to_owned() }),
+        mesh_core::plan::Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: "maip-db".to_owned() })),
     );
     for (at, expected) in [("2014-04-29T18:30:20.900Z", false), ("2014-04-29T18:30:21.000Z", true)] {
         let stub = Stub::start(move |request| match is(request, "DescribeEvents") {
@@ -144,13 +145,13 @@ async fn a_replica_is_promoted_once_and_a_promoted_one_is_done() {
 
 #[tokio::test]
 async fn a_promoted_target_is_taken_only_if_this_agent_saw_it_replicate_from_the_old_primary() {
-    let look = Action::Rds(RdsStep::CheckReplica {
+    let look = Action::Resource(ResourceStep::Rds(RdsStep::CheckReplica {
         instance: "maip-db".to_owned(),
         source_instance: "maip-primary".to_owned(),
         source_region: RegionId::new("us-east-1").expect("a region"),
         closed_security_group: "sg-closed".to_owned(),
         standalone_ok: true,
-    });
+    }));
     let job = jobs::job("rds-check-replica-database", look);
     for (source, words) in [
         ("arn:aws:rds:us-east-1:123456789012:db:maip-primary", None),

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::{RecordData, RecordKind, RecordSet, Routing};
 use mesh_core::plan::job::{CallResult, Observation};
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_provider_api::Provider;
 use mesh_provider_api::config::AwsConfig;
 
@@ -172,7 +173,10 @@ async fn protections_that_nobody_can_read_stop_no_failover() {
         data: RecordData::Values { ttl_seconds: 60, values: vec!["192.0.2.1".to_owned()] },
     }];
     let (zone_id, record) = ("Z1".to_owned(), "api.example.com".to_owned());
-    let look = jobs::job("route53-check-api", Action::Dns(DnsStep::Route53Check { zone_id, record, sets }));
+    let look = jobs::job(
+        "route53-check-api",
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { zone_id, record, sets })),
+    );
     for status in [400, 403, 500] {
         let stub = Stub::start(move |request| match &request.head {
             head if head.contains("/rrsetprotection") => Reply::Text(status, "<ErrorResponse/>".to_owned()),

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::support::{example, examples, schema_problems, yaml_to_json};
 use mesh_core::controller::drill::Kind;
-use mesh_core::kinds::Declared;
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::kinds::rds::Rds;
 use mesh_core::manifest::{Policy, Probe, ProtectPolicy, RecordData, Routing, WriterMode};
 use mesh_core::plan::clients::Moved;
 use mesh_manifest::{json_schema, parse};
@@ -56,15 +57,16 @@ fn the_runbook_service_is_read_as_it_is_written() {
     };
     assert_eq!((urls.len(), body.as_str()), (2, "UP"));
     assert!(matches!(&manifest.checks[1].probe, Probe::Tcp { addresses } if addresses.len() == 2));
-    let (name, instances, days) = manifest.databases().next().expect("a database");
+    let (name, &Rds { ref instances, backup_retention_days: days }) =
+        manifest.resources_of(Rds::of).next().expect("a database");
     assert_eq!((name, days), ("database", 7));
     let replica = instances.iter().find(|(region, _)| region.as_str() == "us-west-2").expect("a replica").1;
     assert_eq!(replica.instance, "maip-prod-postgres-replica");
-    let kinds: Vec<&Declared> = manifest.declared().map(|(_, declared)| declared).collect();
-    assert!(matches!(kinds[0], Declared::DynamodbGlobalTable(table) if table.regions.len() == 2));
-    assert!(matches!(kinds[1], Declared::Eks(eks)
+    let kinds: Vec<&ResourceSpec> = manifest.declared().skip(1).map(|(_, declared)| declared).collect();
+    assert!(matches!(kinds[0], ResourceSpec::DynamodbGlobalTable(table) if table.regions.len() == 2));
+    assert!(matches!(kinds[1], ResourceSpec::Eks(eks)
         if eks.clusters.values().all(|c| c.group().is_some_and(|(_, n)| (n.min, n.max, n.desired, c.replicas) == (4, 20, 8, 4)))));
-    assert!(matches!(kinds[2], Declared::Msk(msk) if msk.clusters.len() == 2));
+    assert!(matches!(kinds[2], ResourceSpec::Msk(msk) if msk.clusters.len() == 2));
     for sets in manifest.traffic[0].active.values() {
         assert!(matches!(&sets[0].data, RecordData::Alias { evaluate_target_health: true, .. }));
         assert_eq!(sets[0].routing, Routing::Simple);
@@ -85,7 +87,7 @@ fn standbys_have_a_rank_and_the_writer_a_name() {
     assert!(writer.follows_writer && !manifest.traffic[1].follows_writer);
     assert!(matches!(&writer.active[&europe][0].data, RecordData::Values { ttl_seconds: 5, values }
         if values[0].starts_with("shop-postgres-eu.")));
-    let (_, instances, _) = manifest.databases().next().expect("a database");
+    let (_, Rds { instances, .. }) = manifest.resources_of(Rds::of).next().expect("a database");
     assert_eq!(instances[&europe].placement.subnet_group.as_deref(), Some("shop-private"));
     let text = example("three-regions.yaml").replace("shares-fate-with: [me-central-1]", "shares-fate-with: [mars]");
     let refused = parse(&text, "").expect_err("no such region");

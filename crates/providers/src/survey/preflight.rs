@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::kinds::{Act, Object};
+use mesh_core::kinds::{Object, ResourceStep};
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{Job, Observation, WARNINGS};
@@ -31,17 +31,17 @@ pub async fn declared_with_advice(
     scene: &Scene<'_>,
     examination: &Examination,
     key: &str,
-    advice: fn(&Act, &str, &str) -> Option<Finding>,
+    advice: fn(&ResourceStep, &str, &str) -> Option<Finding>,
 ) -> Vec<Finding> {
     let (region, mut checks) = (scene.region, Vec::new());
     for (_, declared) in examination.manifest.declared().filter(|(_, declared)| declared.key() == key) {
-        for act in declared.looks(&examination.active, region) {
-            let Some(Object { system, name }) = act.object(region) else { continue };
+        for check in declared.checks(&examination.active, region) {
+            let Some(Object { system, name }) = check.object(region) else { continue };
+            let step = check.draft(None, Duration::ZERO).action;
             checks.push(async move {
                 let subject = format!("{region} {system} {name}");
-                let (mut findings, read_back) =
-                    run(scene, examination, &subject, Action::Kind { act: act.clone() }).await;
-                findings.extend(read_back.and_then(|read_back| advice(&act, &subject, &read_back)));
+                let (mut findings, read_back) = run(scene, examination, &subject, step.clone().into()).await;
+                findings.extend(read_back.and_then(|read_back| advice(&step, &subject, &read_back)));
                 findings
             });
         }

@@ -7,10 +7,11 @@ use mesh_core::agent::execute::{Next, POLL_MIN};
 use mesh_core::agent::executor::{Checks, Offered, Work};
 use mesh_core::agent::gate::CallId;
 use mesh_core::agent::journal::{self, Entry, IntentId};
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::lease::Stamp;
 use mesh_core::model::ids::{IntentSeq, RunId};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::run::{Outcome, OutcomeResult};
 
 use crate::event::{Call, Event, Report, Say, Written};
@@ -189,7 +190,7 @@ impl World {
         self.work_mut(agent, seq).record_look(checks.permitted, now);
         self.task(agent, seq).stage = Stage::Looking;
         let (job, accepted) = (self.agents[agent].mesh_time.for_provider(&entry, now), entry.progress.accepted);
-        let (observation, took) = if job.action.is_postgres() {
+        let (observation, took) = if matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) {
             self.observe(agent, &job, accepted.is_some())
         } else {
             self.observe_zone(agent, &job, accepted.as_deref())
@@ -303,10 +304,17 @@ impl World {
             self.after(ERROR_AFTER, Event::CallEnded { agent, epoch, seq, call, result: Box::new(result) });
             return;
         }
-        let (arrives, reply_lost) =
-            if job.action.is_postgres() { self.way_of_call(agent, &job) } else { self.way_to_zone(agent, &job) };
+        let (arrives, reply_lost) = if matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) {
+            self.way_of_call(agent, &job)
+        } else {
+            self.way_to_zone(agent, &job)
+        };
         if let Some(arrives) = arrives {
-            let lifetime = if job.action.is_postgres() { STATEMENT_LIFETIME } else { SIGNATURE_LIFETIME };
+            let lifetime = if matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) {
+                STATEMENT_LIFETIME
+            } else {
+                SIGNATURE_LIFETIME
+            };
             let until = self.now + lifetime;
             let sent = Call { agent, epoch, job: job.clone(), until, reply_lost, before };
             self.after(arrives, Event::Effect(Box::new(sent)));
@@ -399,8 +407,8 @@ impl World {
 }
 
 fn to_another(action: &mut Action) {
-    if let Action::Postgres(PostgresStep::Promote { instance })
-    | Action::Postgres(PostgresStep::Fence { instance, .. }) = action
+    if let Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance }))
+    | Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { instance, .. })) = action
     {
         instance.host = "pg9.example.com".to_owned();
     }

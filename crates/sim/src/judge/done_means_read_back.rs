@@ -1,9 +1,11 @@
 //! DoneMeansReadBack: a promotion that is done has made a primary, and a rebuild that is done a replica.
 
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::manifest::RecordSet;
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::plan::job::CallResult;
-use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep};
+use mesh_core::plan::{Action, Direction, ResourceStep};
 use mesh_core::state::run::{Outcome, OutcomeResult};
 
 use crate::world::World;
@@ -27,11 +29,11 @@ impl World {
             self.reached("it is told late that a name was moved");
             return;
         }
-        if let Some(Action::Dns(DnsStep::Route53Replace { record, sets, .. })) = action {
+        if let Some(Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. }))) = action {
             self.judge_published(run, &record, &sets);
             return;
         }
-        if matches!(action, Some(Action::Postgres(PostgresStep::Rejoin { .. }))) {
+        if matches!(action, Some(Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { .. })))) {
             self.judge_rebuilt(run, self.names.region(&step.region), generation);
             return;
         }
@@ -74,7 +76,7 @@ impl World {
         let doubtful = matches!(entry.progress.last_call, Some(CallResult::Unknown { .. }));
         // A later token than its own: it was not applied, or something newer was since.
         let later = match &entry.job.action {
-            Action::Dns(DnsStep::Route53Replace { record, .. }) => {
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, .. })) => {
                 matches!(self.zone.names[record].mark, Mark::One(token) if token > entry.job.token)
             }
             _ => false,
@@ -87,7 +89,7 @@ impl World {
 
     /// A newer batch is there, which no older one can follow.
     pub fn is_superseded(&self, action: &Action, by_more_than: Token) -> bool {
-        let Action::Dns(DnsStep::Route53Replace { record, .. }) = action else { return false };
+        let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, .. })) = action else { return false };
         matches!(self.zone.names[record].mark, Mark::One(token) if token > by_more_than)
     }
 }

@@ -1,7 +1,9 @@
 //! FencedGeneration: nothing outside goes from a newer mutation to an older one.
 
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::lease::Proof;
-use mesh_core::plan::{Action, DnsStep, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::AuthorityState;
 
 use crate::event::Call;
@@ -14,7 +16,8 @@ impl World {
         let server = &self.cloud.servers[region];
         let touched = server.touched;
         // A failover ends a planned move that was closing the same server: whose fence comes last makes no difference.
-        let changes = !server.fenced || !matches!(call.job.action, Action::Postgres(PostgresStep::Fence { .. }));
+        let changes = !server.fenced
+            || !matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })));
         if generation < touched && changes {
             let text = format!("{} at {generation} after {touched}", call.job.action.name());
             self.violated("FencedGeneration", text);
@@ -26,7 +29,8 @@ impl World {
         if call.job.action.lets_write() {
             let service = &self.judge.fleet.services[&self.names.service];
             // What opens the old region again after an abort may arrive when the next run has begun to close it.
-            let reopens = matches!(call.job.action, Action::Postgres(PostgresStep::Unfence { .. }));
+            let reopens =
+                matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })));
             let granted = service.authority.get(&call.job.region).is_some_and(|authority| {
                 let may = match &authority.state {
                     AuthorityState::Granted => true,
@@ -42,7 +46,7 @@ impl World {
                 self.violated("OneWriter", text);
             }
         }
-        if matches!(call.job.action, Action::Postgres(PostgresStep::Promote { .. })) {
+        if matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. }))) {
             self.reached("a promotion was called");
         }
         if call.reply_lost {
@@ -56,7 +60,7 @@ impl World {
         self.judge.effects.insert(job.token.intent, generation);
         self.judge_arrival(&job.key);
         self.judge_not_refused(call);
-        if let Action::Dns(DnsStep::Route53Replace { .. }) = &job.action {
+        if let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. })) = &job.action {
             if let Mark::One(token) = self.zone.names[thing].mark
                 && token > job.token
             {

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 
 use mesh_core::auth::Role;
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, DnsStep, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 
 use crate::people::{Asking, PEOPLE};
 use crate::setting::{ZONE, record_of};
@@ -89,11 +91,11 @@ impl World {
         let host = |host: &str| host == format!("pg{own}.example.com");
         let region = self.names.regions[own].as_str();
         let declared = match &job.action {
-            Action::Postgres(PostgresStep::Fence { instance, .. })
-            | Action::Postgres(PostgresStep::Unfence { instance })
-            | Action::Postgres(PostgresStep::Promote { instance })
-            | Action::Postgres(PostgresStep::Rejoin { instance, .. }) => host(&instance.host),
-            Action::Dns(DnsStep::Route53Replace { zone_id, record, .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { instance, .. }))
+            | Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { instance }))
+            | Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { instance }))
+            | Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { instance, .. })) => host(&instance.host),
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { zone_id, record, .. })) => {
                 zone_id == ZONE && *record == record_of(job.service.as_str())
             }
             Action::SnsNotify { topic_arn, .. } => *topic_arn == format!("arn:aws:sns:{region}:1:oncall.fifo"),

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::Routing;
 use mesh_core::plan::job::Job;
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 
 use crate::Micros;
 use crate::world::World;
@@ -20,7 +21,7 @@ impl World {
         let sets = &self.zone.names[name].sets;
         let answering = sets.iter().filter(|set| set.routing != Routing::Weighted(0)).count();
         let lacks = job.and_then(|job| match &job.action {
-            Action::Dns(DnsStep::Route53Replace { sets: wanted, .. }) => {
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets: wanted, .. })) => {
                 wanted.iter().find(|set| !sets.contains(set)).cloned()
             }
             _ => None,

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::RunId;
-use mesh_core::plan::{Action, Direction, DnsStep, PostgresStep};
+use mesh_core::plan::{Action, Direction, ResourceStep};
 use mesh_core::state::run::WorkState;
 
 use crate::Micros;
@@ -31,7 +33,7 @@ impl World {
 
     /// A call closes the old region's database.
     pub fn judge_fence(&mut self, call: &Call) {
-        if matches!(call.job.action, Action::Postgres(PostgresStep::Fence { .. }))
+        if matches!(call.job.action, Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })))
             && call.job.direction == Direction::Forward
         {
             self.judge_closing(&call.job.run);
@@ -48,17 +50,19 @@ impl World {
         let mut found = Vec::new();
         for step in &run.plan.steps {
             let seen = match &step.action {
-                Action::Dns(DnsStep::Route53Check { record, .. }) => {
+                Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { record, .. })) => {
                     let since = self.zone.names.get(record).and_then(|name| name.unguarded_since);
                     let was_unguarded = since.is_some_and(|since| since < before.at);
                     was_unguarded.then(|| format!("nothing has guarded {record} since before the run began"))
                 }
-                Action::Postgres(PostgresStep::CheckReplica { promoted_ok: false, .. }) => {
+                Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica {
+                    promoted_ok: false, ..
+                })) => {
                     let server = &self.cloud.servers[self.names.region(&run.plan.to)];
                     let is_as_before = server.primary && before.primary == Some(server.timeline);
                     is_as_before.then(|| format!("the database of {} was a primary all the time", run.plan.to))
                 }
-                Action::Postgres(PostgresStep::CheckReplica { .. }) => None,
+                Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { .. })) => None,
                 _ => continue,
             };
             let Some(look) = run.work(&step.id, Direction::Forward) else { continue };

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::model::ids::{IntentSeq, RunId, StepId};
-use mesh_core::plan::{Action, Direction, DnsStep};
+use mesh_core::plan::{Action, Direction, ResourceStep};
 use mesh_core::state::run::{Outcome, OutcomeResult, Work};
 
 use crate::event::Call;
@@ -39,8 +40,7 @@ impl World {
     /// A person approved the check of the name that had found it unguarded.
     fn accepted_by_person(&self, call: &Call, name: &str) -> bool {
         let Some(run) = self.judge.fleet.runs.get(&call.job.run) else { return false };
-        let is_look =
-            |action: &Action| matches!(action, Action::Dns(DnsStep::Route53Check { record, .. }) if record == name);
+        let is_look = |action: &Action| matches!(action, Action::Resource(ResourceStep::Dns(DnsStep::Route53Check { record, .. })) if record == name);
         let look = run.plan.steps.iter().find(|step| is_look(&step.action));
         look.and_then(|look| run.work(&look.id, Direction::Forward)).is_some_and(Work::retried_by_person)
     }

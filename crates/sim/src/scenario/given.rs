@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::kinds::Declared;
-use mesh_core::manifest::{AutomaticMode, Check, Fence, Manifest, Predicate, Probe, RegionRole, ResourceKind, Vantage};
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::manifest::{AutomaticMode, Check, Fence, Manifest, Predicate, Probe, RegionRole, Vantage};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::planner::validation;
 
@@ -188,11 +188,7 @@ const fn is_of_service(check: &Check) -> bool {
 
 /// Each region has one database in the model.
 fn keep_one_database(manifest: &Manifest, not: &mut Vec<String>) -> (String, bool) {
-    let of = |kind: &ResourceKind| match kind {
-        ResourceKind::Rds { .. } => Some(true),
-        ResourceKind::Postgresql { .. } => Some(false),
-        ResourceKind::Declared(declared) => declared.is_promoted().then_some(true),
-    };
+    let of = |kind: &ResourceSpec| kind.is_promoted().then_some(!matches!(kind, ResourceSpec::Postgresql(_)));
     let databases = manifest.resources.iter().filter_map(|one| Some((one.name.clone(), of(&one.kind)?)));
     let mut databases: Vec<(String, bool)> = databases.collect();
     if databases.len() > 1 {
@@ -217,22 +213,21 @@ fn leave_out(manifest: &mut Manifest, not: &mut Vec<String>) {
     });
     for resource in &manifest.resources {
         match &resource.kind {
-            ResourceKind::Declared(declared) if declared.is_multi_writer() => {
+            declared if declared.is_multi_writer() => {
                 not.push(format!("{}: the table's own replication counts as fresh", resource.name));
             }
-            ResourceKind::Declared(declared) if declared.is_only_looked_at() => {
+            declared if declared.is_only_looked_at() => {
                 not.push(format!("{}: it counts as active", resource.name));
             }
             // Their steps have durations of their own among the assumptions.
-            ResourceKind::Declared(Declared::Eks(_) | Declared::Ecs(_)) => {}
-            ResourceKind::Declared(declared) => {
+            ResourceSpec::Eks(_) | ResourceSpec::Ecs(_) | ResourceSpec::Rds(_) | ResourceSpec::Postgresql(_) => {}
+            declared => {
                 not.push(format!(
                     "{}: each step of {} takes as long as one that was measured",
                     resource.name,
                     declared.key()
                 ));
             }
-            ResourceKind::Rds { .. } | ResourceKind::Postgresql { .. } => {}
         }
     }
     if manifest.fence.fences.iter().any(|fence| matches!(fence, Fence::Watchdog { .. })) {

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mesh_core::kinds::{Act, eks};
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::rds::{RdsStep, SecurityGroupPurpose};
+use mesh_core::kinds::{ResourceStep, eks};
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep, RdsStep, Role, SecurityGroupPurpose};
+use mesh_core::plan::{Action, Role};
 
 use crate::cloud::{PROMOTION_MAX, PROMOTION_MIN};
 use crate::event::{Call, Event};
@@ -39,7 +41,7 @@ fn pending(note: &str) -> Observation {
 impl World {
     /// What the provider shows, and how long the check takes; nothing, if another part of the model has it.
     pub fn observe_given(&mut self, agent: usize, job: &Job) -> Option<(Observation, Micros)> {
-        if job.action.is_postgres() {
+        if matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))) {
             return None;
         }
         self.set.given.as_ref()?;
@@ -54,7 +56,9 @@ impl World {
         let region = self.names.region(&job.region);
         let server = &self.cloud.servers[region];
         match &job.action {
-            Action::Rds(RdsStep::CheckReplica { standalone_ok, .. }) if server.primary && !standalone_ok => {
+            Action::Resource(ResourceStep::Rds(RdsStep::CheckReplica { standalone_ok, .. }))
+                if server.primary && !standalone_ok =>
+            {
                 Observation::blocked("it is not a replica")
             }
             action if action.is_promotion() && server.primary => satisfied(),
@@ -65,7 +69,7 @@ impl World {
             action if action.role() == Role::CatchUp => self.in_time(job, 1),
             Action::HttpVerify { consecutive, .. } => self.in_time(job, u64::from(*consecutive)),
             // Nobody is called.
-            Action::Dns(DnsStep::SteerMove { .. }) => self.in_time(job, 1),
+            Action::Resource(ResourceStep::Dns(DnsStep::SteerMove { .. })) => self.in_time(job, 1),
             action if action.mutates() => self.in_place(job, region),
             _ => satisfied(),
         }
@@ -94,17 +98,19 @@ impl World {
     fn put_in_place(&mut self, action: &Action, region: usize) {
         use SecurityGroupPurpose::{Fence, FencePrimary, Unfence};
         match action {
-            Action::Rds(RdsStep::SetSecurityGroups { purpose: Fence, .. }) | Action::HookFence { .. } => {
+            Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { purpose: Fence, .. }))
+            | Action::HookFence { .. } => {
                 self.cloud.servers[region].fenced = true;
             }
-            Action::Rds(RdsStep::SetSecurityGroups { purpose: FencePrimary, .. }) => {
+            Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { purpose: FencePrimary, .. })) => {
                 self.cloud.servers[region].fenced |= self.cloud.servers[region].primary;
             }
-            Action::Rds(RdsStep::SetSecurityGroups { purpose: Unfence, .. }) | Action::HookUnfence { .. } => {
+            Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { purpose: Unfence, .. }))
+            | Action::HookUnfence { .. } => {
                 self.cloud.servers[region].fenced = false;
                 self.judge_writers("a server was unfenced");
             }
-            Action::Kind { act } if act.resource().is_promoted() => match act.facts().role {
+            Action::Resource(step @ ResourceStep::Aurora(_)) => match step.role() {
                 Role::Fence => self.cloud.servers[region].fenced = true,
                 Role::Admit => {
                     self.cloud.servers[region].fenced = false;
@@ -125,7 +131,11 @@ impl World {
 
     fn provider_answers(&self, agent: usize, job: &Job) -> bool {
         let answers = self.set.given.as_ref().is_none_or(|given| given.assumed.route53_answers);
-        if answers || !matches!(job.action, Action::Dns(DnsStep::Route53Replace { .. } | DnsStep::Route53Check { .. }))
+        if answers
+            || !matches!(
+                job.action,
+                Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. } | DnsStep::Route53Check { .. }))
+            )
         {
             return true;
         }
@@ -138,7 +148,11 @@ impl World {
 
     /// One call or look on its way through the provider.
     pub fn provider_takes(&mut self, job: &Job) -> Micros {
-        let Some(given) = self.set.given.as_ref().filter(|_| !job.action.is_postgres()) else { return 0 };
+        let Some(given) =
+            self.set.given.as_ref().filter(|_| !matches!(job.action, Action::Resource(ResourceStep::Postgresql(_))))
+        else {
+            return 0;
+        };
         given.assumed.range("provider-call").draw(&mut self.rng)
     }
 
@@ -153,20 +167,22 @@ impl World {
     fn takes(&mut self, action: &Action) -> Micros {
         let Some(given) = &self.set.given else { return 0 };
         let name = match action {
-            Action::Rds(RdsStep::Promote { .. }) => "rds-promotion",
-            Action::Rds(RdsStep::SetSecurityGroups { .. }) => "rds-change",
-            Action::Rds(RdsStep::Reboot { .. }) => "rds-reboot",
-            Action::Rds(RdsStep::AwaitCaughtUp { .. }) => "rds-caught-up",
-            Action::Kind { act: Act::Eks(deed) } => match deed.does {
+            Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) => "rds-promotion",
+            Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })) => "rds-change",
+            Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. })) => "rds-reboot",
+            Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })) => "rds-caught-up",
+            Action::Resource(ResourceStep::Eks(deed)) => match deed.does {
                 eks::Does::ScaleNodes | eks::Does::RestoreNodes => "eks-nodes",
                 eks::Does::ScalePods | eks::Does::RestorePods => "kubernetes-pods",
                 eks::Does::CheckNodes | eks::Does::CheckPods => "provider-call",
             },
-            Action::Dns(DnsStep::Route53Replace { .. } | DnsStep::Route53CreateToken { .. }) => "route53-insync",
-            Action::Dns(DnsStep::SteerMove { .. }) => "health-checks",
+            Action::Resource(ResourceStep::Dns(
+                DnsStep::Route53Replace { .. } | DnsStep::Route53CreateToken { .. },
+            )) => "route53-insync",
+            Action::Resource(ResourceStep::Dns(DnsStep::SteerMove { .. })) => "health-checks",
             Action::HttpVerify { .. } => "verification",
             Action::HookFence { .. } | Action::HookUnfence { .. } => "hook",
-            Action::Kind { act } => match act.facts().role {
+            Action::Resource(step) if step.properties().managed_handover => match step.role() {
                 Role::Fence | Role::Promote | Role::Admit => "provider-switchover",
                 Role::Capacity => "ecs-tasks",
                 _ => "provider-call",

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use mesh_core::controller::evaluation::{self, Judgement, RuleState};
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::manifest::AutomaticMode;
-use mesh_core::plan::{Action, DnsStep};
+use mesh_core::plan::{Action, ResourceStep};
 use mesh_core::state::AuthorityState;
 use mesh_core::state::run::{Need, Run, RunState, WorkState};
 
@@ -216,8 +217,12 @@ fn note(world: &World, since: Micros, played: &mut Played) {
 }
 
 fn traffic_moved(run: &Run) -> bool {
-    let moves =
-        |action: &Action| matches!(action, Action::Dns(DnsStep::Route53Replace { .. } | DnsStep::SteerMove { .. }));
+    let moves = |action: &Action| {
+        matches!(
+            action,
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. } | DnsStep::SteerMove { .. }))
+        )
+    };
     let mut steps = run.plan.steps.iter().filter(|step| moves(&step.action));
     let done = |step: &mesh_core::plan::Step| run.steps[&step.id].forward.state == WorkState::Done;
     steps.clone().next().is_some() && steps.all(done)

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use mesh_core::auth::{Signed, discard_subject, loss_subject, proceed_subject, step_subject};
+use mesh_core::kinds::dns::Mechanism;
 use mesh_core::manifest::steps::Question;
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::time::Timestamp;
-use mesh_core::plan::{Action, DnsStep, PlanKind, Step};
+use mesh_core::plan::{PlanKind, Step};
 use mesh_core::policy::progress::fence::{closes_old_region, unanswered_fence};
 use mesh_core::policy::progress::questions;
 use mesh_core::state::run::{Need, Run, RunState, WorkState};
@@ -143,11 +144,12 @@ fn consent(run: &Run) -> Result<Offer, NotNow> {
 /// The names that could not be checked, because Route 53 or their server was lost with the region.
 fn names_left(run: &Run) -> Option<String> {
     let unseen = run.plan.steps.iter().filter_map(|step| {
-        let Action::Dns(DnsStep::Route53Check { record, .. } | DnsStep::DnsCheck { record, .. }) = &step.action else {
-            return None;
-        };
+        let name = step
+            .action
+            .record()
+            .filter(|name| step.action.looks_at_name() && name.steer.mechanism() == Mechanism::ZoneUpdate)?;
         let state = &run.steps.get(&step.id)?.forward.state;
-        matches!(state, WorkState::Skipped { .. }).then_some(record.as_str())
+        matches!(state, WorkState::Skipped { .. }).then_some(name.record)
     });
     let names = unseen.collect::<Vec<&str>>().join(", ");
     (!names.is_empty())

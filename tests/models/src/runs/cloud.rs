@@ -5,12 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::agent::execute::repeat;
+use mesh_core::kinds::dns::DnsStep;
 use mesh_core::kinds::eks::{Does, Nodes};
-use mesh_core::kinds::{Act, Deed};
+use mesh_core::kinds::rds::RdsStep;
+use mesh_core::kinds::{Deed, ResourceStep};
 use mesh_core::model::ids::{StepId, Token};
 use mesh_core::model::time::Timestamp;
+use mesh_core::plan::Action;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, DnsStep, RdsStep};
 
 pub const SECOND: u64 = 1_000;
 /// SNS drops a repeat for five minutes.
@@ -86,11 +88,11 @@ impl Cloud {
         let Some((aspect, wanted)) = wanted(job) else { return self.look(job, &thing, now) };
         let is = thing.values.get(aspect).cloned().unwrap_or_else(|| initially(aspect));
         match job.action {
-            Action::Rds(RdsStep::Reboot { .. }) => match thing.restarted_at {
+            Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. })) => match thing.restarted_at {
                 Some(at) if at > thing.changed_at => satisfied(&is),
                 _ => ready(&is, accepted),
             },
-            Action::Dns(DnsStep::Route53Replace { .. }) => match thing.token {
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. })) => match thing.token {
                 Some(token) if token > job.token => Observation::Superseded { found: token.to_string() },
                 Some(token) if token.generation == job.token.generation && is == wanted => satisfied(&is),
                 Some(token) if token.generation == job.token.generation => {
@@ -107,11 +109,17 @@ impl Cloud {
     /// A step that only looks.
     fn look(&self, job: &Job, thing: &Thing, now: u64) -> Observation {
         match &job.action {
-            Action::Rds(RdsStep::AwaitCaughtUp { .. }) if self.catch_up > 0 && !self.has_caught_up(now) => {
+            Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))
+                if self.catch_up > 0 && !self.has_caught_up(now) =>
+            {
                 Observation::Pending { note: "the replica is behind".to_owned() }
             }
-            Action::Kind { act: Act::Eks(Deed { does: Does::CheckNodes, .. }) } => satisfied(&value(thing, "nodes")),
-            Action::Kind { act: Act::Eks(Deed { does: Does::CheckPods, .. }) } => satisfied(&value(thing, "replicas")),
+            Action::Resource(ResourceStep::Eks(Deed { does: Does::CheckNodes, .. })) => {
+                satisfied(&value(thing, "nodes"))
+            }
+            Action::Resource(ResourceStep::Eks(Deed { does: Does::CheckPods, .. })) => {
+                satisfied(&value(thing, "replicas"))
+            }
             Action::HttpVerify { .. } => {
                 let moved = self.things.values().filter_map(|thing| thing.token);
                 match moved.max().is_some_and(|token| token.generation == job.token.generation) {
@@ -130,7 +138,7 @@ impl Cloud {
     }
 
     fn lacks_backups(&self, job: &Job) -> bool {
-        let Action::Rds(RdsStep::CreateReplica { former }) = &job.action else { return false };
+        let Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former })) = &job.action else { return false };
         let source = self.things.get(&format!("rds/{}/{}", former.source_region, former.source_instance));
         source.is_none_or(|source| !source.values.contains_key("retention"))
     }
@@ -157,24 +165,26 @@ impl Cloud {
         let is = thing.values.get(aspect).cloned().unwrap_or_else(|| initially(aspect));
         let mut harmless = false;
         match job.action {
-            Action::Rds(RdsStep::Promote { .. }) if is == wanted => {
+            Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) if is == wanted => {
                 return CallResult::Rejected { reason: "it is no replica".to_owned() };
             }
-            Action::Rds(RdsStep::SetAside { .. }) if is == wanted && !self.renames_anew => {
+            Action::Resource(ResourceStep::Rds(RdsStep::SetAside { .. })) if is == wanted && !self.renames_anew => {
                 return CallResult::Rejected { reason: "the new identifier is taken".to_owned() };
             }
             // It renames whichever instance has the identifier now, the new replica too.
-            Action::Rds(RdsStep::SetAside { .. }) => {
+            Action::Resource(ResourceStep::Rds(RdsStep::SetAside { .. })) => {
                 thing.values.remove("source");
             }
-            Action::Rds(RdsStep::CreateReplica { .. }) if is == wanted || !thing.values.contains_key("kept") => {
+            Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { .. }))
+                if is == wanted || !thing.values.contains_key("kept") =>
+            {
                 return CallResult::Rejected { reason: "the identifier is taken".to_owned() };
             }
-            Action::Rds(RdsStep::Reboot { .. }) => {
+            Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. })) => {
                 harmless = thing.restarted_at.is_some_and(|at| at > thing.changed_at);
                 thing.restarted_at = Some(now + takes(aspect));
             }
-            Action::Dns(DnsStep::Route53Replace { .. }) => {
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { .. })) => {
                 if thing.token.map(|token| token.to_string()).as_deref() != Some(before) {
                     return CallResult::NotApplied {
                         reason: "the token that is to be deleted is not there".to_owned(),
@@ -221,19 +231,27 @@ impl Cloud {
 pub fn wanted(job: &Job) -> Option<(&'static str, String)> {
     let recorded = |step: &StepId| job.evidence.get(step).cloned().unwrap_or_else(|| "nothing recorded".to_owned());
     Some(match &job.action {
-        Action::Rds(RdsStep::SetSecurityGroups { security_groups, .. }) => ("groups", joined(security_groups)),
-        Action::Rds(RdsStep::Reboot { .. }) => ("restart", format!("by {}", job.key)),
-        Action::Rds(RdsStep::Promote { .. }) => ("source", "none".to_owned()),
-        Action::Rds(RdsStep::SetBackupRetention { days, .. }) => ("retention", days.to_string()),
-        Action::Rds(RdsStep::Snapshot { snapshot, .. }) => ("snapshot", snapshot.clone()),
-        Action::Rds(RdsStep::SetAside { former }) => ("kept", former.aside.clone()),
-        Action::Rds(RdsStep::CreateReplica { former }) => ("source", former.source_instance.clone()),
-        Action::Rds(RdsStep::SetParameterGroup { former }) => ("parameters", format!("as those of {}", former.aside)),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { security_groups, .. })) => {
+            ("groups", joined(security_groups))
+        }
+        Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. })) => ("restart", format!("by {}", job.key)),
+        Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) => ("source", "none".to_owned()),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetBackupRetention { days, .. })) => {
+            ("retention", days.to_string())
+        }
+        Action::Resource(ResourceStep::Rds(RdsStep::Snapshot { snapshot, .. })) => ("snapshot", snapshot.clone()),
+        Action::Resource(ResourceStep::Rds(RdsStep::SetAside { former })) => ("kept", former.aside.clone()),
+        Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former })) => {
+            ("source", former.source_instance.clone())
+        }
+        Action::Resource(ResourceStep::Rds(RdsStep::SetParameterGroup { former })) => {
+            ("parameters", format!("as those of {}", former.aside))
+        }
         Action::HookFence { .. } => ("gate", "closed".to_owned()),
         Action::HookUnfence { .. } => ("gate", "open".to_owned()),
         Action::RunProgram { .. } => ("ran", job.key.clone()),
-        Action::Dns(DnsStep::Route53Replace { sets, .. }) => ("sets", format!("{sets:?}")),
-        Action::Kind { act: Act::Eks(deed) } => {
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })) => ("sets", format!("{sets:?}")),
+        Action::Resource(ResourceStep::Eks(deed)) => {
             let own = deed.resource.clusters.get(&deed.to)?;
             match deed.does {
                 Does::ScaleNodes => {

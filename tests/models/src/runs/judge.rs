@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::Token;
-use mesh_core::plan::{Action, Direction, PlanKind, RdsStep, Reversibility, Step};
+use mesh_core::plan::{Action, Direction, PlanKind, ResourceStep, Reversibility, Step};
 use mesh_core::state::run::{OutcomeResult, RunState, WorkState};
 
 use super::cloud::Effect;
@@ -71,7 +72,7 @@ fn promoted_too_early(mesh: &Mesh) -> Option<String> {
 fn replicas_missing(mesh: &Mesh) -> Vec<String> {
     let run = mesh.the_run();
     let missing = |step: &Step| {
-        let Action::Rds(RdsStep::CreateReplica { former }) = &step.action else { return None };
+        let Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former })) = &step.action else { return None };
         let resource = step.action.resource(&step.region);
         let source = mesh.cloud.things.get(&resource).and_then(|thing| thing.values.get("source"));
         (source != Some(&former.source_instance)).then(|| format!("{resource} is no replica"))

@@ -9,11 +9,13 @@ use mesh_core::controller::engine::starts::{self, Start};
 use mesh_core::controller::engine::{self, AgentPresence, View};
 use mesh_core::controller::leases::{Ledger, due};
 use mesh_core::health::Verdict;
+use mesh_core::kinds::dns::DnsStep;
+use mesh_core::kinds::rds::Rds;
 use mesh_core::lease::{Holder, Stamp};
 use mesh_core::model::ids::{AgentId, Generation, Hash32, IntentSeq, KeyId, RegionId, RunId, StepId, Token};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::job::{CallResult, Job};
-use mesh_core::plan::{Action, Direction, DnsStep, Plan, PlanKind};
+use mesh_core::plan::{Action, Direction, Plan, PlanKind, ResourceStep};
 use mesh_core::planner::{self, Evidence};
 use mesh_core::policy::guard::Health;
 use mesh_core::state::evaluation::{Names, Readings};
@@ -205,13 +207,17 @@ impl Mesh {
         for record in &service.manifest.traffic {
             let (zone_id, name) = (record.zone_id.clone(), record.record.clone());
             let sets = record.active[&active].clone();
-            let action = Action::Dns(DnsStep::Route53Replace { zone_id, record: name, sets: sets.clone() });
+            let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace {
+                zone_id,
+                record: name,
+                sets: sets.clone(),
+            }));
             let thing = self.cloud.things.entry(action.resource(&active)).or_default();
             thing.values.insert("sets", format!("{sets:?}"));
             thing.token = Some(Token { generation: Generation(0), intent: IntentSeq(1) });
         }
         for resource in &service.manifest.resources {
-            if let mesh_core::manifest::ResourceKind::Rds { instances, .. } = &resource.kind {
+            if let mesh_core::kinds::ResourceSpec::Rds(Rds { instances, .. }) = &resource.kind {
                 for (region, instance) in instances {
                     let name = format!("rds/{region}/{}", instance.instance);
                     let groups = super::cloud::joined(&instance.security_groups);
@@ -701,6 +707,6 @@ impl Mesh {
     }
 }
 
-const fn lateness(job: &Job) -> u64 {
+fn lateness(job: &Job) -> u64 {
     if matches!(job.action, mesh_core::plan::Action::SnsNotify { .. }) { LATE_NOTICE } else { LATE }
 }

@@ -1,8 +1,8 @@
 //! PostgreSQL. The number of a server's writes is its position in the log.
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::StepSpec;
+use mesh_core::kinds::postgres::{PostgresInstance, PostgresStep};
 use mesh_core::model::step_output::{Findings, Lsn};
-use mesh_core::plan::PostgresStep;
 use mesh_core::plan::job::{Job, Observation};
 
 use super::{blocked, done_if, found, pending, unreadable, writes_alone};

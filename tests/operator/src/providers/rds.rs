@@ -1,8 +1,9 @@
 //! RDS. A closed security group stops new sessions; open sessions write until a reboot.
 
+use mesh_core::kinds::StepSpec;
+use mesh_core::kinds::rds::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{Job, Observation};
-use mesh_core::plan::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
 
 use super::{blocked, done_if, found, pending, unreadable, writes_alone};
 use crate::setup::region_of;

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use mesh_core::kinds::rds::Rds;
 use mesh_core::model::ids::RunId;
 use mesh_core::plan::Step;
 use mesh_core::state::run::{Need, Run, RunState, WorkState};
@@ -67,7 +68,7 @@ async fn a_security_group_that_somebody_restores_is_closed_again_and_needs_a_per
     let rig = Rig::raise().await;
     limit(&rig, &["agent-observe.json", "agent-act.json"]).await;
     let stored = rig.mesh().find_service(&"maip".parse().expect("a name")).await.expect("it answers").expect("stored");
-    let instances = stored.manifest.databases().flat_map(|(_, instances, _)| instances.values());
+    let instances = stored.manifest.resources_of(Rds::of).flat_map(|(_, rds)| rds.instances.values());
     let open = instances.filter(|one| one.instance == INSTANCE).find_map(|one| one.security_groups.first());
     let run = rig.begin_failover().await;
     assert_eq!(rig.until_settled(&run).await.state, RunState::Done);

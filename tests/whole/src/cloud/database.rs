@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use mesh_core::kinds::postgres::PostgresStep;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Job, Observation};
-use mesh_core::plan::{Action, PostgresStep};
+use mesh_core::plan::{Action, ResourceStep};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -121,24 +122,28 @@ impl Databases {
         let ready = || Observation::Ready { before: "{}".to_owned() };
         let timeline = || format!("{{\"timeline\":{}}}", server.timeline);
         match &job.action {
-            Action::Postgres(PostgresStep::CheckReplica { promoted_ok, .. }) if server.primary && !promoted_ok => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { promoted_ok, .. }))
+                if server.primary && !promoted_ok =>
+            {
                 Observation::blocked("it is a primary")
             }
-            Action::Postgres(PostgresStep::CheckReplica { .. }) => satisfied(timeline()),
-            Action::Postgres(PostgresStep::Fence { .. }) if server.fenced => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::CheckReplica { .. })) => satisfied(timeline()),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) if server.fenced => {
                 satisfied(format!("{{\"written\":{}}}", server.written.as_millis()))
             }
-            Action::Postgres(PostgresStep::Fence { .. }) => ready(),
-            Action::Postgres(PostgresStep::Unfence { .. }) if !server.fenced => satisfied("{}".to_owned()),
-            Action::Postgres(PostgresStep::Unfence { .. }) => ready(),
-            Action::Postgres(PostgresStep::AwaitCaughtUp { .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => ready(),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) if !server.fenced => {
+                satisfied("{}".to_owned())
+            }
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })) => ready(),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::AwaitCaughtUp { .. })) => {
                 let last = self.0.values().filter(|other| other.primary).map(|other| other.written).max();
                 match last.is_none_or(|last| server.written >= last) {
                     true => satisfied("{}".to_owned()),
                     false => Observation::Pending { note: "behind".to_owned() },
                 }
             }
-            Action::Postgres(PostgresStep::Rejoin { source, .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
                 let of = &self.0[&region_of(&source.host)];
                 if !of.primary || of.timeline < server.timeline {
                     return Observation::blocked("the source is no primary, or an older one");
@@ -148,11 +153,15 @@ impl Databases {
                     false => ready(),
                 }
             }
-            Action::Postgres(PostgresStep::Promote { .. }) if server.primary => satisfied(timeline()),
-            Action::Postgres(PostgresStep::Promote { .. }) if server.promoted_at.is_some() => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) if server.primary => {
+                satisfied(timeline())
+            }
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. }))
+                if server.promoted_at.is_some() =>
+            {
                 Observation::Pending { note: "promoting".to_owned() }
             }
-            Action::Postgres(PostgresStep::Promote { .. }) => ready(),
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => ready(),
             other => panic!("the model has no {}", other.name()),
         }
     }
@@ -160,7 +169,7 @@ impl Databases {
     pub fn apply(&mut self, job: &Job, now: Duration, rng: &mut StdRng, site: &Site) -> CallResult {
         site.judge().effect(now, job);
         let source = match &job.action {
-            Action::Postgres(PostgresStep::Rejoin { source, .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { source, .. })) => {
                 let source = &self.0[&region_of(&source.host)];
                 Some((source.timeline, source.written))
             }
@@ -168,16 +177,18 @@ impl Databases {
         };
         let server = self.0.get_mut(&job.region).expect("it has a server");
         match (&job.action, source) {
-            (Action::Postgres(PostgresStep::Fence { .. }), _) => server.fenced = true,
-            (Action::Postgres(PostgresStep::Unfence { .. }), _) => server.fenced = false,
-            (Action::Postgres(PostgresStep::Promote { .. }), _) if !server.primary && server.promoted_at.is_none() => {
+            (Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })), _) => server.fenced = true,
+            (Action::Resource(ResourceStep::Postgresql(PostgresStep::Unfence { .. })), _) => server.fenced = false,
+            (Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })), _)
+                if !server.primary && server.promoted_at.is_none() =>
+            {
                 server.promoted_at = Some(now + Duration::from_millis(rng.random_range(PROMOTION)));
                 site.judge().happens(now, job, "a promotion began");
             }
-            (Action::Postgres(PostgresStep::Promote { .. }), _) => {
+            (Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })), _) => {
                 return CallResult::Rejected { reason: "it is not in recovery".to_owned() };
             }
-            (Action::Postgres(PostgresStep::Rejoin { .. }), Some((timeline, written))) => {
+            (Action::Resource(ResourceStep::Postgresql(PostgresStep::Rejoin { .. })), Some((timeline, written))) => {
                 (server.primary, server.fenced) = (false, false);
                 (server.timeline, server.written) = (timeline, written);
             }

@@ -1,9 +1,11 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::kinds::SETTLE;
+use crate::kinds::rds::RdsStep;
 use crate::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::model::time::Timestamp;
-use crate::plan::{Action, Direction, RdsStep};
+use crate::plan::{Action, Direction, ResourceStep};
 
 pub(super) fn job() -> Job {
     Job {
@@ -14,7 +16,7 @@ pub(super) fn job() -> Job {
         token: Token { generation: Generation(7), intent: IntentSeq(12) },
         key: "maip-g7/rds-promote-database".to_owned(),
         region: RegionId::new("us-west-2").expect("a name"),
-        action: Action::Rds(RdsStep::Reboot { instance: "db".to_owned() }),
+        action: Action::Resource(ResourceStep::Rds(RdsStep::Reboot { instance: "db".to_owned() })),
         time_left: Duration::from_secs(300),
         retry: Retry { attempts_max: 3, backoff_min: Duration::from_millis(200), backoff_max: Duration::from_secs(5) },
         maybe_sent_since: None,
@@ -271,8 +273,13 @@ fn a_program_of_which_nobody_knows_the_outcome_waits_for_a_person() {
 
 #[test]
 fn a_promotion_that_has_waited_too_long_is_given_back_to_the_guard() {
-    let job =
-        Job { action: Action::Rds(RdsStep::Promote { instance: "db".to_owned(), backup_retention_days: 7 }), ..job() };
+    let job = Job {
+        action: Action::Resource(ResourceStep::Rds(RdsStep::Promote {
+            instance: "db".to_owned(),
+            backup_retention_days: 7,
+        })),
+        ..job()
+    };
     let ready = Observation::Ready { before: "{}".to_owned() };
     assert!(matches!(next(&job, &after(&[], GUARD_VALID_FOR), &ready, true), Next::Call { .. }));
     let paused = after(&[], GUARD_VALID_FOR + Duration::from_secs(1));

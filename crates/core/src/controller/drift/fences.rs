@@ -79,8 +79,8 @@ pub(super) fn closed_in_active(fleet: &Fleet, service: &Service, evidence: &Evid
         return None;
     }
     let is_closed = |fence: &Step| {
-        // Each half of PostgreSQL's fence stops clients. A security group that the manifest does not name may admit them.
-        let stops = |state| state == FenceState::Closed || (state == FenceState::Partial && fence.action.is_postgres());
+        let partial_stops = fence.action.properties().partial_fence_stops_clients;
+        let stops = |state| state == FenceState::Closed || (state == FenceState::Partial && partial_stops);
         fence.action.role() == Role::Fence
             && latest(fleet, service, fence, evidence).is_some_and(|seen| stops(seen.state))
     };
@@ -112,13 +112,11 @@ impl Watch<'_> {
         // The mesh closes hooks and stages only in a region that it leaves.
         let was_left = service.authority.contains_key(region);
         let is_desired = |fence: &Step| {
-            let system = fence.action.system();
+            let (system, stops_all) = (fence.action.system(), fence.action.properties().stops_all_requests);
             kind_of(fence) == Kind::SecondWriter
-                || (system == System::Kind && has_run(service))
+                || (system == System::Resource && !stops_all && has_run(service))
                 || (system == System::Hook && was_left)
-                || (system == System::ApiGateway
-                    && was_left
-                    && service.manifest.standby_serves == StandbyServes::Nothing)
+                || (stops_all && was_left && service.manifest.standby_serves == StandbyServes::Nothing)
         };
         watched(&service.manifest, region)
             .into_iter()
@@ -164,7 +162,7 @@ impl Watch<'_> {
         if kind_of(fence) != Kind::SecondWriter {
             return None;
         }
-        if fence.action.system() == System::Kind {
+        if fence.action.properties().managed_handover {
             return Some(
                 "AWS has no fence for a cluster that has left its global cluster. Stop that cluster".to_owned(),
             );

@@ -17,7 +17,6 @@ use crate::model::text::words;
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, PlanKind};
 use crate::planner::plan_traffic_repair;
-use crate::policy::guard::health::is_editable;
 use crate::state::alert::{DriftPhase, Kind};
 use crate::state::evaluation::Names;
 use crate::state::run::{BY_MESH, Cause, Run};
@@ -93,7 +92,7 @@ pub(super) fn read(fleet: &Fleet, service: &Service, evidence: &Evidence) -> Nam
     if is_idle || fleet.changing(service).is_some_and(has_touched_names) {
         return Names::Unknown;
     }
-    let editable = service.manifest.traffic.iter().filter(|name| is_editable(name.steer));
+    let editable = service.manifest.traffic.iter().filter(|name| name.steer.is_editable());
     let readings: Vec<Option<&Sight>> = editable.map(|name| newest(fleet, service, name, evidence)).collect();
     if let Some(drifted) = readings.iter().flatten().find_map(|sight| drift(service, sight)) {
         return Names::Drifted(drifted.reason.to_owned());

@@ -121,7 +121,7 @@ fn was_tried(fleet: &Fleet, service: &Service, region: &RegionId, moved: Option<
 
 /// Could the server have writes that nobody else has, and that nobody has dealt with?
 fn has_writes_of_its_own(service: &Service, region: &RegionId, moved: Option<&Run>) -> bool {
-    if service.manifest.postgres().next().is_none() {
+    if !service.manifest.databases().any(|database| database.rebuilds_in_place) {
         return false;
     }
     let left = || service.left_behind.iter().filter(|left| left.region == *region);

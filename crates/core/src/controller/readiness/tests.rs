@@ -7,6 +7,8 @@ use crate::alerts::notification::{self, Telling};
 use crate::alerts::{self, Kind};
 use crate::controller::evaluation::tests::stand::{NOW, Stand};
 use crate::fixtures::{WEST, agent, at, fleet, region, service, view};
+use crate::kinds::ResourceSpec;
+use crate::kinds::rds::Rds;
 use crate::manifest::Resource;
 use crate::model::ids::RunId;
 use crate::planner::{self, Evidence};
@@ -95,7 +97,7 @@ fn a_region_that_no_plan_leads_to_protects_nobody() {
     let mut service = maip();
     service.manifest.resources.push(Resource {
         name: "second".to_owned(),
-        kind: ResourceKind::Rds { instances: BTreeMap::new(), backup_retention_days: 7 },
+        kind: ResourceSpec::Rds(Rds { instances: BTreeMap::new(), backup_retention_days: 7 }),
     });
     let error = planner::plan_failover(&service, &region(WEST), &Evidence::default()).expect_err("no instance there");
     let seen = fitness(&service, &region(WEST), Err(&error), &[], at(NOW));

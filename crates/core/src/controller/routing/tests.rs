@@ -1,6 +1,6 @@
 use super::*;
 use crate::fixtures::{self, EAST, WEST, at, fleet, region, service, start, view};
-use crate::manifest::{Fence, Fencing};
+use crate::manifest::{Fence, Fencing, Steer};
 use crate::plan::Direction;
 use crate::state::run::{Outcome, OutcomeResult, RunState};
 use crate::state::{Command, Fleet, Reply};

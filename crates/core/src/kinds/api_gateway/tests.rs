@@ -2,10 +2,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::kinds::api_gateway::{ApiStage, Throttle};
+use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use crate::manifest::{Fence, Fencing, Manifest, WriterMode};
 use crate::model::ids::StepId;
-use crate::plan::{Action, Plan, Reversibility, StageStep, Step};
+use crate::plan::{Action, Plan, ResourceStep, Reversibility, Step};
 use crate::planner::validation::check;
 use crate::planner::{Evidence, plan_failover};
 use crate::state::Service;
@@ -51,8 +51,10 @@ fn requests_stop_beside_the_fence_and_are_admitted_after_the_promotion() {
     assert!(step(&plan, "route53-replace-api").after.contains(&open.id), "traffic waits for it");
     assert!(open.action.lets_write() && !close.action.lets_write());
     let [Some(undo), Some(close_again)] = [&close.undo, &open.undo] else { panic!("both can be undone") };
-    assert!(matches!(undo, Action::ApiGateway(StageStep::Open { api, .. }) if api == "aeast"));
-    assert!(matches!(close_again, Action::ApiGateway(StageStep::Close { api, .. }) if api == "awest"));
+    assert!(matches!(undo, Action::Resource(ResourceStep::ApiGateway(StageStep::Open { api, .. })) if api == "aeast"));
+    assert!(
+        matches!(close_again, Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api, .. })) if api == "awest")
+    );
     assert_eq!(close.reversibility, Reversibility::Reversible);
     assert!(plan.warnings.iter().any(|text| text.contains("closes nothing by itself")), "{:?}", plan.warnings);
 }

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use super::Mechanism;
+use crate::kinds::Context;
 use crate::manifest::problems::{ITEMS_MAX, Problems, RECORD_SETS_MAX, check_regions, check_text, is_host};
-use crate::manifest::{Manifest, RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, WriterMode};
+use crate::manifest::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, WriterMode};
 
-mod plain;
-mod steered;
-
-pub(crate) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, found: &mut Problems) {
+pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &mut Problems) {
     check_text(&record.zone_id, &format!("{path}.zone-id"), found);
     found.unless(
         !record.zone_id.contains('/'),
@@ -27,35 +26,30 @@ pub(crate) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, fou
     let at = format!("{path}.{}", if record.follows_writer { "writer" } else { "active" });
     if record.follows_writer {
         found.unless(
-            manifest.writer == WriterMode::Single && record.steer == Steer::Route53Records,
+            context.writer == WriterMode::Single && record.steer == Steer::Route53Records,
             &at,
             "only a service with a single writer has such a name",
             "only a service with `writer: single` has one, and its name is moved by `steer: route53-records`",
         );
     }
-    check_regions(manifest, record.active.keys(), &at, found);
-    for region in manifest.regions.keys().filter(|region| !record.active.contains_key(region)) {
+    check_regions(context, record.active.keys(), &at, found);
+    for region in context.regions.keys().filter(|region| !record.active.contains_key(region)) {
         found.add(&at, format!("says nothing for {region}"), "say what the name answers while each region is active");
     }
     for (region, sets) in &record.active {
         check_record_sets(sets, &format!("{at}.{region}"), found);
     }
-    check_variants(manifest, record, path, found);
-    if matches!(record.steer, Steer::Rfc2136 | Steer::MeshDns) {
-        plain::check(record, path, found);
-    }
-    match record.steer {
-        Steer::Route53Records | Steer::Rfc2136 | Steer::MeshDns => found.unless(
-            record.health_endpoints.is_empty(),
-            &format!("{path}.health-endpoints"),
-            "they are used only with `steer: route53-health`",
-            "write `steer: route53-health` beside them, or leave them out",
-        ),
-        Steer::Route53Health => steered::check(manifest, record, path, found),
-    }
+    check_variants(context, record, path, found);
+    record.steer.provider().check(context, record, path, found);
+    found.unless(
+        record.health_endpoints.is_empty() || record.steer.mechanism() == Mechanism::HealthChecks,
+        &format!("{path}.health-endpoints"),
+        "they are used only with `steer: route53-health`",
+        "write `steer: route53-health` beside them, or leave them out",
+    );
 }
 
-fn check_variants(manifest: &Manifest, record: &TrafficRecord, path: &str, found: &mut Problems) {
+fn check_variants(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &mut Problems) {
     found.unless(
         record.variants.len() <= ITEMS_MAX,
         &format!("{path}.variants"),
@@ -64,7 +58,7 @@ fn check_variants(manifest: &Manifest, record: &TrafficRecord, path: &str, found
     );
     for (name, variant) in &record.variants {
         let at = format!("{path}.variants.{name}");
-        let is_free = !manifest.regions.keys().any(|region| region.as_str() == name);
+        let is_free = !context.regions.keys().any(|region| region.as_str() == name);
         found.unless(
             is_free,
             &at,
@@ -73,8 +67,8 @@ fn check_variants(manifest: &Manifest, record: &TrafficRecord, path: &str, found
         );
         let good = name.len() <= 32 && crate::model::ids::StepId::new(name.as_str()).is_ok();
         found.unless(good, &at, format!("{name:?} is not a valid name"), "1 to 32 of a-z, 0-9, '-', '.', '_'");
-        check_regions(manifest, [&variant.region].into_iter(), &format!("{at}.region"), found);
-        let others = manifest.traffic.iter().filter_map(|other| other.variants.get(name));
+        check_regions(context, [&variant.region].into_iter(), &format!("{at}.region"), found);
+        let others = context.traffic.iter().filter_map(|other| other.variants.get(name));
         let alike = others.into_iter().all(|other| other.region == variant.region);
         found.unless(alike, &format!("{at}.region"), "differs between the names", "a variant serves in one region");
         check_record_sets(&variant.answers, &format!("{at}.answers"), found);

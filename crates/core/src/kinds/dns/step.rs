@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::{RecordData, RecordSet, Routing};
+use super::RecordStep;
+use crate::kinds::{StepProperties, StepSpec};
+use crate::manifest::{RecordData, RecordSet, Routing, Steer};
 use crate::model::ids::{RegionId, StepId};
 use crate::model::role::Role;
-use crate::plan::System;
 
 /// What one step does to one name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,8 +48,8 @@ pub enum DnsStep {
     MeshDnsAnswer { zone: String, record: String, sets: Vec<RecordSet> },
 }
 
-impl DnsStep {
-    pub const fn name(&self) -> &'static str {
+impl StepSpec for DnsStep {
+    fn name(&self) -> &'static str {
         match self {
             Self::Route53Check { .. } => "route53-check",
             Self::Route53Replace { .. } => "route53-replace",
@@ -64,30 +66,7 @@ impl DnsStep {
         }
     }
 
-    pub const fn role(&self) -> Role {
-        self.class().1
-    }
-
-    pub const fn system(&self) -> System {
-        self.class().0
-    }
-
-    const fn class(&self) -> (System, Role) {
-        match self {
-            Self::Route53Check { .. } | Self::SteerCheck { .. } => (System::Route53, Role::Look),
-            Self::Route53Replace { .. }
-            | Self::Route53CreateToken { .. }
-            | Self::Route53HealthCheck { .. }
-            | Self::Route53SetUp { .. }
-            | Self::SteerMove { .. } => (System::Route53, Role::Traffic),
-            Self::DnsCheck { .. } | Self::MeshDnsCheck { .. } => (System::Dns, Role::Look),
-            Self::DnsReplace { .. } | Self::DnsCreateToken { .. } | Self::MeshDnsAnswer { .. } => {
-                (System::Dns, Role::Traffic)
-            }
-        }
-    }
-
-    pub fn resource(&self) -> String {
+    fn resource(&self, _: &RegionId) -> String {
         match self {
             Self::Route53Check { zone_id, record, .. }
             | Self::Route53Replace { zone_id, record, .. }
@@ -106,18 +85,7 @@ impl DnsStep {
         }
     }
 
-    /// The record sets that replace those of the name. `None` for all other steps.
-    pub fn published(&self) -> Option<&[RecordSet]> {
-        let (Self::Route53Replace { sets, .. } | Self::DnsReplace { sets, .. } | Self::MeshDnsAnswer { sets, .. }) =
-            self
-        else {
-            return None;
-        };
-        Some(sets)
-    }
-
-    /// What it does, with its parameters.
-    pub fn details(&self) -> String {
+    fn details(&self, _: fn(Duration) -> String) -> String {
         let listed = |sets: &[RecordSet]| sets.iter().map(RecordSet::to_string).collect::<Vec<_>>().join("; ");
         match self {
             Self::Route53Replace { zone_id, record, sets } => {
@@ -157,7 +125,7 @@ impl DnsStep {
         }
     }
 
-    pub const fn precondition(&self) -> &'static str {
+    fn precondition(&self) -> &'static str {
         match self {
             Self::Route53Check { .. }
             | Self::Route53HealthCheck { .. }
@@ -175,7 +143,7 @@ impl DnsStep {
         }
     }
 
-    pub const fn read_back(&self) -> &'static str {
+    fn read_back(&self) -> &'static str {
         match self {
             Self::Route53Check { .. } => "the zone, the token, and no rule of Route 53 against the change",
             Self::Route53Replace { .. } | Self::Route53SetUp { .. } => {
@@ -191,6 +159,50 @@ impl DnsStep {
                 "the answers of the zone's name servers"
             }
         }
+    }
+
+    fn role(&self) -> Role {
+        match self {
+            Self::Route53Check { .. } | Self::SteerCheck { .. } | Self::DnsCheck { .. } | Self::MeshDnsCheck { .. } => {
+                Role::Look
+            }
+            Self::Route53Replace { .. }
+            | Self::Route53CreateToken { .. }
+            | Self::Route53HealthCheck { .. }
+            | Self::Route53SetUp { .. }
+            | Self::SteerMove { .. }
+            | Self::DnsReplace { .. }
+            | Self::DnsCreateToken { .. }
+            | Self::MeshDnsAnswer { .. } => Role::Traffic,
+        }
+    }
+
+    /// Each change of records carries the fencing token in its batch, no record uses a late health check, and a move by
+    /// health checks makes no call.
+    fn properties(&self) -> StepProperties {
+        StepProperties { provider_checked: self.role() == Role::Traffic, any_region: true, ..StepProperties::DEFAULT }
+    }
+
+    fn record(&self) -> Option<RecordStep<'_>> {
+        let (steer, zone, record, sets) = match self {
+            Self::Route53Check { zone_id, record, sets } | Self::Route53Replace { zone_id, record, sets } => {
+                (Steer::Route53Records, zone_id, record, sets)
+            }
+            Self::SteerCheck { zone_id, record, sets } | Self::SteerMove { zone_id, record, sets } => {
+                (Steer::Route53Health, zone_id, record, sets)
+            }
+            Self::DnsCheck { zone, record, sets } | Self::DnsReplace { zone, record, sets } => {
+                (Steer::Rfc2136, zone, record, sets)
+            }
+            Self::MeshDnsCheck { zone, record, sets } | Self::MeshDnsAnswer { zone, record, sets } => {
+                (Steer::MeshDns, zone, record, sets)
+            }
+            Self::Route53CreateToken { .. }
+            | Self::Route53HealthCheck { .. }
+            | Self::Route53SetUp { .. }
+            | Self::DnsCreateToken { .. } => return None,
+        };
+        Some(RecordStep { steer, zone, record, sets })
     }
 }
 

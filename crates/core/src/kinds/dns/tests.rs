@@ -1,7 +1,7 @@
-use super::*;
 use crate::fixtures::{self, EAST, WEST, fleet, region, service};
-use crate::manifest::Routing;
-use crate::plan::Plan;
+use crate::kinds::dns::DnsStep;
+use crate::manifest::{Routing, Steer, TrafficRecord};
+use crate::plan::{Action, Plan, ResourceStep};
 use crate::planner::validation::check;
 use crate::planner::{Evidence, is_genuine, plan_failover, plan_traffic_repair, plan_traffic_setup};
 use crate::state::Service;
@@ -38,12 +38,19 @@ fn a_setup_creates_one_health_check_a_region_for_all_names_and_sees_them_before_
     let plan = plan_traffic_setup(&service).expect("a plan");
     let ids: Vec<&str> = plan.steps.iter().map(|step| step.id.as_str()).collect();
     assert_eq!(ids, ["health-check-us-east-1", "health-check-us-west-2", "route53-set-up-api", "route53-set-up-www"]);
-    let Action::Dns(DnsStep::Route53HealthCheck { url, passes, .. }) = &plan.steps[0].action else {
+    let Action::Resource(ResourceStep::Dns(DnsStep::Route53HealthCheck { url, passes, .. })) = &plan.steps[0].action
+    else {
         panic!("a health check")
     };
     assert_eq!((url.as_str(), *passes), ("http://east.example.com:9184/v1/traffic/maip/us-east-1", true));
-    assert!(matches!(&plan.steps[1].action, Action::Dns(DnsStep::Route53HealthCheck { passes: false, .. })));
-    let Action::Dns(DnsStep::Route53SetUp { sets, checked_by, .. }) = &plan.steps[2].action else { panic!("a setup") };
+    assert!(matches!(
+        &plan.steps[1].action,
+        Action::Resource(ResourceStep::Dns(DnsStep::Route53HealthCheck { passes: false, .. }))
+    ));
+    let Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp { sets, checked_by, .. })) = &plan.steps[2].action
+    else {
+        panic!("a setup")
+    };
     let roles: Vec<_> = sets.iter().map(|set| (set.set_identifier.as_deref(), set.routing)).collect();
     assert_eq!(roles, [(Some(EAST), Routing::FailoverPrimary), (Some(WEST), Routing::FailoverSecondary)]);
     assert_eq!(checked_by.len(), 2);
@@ -74,7 +81,7 @@ fn a_name_on_another_server_is_looked_at_first_and_changed_after_the_promotion()
     let replace = step("dns-replace-api");
     assert!(replace.after.iter().any(|id| id.as_str().starts_with("rds-promote")), "{:?}", replace.after);
     assert!(
-        matches!(&replace.undo, Some(Action::Dns(DnsStep::DnsReplace { sets, .. })) if *sets == service.manifest.traffic[0].active[&region(EAST)])
+        matches!(&replace.undo, Some(Action::Resource(ResourceStep::Dns(DnsStep::DnsReplace { sets, .. }))) if *sets == service.manifest.traffic[0].active[&region(EAST)])
     );
     assert_eq!(is_genuine(&service, &plan), Ok(true));
     let names = |plan: Plan| plan.steps.iter().map(|step| step.id.to_string()).collect::<Vec<_>>();

@@ -4,8 +4,19 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::PostgresInstance;
+use crate::kinds::postgres::PostgresInstance;
+use crate::kinds::{FenceUse, ResourceStep, StepProperties, StepSpec};
+use crate::model::ids::RegionId;
 use crate::model::role::Role;
+use crate::model::step_output::Findings;
+
+/// A statement sent to PostgreSQL carries a deadline on the server's own clock, two seconds after its session began,
+/// and does nothing after it. The remainder allows for a clock that is being slewed.
+const CALL_LIFETIME: Duration = Duration::from_secs(5);
+/// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
+const SETTLE: Duration = Duration::from_millis(250);
+/// The server answers from its catalog, and has no quota of calls.
+const FENCE_READ_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What one step does to one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,32 +59,6 @@ impl PostgresStep {
     /// A rejoin keeps a diverged data directory under its path, this suffix and the source's timeline.
     pub const KEPT_SUFFIX: &str = ".before-rejoin-t";
 
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::CheckReplica { .. } => Self::CHECK_REPLICA,
-            Self::Fence { .. } => Self::FENCE,
-            Self::Unfence { .. } => "postgres-unfence",
-            Self::AwaitCaughtUp { .. } => "postgres-await-caught-up",
-            Self::AwaitLag { .. } => "postgres-await-lag",
-            Self::Promote { .. } => "postgres-promote",
-            Self::Rejoin { .. } => "postgres-rejoin",
-            Self::Clients { .. } => "postgres-clients",
-        }
-    }
-
-    pub const fn role(&self) -> Role {
-        match self {
-            Self::CheckReplica { .. } => Role::LookAtTarget,
-            Self::Fence { .. } => Role::Fence,
-            Self::Unfence { .. } => Role::Admit,
-            Self::AwaitCaughtUp { .. } => Role::CatchUp,
-            Self::AwaitLag { .. } => Role::AwaitLag,
-            Self::Promote { .. } => Role::Promote,
-            Self::Rejoin { .. } => Role::Rebuild,
-            Self::Clients { .. } => Role::Clients,
-        }
-    }
-
     /// The server that it acts on.
     pub const fn instance(&self) -> &PostgresInstance {
         match self {
@@ -87,9 +72,36 @@ impl PostgresStep {
             | Self::Clients { instance, .. } => instance,
         }
     }
+}
 
-    /// What it does, with its parameters. `duration` formats a time for the reader.
-    pub fn details(&self, duration: fn(Duration) -> String) -> String {
+impl StepSpec for PostgresStep {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::CheckReplica { .. } => Self::CHECK_REPLICA,
+            Self::Fence { .. } => Self::FENCE,
+            Self::Unfence { .. } => "postgres-unfence",
+            Self::AwaitCaughtUp { .. } => "postgres-await-caught-up",
+            Self::AwaitLag { .. } => "postgres-await-lag",
+            Self::Promote { .. } => "postgres-promote",
+            Self::Rejoin { .. } => "postgres-rejoin",
+            Self::Clients { .. } => "postgres-clients",
+        }
+    }
+
+    fn role(&self) -> Role {
+        match self {
+            Self::CheckReplica { .. } => Role::LookAtTarget,
+            Self::Fence { .. } => Role::Fence,
+            Self::Unfence { .. } => Role::Admit,
+            Self::AwaitCaughtUp { .. } => Role::CatchUp,
+            Self::AwaitLag { .. } => Role::AwaitLag,
+            Self::Promote { .. } => Role::Promote,
+            Self::Rejoin { .. } => Role::Rebuild,
+            Self::Clients { .. } => Role::Clients,
+        }
+    }
+
+    fn details(&self, duration: fn(Duration) -> String) -> String {
         match self {
             Self::CheckReplica { instance, source, .. } => format!(
                 "see that {} is a replica of {} that can be promoted; changes nothing",
@@ -128,7 +140,7 @@ impl PostgresStep {
         }
     }
 
-    pub const fn precondition(&self) -> &'static str {
+    fn precondition(&self) -> &'static str {
         match self {
             Self::CheckReplica { .. } => "none",
             Self::Fence { .. } | Self::Unfence { .. } => {
@@ -147,7 +159,7 @@ impl PostgresStep {
         }
     }
 
-    pub const fn read_back(&self) -> &'static str {
+    fn read_back(&self) -> &'static str {
         match self {
             Self::CheckReplica { .. } => "in recovery, with its timeline, its lag and whether it streams",
             Self::Fence { .. } => {
@@ -160,5 +172,32 @@ impl PostgresStep {
             Self::Rejoin { .. } => "in recovery, streaming from the source on its timeline",
             Self::Clients { .. } => "pg_stat_activity of both servers",
         }
+    }
+
+    fn properties(&self) -> StepProperties {
+        StepProperties {
+            call_lifetime: CALL_LIFETIME,
+            settle: SETTLE,
+            fence_read_interval: FENCE_READ_INTERVAL,
+            partial_fence_stops_clients: true,
+            active_fence: true,
+            reports_log_position: matches!(self, Self::Fence { .. }),
+            rebuild_awaits_replication: matches!(self, Self::Rejoin { .. }),
+            ..StepProperties::DEFAULT
+        }
+    }
+
+    fn resource(&self, region: &RegionId) -> String {
+        format!("postgres/{region}/{}", self.instance().address())
+    }
+
+    fn fence_for(&self, _: FenceUse) -> Option<ResourceStep> {
+        let Self::Fence { instance, .. } = self else { return None };
+        Some(Self::Fence { instance: instance.clone(), replica_ok: true }.into())
+    }
+
+    fn replication_problem(&self, output: &Findings) -> Option<String> {
+        let Self::CheckReplica { source, .. } = self else { return None };
+        output.standalone.then(|| format!("it is not a replica, and gets no more writes of {}", source.address()))
     }
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use super::Postgresql;
 use super::step::PostgresStep;
-use crate::kinds::writer::{Draft, Found, Past, Protection, Rebuild, Writer};
-use crate::manifest::{Manifest, PostgresInstance};
+use crate::kinds::postgres::PostgresInstance;
+use crate::kinds::writer::{Found, Past, Protection, Rebuild, Writer};
+use crate::kinds::{Context, Draft, ResourceStep};
 use crate::model::ids::RegionId;
-use crate::plan::Action;
 
 /// A data directory is rebuilt at most twice before a person has to check it.
 const REJOINS_MAX: u32 = 2;
@@ -17,16 +18,10 @@ struct Servers<'m> {
     new: &'m PostgresInstance,
 }
 
-pub(crate) fn writers<'m>(
-    manifest: &'m Manifest,
-    from: &'m RegionId,
-    to: &'m RegionId,
-) -> impl Iterator<Item = Found<'m>> {
-    manifest.postgres().map(move |(name, instances)| -> Found<'m> {
-        let server =
-            |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no server in {region}"));
-        Ok(Box::new(Servers { name, old: server(from)?, new: server(to)? }))
-    })
+pub(super) fn of<'m>(resource: &'m Postgresql, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Found<'m> {
+    let instances = &resource.instances;
+    let server = |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no server in {region}"));
+    Ok(Box::new(Servers { name, old: server(from)?, new: server(to)? }))
 }
 
 impl Writer for Servers<'_> {
@@ -39,16 +34,16 @@ impl Writer for Servers<'_> {
         draft(format!("look whether {} can take over", self.new.address()), step)
     }
 
-    fn await_lag(&self, lag_max: Duration) -> (String, Action) {
+    fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {
         let step = PostgresStep::AwaitLag { instance: self.new.clone(), source: self.old.clone(), lag_max };
-        (self.new.address(), Action::Postgres(step))
+        (self.new.address(), ResourceStep::Postgresql(step))
     }
 
     fn fence(&self) -> Vec<Draft> {
         vec![Draft {
             title: format!("fence {}: no sessions, no writes", self.old.address()),
-            action: Action::Postgres(PostgresStep::Fence { instance: self.old.clone(), replica_ok: false }),
-            undo: Some(Action::Postgres(PostgresStep::Unfence { instance: self.old.clone() })),
+            action: ResourceStep::Postgresql(PostgresStep::Fence { instance: self.old.clone(), replica_ok: false }),
+            undo: Some(ResourceStep::Postgresql(PostgresStep::Unfence { instance: self.old.clone() })),
         }]
     }
 
@@ -70,7 +65,7 @@ impl Writer for Servers<'_> {
         Some(draft(title, PostgresStep::Clients { instance: self.new.clone(), source: self.old.clone(), percent }))
     }
 
-    fn protect(&self, manifest: &Manifest, _: Past) -> Protection {
+    fn protect(&self, context: &Context<'_>, _: Past) -> Protection {
         let warning = self.new.data_directory.as_ref().map(|directory| {
             format!(
                 "if {} has writes that {} lacks, its data directory is first copied to {directory}{}N on its \
@@ -80,21 +75,21 @@ impl Writer for Servers<'_> {
                 PostgresStep::KEPT_SUFFIX
             )
         });
-        Protection { steps: self.rejoin(manifest).into_iter().collect(), warning }
+        Protection { steps: self.rejoin(context).into_iter().collect(), warning }
     }
 
-    fn rejoin(&self, manifest: &Manifest) -> Option<Rebuild> {
+    fn rejoin(&self, context: &Context<'_>) -> Option<Rebuild> {
         let title = format!("make {} a replica of {}", self.new.address(), self.old.address());
         Some(Rebuild {
             draft: draft(title, PostgresStep::Rejoin { instance: self.new.clone(), source: self.old.clone() }),
             at_source: false,
             after: None,
-            timeout: manifest.policy.promote_timeout,
+            timeout: context.promote_timeout,
             attempts_max: Some(REJOINS_MAX),
         })
     }
 }
 
 const fn draft(title: String, step: PostgresStep) -> Draft {
-    Draft::new(title, Action::Postgres(step))
+    Draft::new(title, ResourceStep::Postgresql(step))
 }

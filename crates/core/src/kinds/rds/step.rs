@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::Placement;
-use crate::model::ids::RegionId;
+use crate::kinds::rds::Placement;
+use crate::kinds::{Draft, FenceUse, ResourceStep, StepProperties, StepSpec};
+use crate::model::ids::{Generation, RegionId};
 use crate::model::role::Role;
+use crate::model::step_output::Findings;
 
 /// What one step does to one DB instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,50 +104,8 @@ impl RdsStep {
     pub const SET_ASIDE: &str = "rds-set-aside";
     pub const CREATE_REPLICA: &str = "rds-create-replica";
 
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::SetSecurityGroups {
-                purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
-                ..
-            } => Self::FENCE,
-            Self::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => "rds-unfence",
-            Self::CheckReplica { .. } => "rds-check-replica",
-            Self::Reboot { .. } => Self::REBOOT,
-            Self::AwaitCaughtUp { .. } => Self::AWAIT_CAUGHT_UP,
-            Self::Promote { .. } => "rds-promote",
-            Self::SetBackupRetention { .. } => Self::BACKUP_RETENTION,
-            Self::Snapshot { .. } => "rds-snapshot",
-            Self::AwaitLag { .. } => "rds-await-lag",
-            Self::CheckFormer { .. } => Self::CHECK_FORMER,
-            Self::SetAside { .. } => Self::SET_ASIDE,
-            Self::CreateReplica { .. } => Self::CREATE_REPLICA,
-            Self::SetParameterGroup { .. } => "rds-parameter-group",
-        }
-    }
-
-    pub const fn role(&self) -> Role {
-        match self {
-            Self::CheckReplica { .. } => Role::LookAtTarget,
-            Self::CheckFormer { .. } => Role::Look,
-            Self::SetSecurityGroups {
-                purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
-                ..
-            }
-            | Self::Reboot { .. } => Role::Fence,
-            Self::AwaitCaughtUp { .. } => Role::CatchUp,
-            Self::AwaitLag { .. } => Role::AwaitLag,
-            Self::Promote { .. } => Role::Promote,
-            Self::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => Role::Admit,
-            Self::SetBackupRetention { .. }
-            | Self::Snapshot { .. }
-            | Self::SetAside { .. }
-            | Self::CreateReplica { .. }
-            | Self::SetParameterGroup { .. } => Role::Rebuild,
-        }
-    }
-
     /// Whether a late call neither opens nor closes a database, nor changes its source.
-    pub const fn is_harmless_when_late(&self) -> bool {
+    const fn is_harmless_when_late(&self) -> bool {
         match self {
             Self::CheckReplica { .. }
             | Self::AwaitCaughtUp { .. }
@@ -177,9 +137,52 @@ impl RdsStep {
             | Self::SetParameterGroup { former } => &former.instance,
         }
     }
+}
 
-    /// What it does, with its parameters. `duration` formats a time for the reader.
-    pub fn details(&self, duration: fn(Duration) -> String) -> String {
+impl StepSpec for RdsStep {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::SetSecurityGroups {
+                purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
+                ..
+            } => Self::FENCE,
+            Self::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => "rds-unfence",
+            Self::CheckReplica { .. } => "rds-check-replica",
+            Self::Reboot { .. } => Self::REBOOT,
+            Self::AwaitCaughtUp { .. } => Self::AWAIT_CAUGHT_UP,
+            Self::Promote { .. } => "rds-promote",
+            Self::SetBackupRetention { .. } => Self::BACKUP_RETENTION,
+            Self::Snapshot { .. } => "rds-snapshot",
+            Self::AwaitLag { .. } => "rds-await-lag",
+            Self::CheckFormer { .. } => Self::CHECK_FORMER,
+            Self::SetAside { .. } => Self::SET_ASIDE,
+            Self::CreateReplica { .. } => Self::CREATE_REPLICA,
+            Self::SetParameterGroup { .. } => "rds-parameter-group",
+        }
+    }
+
+    fn role(&self) -> Role {
+        match self {
+            Self::CheckReplica { .. } => Role::LookAtTarget,
+            Self::CheckFormer { .. } => Role::Look,
+            Self::SetSecurityGroups {
+                purpose: SecurityGroupPurpose::Fence | SecurityGroupPurpose::FencePrimary,
+                ..
+            }
+            | Self::Reboot { .. } => Role::Fence,
+            Self::AwaitCaughtUp { .. } => Role::CatchUp,
+            Self::AwaitLag { .. } => Role::AwaitLag,
+            Self::Promote { .. } => Role::Promote,
+            Self::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. } => Role::Admit,
+            Self::SetBackupRetention { .. }
+            | Self::Snapshot { .. }
+            | Self::SetAside { .. }
+            | Self::CreateReplica { .. }
+            | Self::SetParameterGroup { .. } => Role::Rebuild,
+        }
+    }
+
+    fn details(&self, duration: fn(Duration) -> String) -> String {
         match self {
             Self::SetSecurityGroups { instance, security_groups, .. } => {
                 let groups: Vec<&str> = security_groups.iter().map(String::as_str).collect();
@@ -220,7 +223,7 @@ impl RdsStep {
         }
     }
 
-    pub const fn precondition(&self) -> &'static str {
+    fn precondition(&self) -> &'static str {
         match self {
             Self::SetSecurityGroups { .. } => "the instance exists and is available",
             Self::CheckReplica { .. } => "none",
@@ -237,7 +240,7 @@ impl RdsStep {
         }
     }
 
-    pub const fn read_back(&self) -> &'static str {
+    fn read_back(&self) -> &'static str {
         match self {
             Self::SetSecurityGroups { .. } => "the instance is available and its active groups are exactly these",
             Self::CheckReplica { .. } => {
@@ -254,5 +257,50 @@ impl RdsStep {
             Self::CreateReplica { .. } => "an instance of this name replicates from the source, or is being made to",
             Self::SetParameterGroup { .. } => "the parameter group is in force, and the instance replicates",
         }
+    }
+
+    fn properties(&self) -> StepProperties {
+        StepProperties {
+            harmless_when_late: self.is_harmless_when_late(),
+            completes_fence: matches!(self, Self::Reboot { .. }),
+            catch_up_accepts_standalone: true,
+            ..StepProperties::DEFAULT
+        }
+    }
+
+    fn resource(&self, region: &RegionId) -> String {
+        format!("rds/{region}/{}", self.instance())
+    }
+
+    fn fence_for(&self, usage: FenceUse) -> Option<ResourceStep> {
+        let Self::SetSecurityGroups { instance, security_groups, purpose: SecurityGroupPurpose::Fence } = self.clone()
+        else {
+            return None;
+        };
+        let purpose = match usage {
+            FenceUse::ReturnedRegion => SecurityGroupPurpose::Fence,
+            FenceUse::Standby => SecurityGroupPurpose::FencePrimary,
+        };
+        Some(Self::SetSecurityGroups { instance, security_groups, purpose }.into())
+    }
+
+    /// Nothing writes after the reboot, so the snapshot has every write.
+    fn keep_lost_writes(&self, failover: Generation, to: &RegionId) -> Option<Draft> {
+        let Self::Reboot { instance } = self else { return None };
+        let step = Self::Snapshot { instance: instance.clone(), snapshot: format!("{instance}{ASIDE}{failover}") };
+        Some(Draft::new(format!("keep a snapshot of {instance}: it may have writes that {to} lacks"), step.into()))
+    }
+
+    fn snapshot(&self) -> Option<&str> {
+        let Self::Snapshot { snapshot, .. } = self else { return None };
+        Some(snapshot)
+    }
+
+    fn replication_problem(&self, output: &Findings) -> Option<String> {
+        let Self::CheckReplica { source_instance, .. } = self else { return None };
+        if let Some(broken) = &output.replication_broken {
+            return Some(format!("its replication from {source_instance} is broken ({broken})"));
+        }
+        output.standalone.then(|| format!("it was promoted by hand, and gets no more writes of {source_instance}"))
     }
 }

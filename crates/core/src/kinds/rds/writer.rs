@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::Rds;
 use super::step::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
-use crate::kinds::writer::{Draft, Found, Past, Protection, Rebuild, Writer};
-use crate::manifest::{Manifest, RdsInstance};
+use crate::kinds::rds::RdsInstance;
+use crate::kinds::writer::{Found, Past, Protection, Rebuild, Writer};
+use crate::kinds::{Context, Draft, ResourceStep};
 use crate::model::ids::{Generation, RegionId};
-use crate::plan::Action;
 
 /// RDS renames an instance within minutes (AWS, "Renaming a DB instance").
 const RENAME_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -31,16 +32,11 @@ struct Database<'m> {
     days: u32,
 }
 
-pub(crate) fn writers<'m>(
-    manifest: &'m Manifest,
-    from: &'m RegionId,
-    to: &'m RegionId,
-) -> impl Iterator<Item = Found<'m>> {
-    manifest.databases().map(move |(name, instances, days)| -> Found<'m> {
-        let instance =
-            |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no instance in {region}"));
-        Ok(Box::new(Database { name, instances, from, to, old: instance(from)?, new: instance(to)?, days }))
-    })
+pub(super) fn of<'m>(resource: &'m Rds, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Found<'m> {
+    let (instances, days) = (&resource.instances, resource.backup_retention_days);
+    let instance =
+        |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no instance in {region}"));
+    Ok(Box::new(Database { name, instances, from, to, old: instance(from)?, new: instance(to)?, days }))
 }
 
 impl Writer for Database<'_> {
@@ -59,15 +55,15 @@ impl Writer for Database<'_> {
         draft(format!("look whether {} can take over", self.new.instance), step)
     }
 
-    fn await_lag(&self, lag_max: Duration) -> (String, Action) {
+    fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {
         let instance = self.new.instance.clone();
-        (instance.clone(), Action::Rds(RdsStep::AwaitLag { instance, lag_max }))
+        (instance.clone(), ResourceStep::Rds(RdsStep::AwaitLag { instance, lag_max }))
     }
 
     fn fence(&self) -> Vec<Draft> {
         let RdsInstance { instance, security_groups, closed_security_group, .. } = self.old;
         let set = |security_groups, purpose| {
-            Action::Rds(RdsStep::SetSecurityGroups { instance: instance.clone(), security_groups, purpose })
+            ResourceStep::Rds(RdsStep::SetSecurityGroups { instance: instance.clone(), security_groups, purpose })
         };
         let close = Draft {
             title: format!("fence {instance}: only the closed security group"),
@@ -100,7 +96,7 @@ impl Writer for Database<'_> {
         None
     }
 
-    fn protect(&self, manifest: &Manifest, past: Past) -> Protection {
+    fn protect(&self, context: &Context<'_>, past: Past) -> Protection {
         let former = FormerInstance {
             instance: self.new.instance.clone(),
             aside: aside(&self.new.instance, past.left_at),
@@ -122,16 +118,16 @@ impl Writer for Database<'_> {
                  that replicates from another instance is replaced, and kept as {aside}"
             ),
         };
-        Protection { steps: follow_again(manifest, &former, self.days), warning: Some(warning) }
+        Protection { steps: follow_again(context, &former, self.days), warning: Some(warning) }
     }
 
-    fn rejoin(&self, _: &Manifest) -> Option<Rebuild> {
+    fn rejoin(&self, _: &Context<'_>) -> Option<Rebuild> {
         None
     }
 }
 
-fn follow_again(manifest: &Manifest, former: &FormerInstance, days: u32) -> Vec<Rebuild> {
-    let (look_timeout, change_timeout) = (manifest.policy.fence_timeout, manifest.policy.promote_timeout);
+fn follow_again(context: &Context<'_>, former: &FormerInstance, days: u32) -> Vec<Rebuild> {
+    let (look_timeout, change_timeout) = (context.fence_timeout, context.promote_timeout);
     let FormerInstance { instance, aside, source_instance, .. } = former;
     let former = || former.clone();
     let rebuild = |title: String, step: RdsStep, after: Option<&Rebuild>, timeout: Duration| Rebuild {
@@ -153,7 +149,7 @@ fn follow_again(manifest: &Manifest, former: &FormerInstance, days: u32) -> Vec<
     let keep = rebuild(format!("keep a snapshot of {aside}"), step, Some(&rename), COPY_TIMEOUT);
     let title = format!("make {instance} a replica of {source_instance}");
     let create = rebuild(title, RdsStep::CreateReplica { former: former() }, Some(&rename), change_timeout);
-    let step = RdsStep::AwaitLag { instance: instance.clone(), lag_max: manifest.objectives.rpo };
+    let step = RdsStep::AwaitLag { instance: instance.clone(), lag_max: context.rpo };
     let follow = rebuild(format!("wait until {instance} replicates"), step, Some(&create), COPY_TIMEOUT);
     let title = format!("give {instance} its parameter group");
     let tune = rebuild(title, RdsStep::SetParameterGroup { former: former() }, Some(&follow), change_timeout);
@@ -168,7 +164,7 @@ fn aside(instance: &str, generation: Generation) -> String {
 }
 
 const fn draft(title: String, step: RdsStep) -> Draft {
-    Draft::new(title, Action::Rds(step))
+    Draft::new(title, ResourceStep::Rds(step))
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 use std::collections::BTreeSet;
 
 use crate::fixtures::{EAST, WEST, fleet, region, service};
-use crate::manifest::{Manifest, Placement, RdsInstance, RegionRole, ResourceKind, WriterMode};
+use crate::kinds::ResourceSpec;
+use crate::kinds::rds::{Placement, Rds, RdsInstance, RdsStep};
+use crate::manifest::{Manifest, RegionRole, WriterMode};
 use crate::model::ids::{Generation, RunId, StepId};
-use crate::plan::{Action, Plan, RdsStep};
+use crate::plan::{Action, Plan, ResourceStep};
 use crate::planner::{is_genuine, plan_protect};
 use crate::state::{Authority, AuthorityState, Service};
 
@@ -40,7 +42,7 @@ fn the_old_instance_is_looked_at_set_aside_and_followed_by_a_replica_of_its_name
     assert_eq!(after(&plan, "rds-await-lag-database"), one("rds-create-replica-database"));
     assert_eq!(after(&plan, "rds-parameter-group-database"), one("rds-await-lag-database"));
     let made = plan.steps.iter().find_map(|step| match &step.action {
-        Action::Rds(RdsStep::CreateReplica { former }) => {
+        Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former })) => {
             Some((former.instance.as_str(), former.source_instance.as_str()))
         }
         _ => None,
@@ -67,7 +69,8 @@ fn of_several_regions_the_one_that_was_left_last_is_protected_and_any_other_can_
     let mut service = moved();
     let eu = region("eu-west-1");
     service.manifest.regions.insert(eu.clone(), RegionRole::Standby);
-    let Some(ResourceKind::Rds { instances, .. }) = service.manifest.resources.first_mut().map(|one| &mut one.kind)
+    let Some(ResourceSpec::Rds(Rds { instances, .. })) =
+        service.manifest.resources.first_mut().map(|one| &mut one.kind)
     else {
         panic!("the fixture has a database")
     };
@@ -77,7 +80,7 @@ fn of_several_regions_the_one_that_was_left_last_is_protected_and_any_other_can_
     assert_eq!(plan_protect(&service, None).expect("a plan").to, region(EAST));
     let plan = plan_protect(&service, Some(&eu)).expect("a plan");
     let made = plan.steps.iter().find_map(|step| match &step.action {
-        Action::Rds(RdsStep::CreateReplica { former }) => Some(former.placement.clone()),
+        Action::Resource(ResourceStep::Rds(RdsStep::CreateReplica { former })) => Some(former.placement.clone()),
         _ => None,
     });
     assert_eq!(made, Some(placement));
@@ -89,7 +92,7 @@ fn a_further_attempt_finds_the_instance_under_the_same_name_and_a_later_failover
     let aside = |service: &Service| {
         let plan = plan_protect(service, None).expect("a plan");
         plan.steps.iter().find_map(|step| match &step.action {
-            Action::Rds(RdsStep::SetAside { former }) => Some(former.aside.clone()),
+            Action::Resource(ResourceStep::Rds(RdsStep::SetAside { former })) => Some(former.aside.clone()),
             _ => None,
         })
     };
@@ -108,7 +111,7 @@ fn a_further_attempt_finds_the_instance_under_the_same_name_and_a_later_failover
 fn a_service_that_writes_everywhere_or_stores_nothing_needs_no_protection() {
     let multi = Service { manifest: Manifest { writer: WriterMode::Multi, ..moved().manifest }, ..moved() };
     let mut stateless = moved();
-    stateless.manifest.resources.retain(|resource| !matches!(resource.kind, ResourceKind::Rds { .. }));
+    stateless.manifest.resources.retain(|resource| !matches!(resource.kind, ResourceSpec::Rds(_)));
     for service in [multi, stateless] {
         let refused = plan_protect(&service, None).expect_err("nothing to do").to_string();
         assert!(refused.contains("nothing to protect"), "{refused}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{ITEMS_MAX, Problems};
 use crate::manifest::safety::Predicate;
-use crate::manifest::{AutomaticMode, Manifest, ResourceKind};
+use crate::manifest::{AutomaticMode, Manifest};
 use crate::plan::KINDS;
 
 pub(super) fn check_automatic(manifest: &Manifest, found: &mut Problems) {
@@ -87,11 +87,10 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, found: &mu
         ),
         Predicate::ItemsEqual { resource, table } => {
             let kind = manifest.resources.iter().find(|known| known.name == *resource).map(|known| &known.kind);
-            let countable = match kind {
-                Some(ResourceKind::Declared(declared)) => table.is_none() && declared.counting().is_some(),
-                Some(ResourceKind::Postgresql { .. }) => table.is_some(),
-                Some(ResourceKind::Rds { .. }) | None => false,
-            };
+            let countable = kind.is_some_and(|kind| match table {
+                None => kind.counting().is_some(),
+                Some(_) => kind.database().is_some_and(|database| database.counts_rows),
+            });
             found.unless(
                 countable,
                 path,

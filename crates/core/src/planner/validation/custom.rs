@@ -158,7 +158,7 @@ fn check_routing_controls(manifest: &Manifest, task: &Task, at: &str, found: &mu
         is_shipped || line.contains("update-routing-control-state")
     };
     if let Some((key, _)) = task.lines().find(|(_, line)| switches(line)) {
-        manifest.require_accepted(
+        manifest.context().require_accepted(
             Risk::LateArcCall,
             &format!("{at}.{key}"),
             "routing controls of ARC have no fencing token: a delayed call can send clients back to a fenced region",

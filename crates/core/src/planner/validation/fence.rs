@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{ITEMS_MAX, Problems};
-use crate::kinds::api_gateway;
+use crate::kinds::Declares;
+use crate::kinds::api_gateway::ApiGateway;
 use crate::lease::{DRIFT_PERCENT, LEASE_MAX};
 use crate::manifest::problems::FENCE_NAME_MAX;
 use crate::manifest::{Fence, Fencing, Manifest, WriterMode};
@@ -50,7 +51,7 @@ pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
             }
             Fence::Watchdog { reaction } => within(found, &format!("{path}.watchdog.reaction"), *reaction, &REACTION),
             Fence::PostgresqlReadOnly => found.unless(
-                manifest.postgres().next().is_some(),
+                manifest.databases().any(|database| database.active_fence),
                 &format!("{path}.active"),
                 "no `postgresql` resource could be made read-only",
                 "name the server under resources",
@@ -61,7 +62,9 @@ pub(super) fn check_fence(manifest: &Manifest, found: &mut Problems) {
                 format!("{name:?} is not a valid hook name"),
                 format!("a-z, 0-9, '-', '.' and '_', at most {FENCE_NAME_MAX}: as the agents' configuration has it"),
             ),
-            Fence::ApiGatewayThrottle { name, stages } => api_gateway::check(manifest, name, stages, &path, found),
+            Fence::ApiGatewayThrottle { name, stages } => {
+                check_throttle(manifest, ApiGateway { name, stages }, &path, found)
+            }
             Fence::Unfenced => {}
         }
     }
@@ -75,4 +78,24 @@ fn within(found: &mut Problems, path: &str, given: Duration, bounds: &RangeInclu
         format!("{given:?} is out of bounds"),
         format!("from {least:?} to {most:?}; a lease is waited out for its length, {DRIFT_PERCENT} % and the margin"),
     );
+}
+
+fn check_throttle(manifest: &Manifest, throttle: ApiGateway<'_>, path: &str, found: &mut Problems) {
+    let name = throttle.name;
+    let path = format!("{path}.api-gateway-throttle");
+    let databases = manifest.promoted().count();
+    found.unless(
+        databases > 0 || manifest.fence.is_leased(),
+        &path,
+        "a throttle is not enough: API Gateway applies it on a best-effort basis, and requests may still get through",
+        "name beside it the fence that closes the region: `lease-endpoint`, `watchdog` or `hook`, or a database",
+    );
+    let twice = manifest.fence.throttled().filter(|(other, _)| *other == name).count() > 1;
+    found.unless(
+        !twice,
+        &format!("{path}.name"),
+        format!("{name:?} is the name of another throttle"),
+        "choose another",
+    );
+    throttle.check(&manifest.context(), &path, found);
 }

@@ -46,9 +46,7 @@ fn check_data(manifest: &Manifest, data: &[Copied], found: &mut Problems) {
     let at = "migration.data";
     found.unless(data.len() <= ITEMS_MAX, at, format!("{} entries", data.len()), format!("at most {ITEMS_MAX}"));
     let closes = manifest.writer == WriterMode::Single
-        && (manifest.fence.hooks().next().is_some()
-            || manifest.databases().next().is_some()
-            || manifest.postgres().next().is_some());
+        && (manifest.fence.hooks().next().is_some() || manifest.databases().next().is_some());
     found.unless(
         data.is_empty() || closes,
         at,

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Problems, TEXT_MAX, check_body, check_status, check_url, is_host};
-use crate::kinds::postgres::{is_file_name, is_here};
+use crate::kinds::ResourceSpec;
+use crate::kinds::postgres::{Postgresql, is_file_name, is_here};
 use crate::manifest::problems::{check_regions, check_text};
-use crate::manifest::{Check, Manifest, Metric, Probe, ResourceKind, Threshold};
+use crate::manifest::{Check, Manifest, Metric, Probe, Threshold};
 use crate::model::ids::RegionId;
 
 /// CloudWatch accepts no more dimensions (AWS, "Dimension").
@@ -30,7 +31,7 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
         }
         Probe::Tcp { addresses } => {
             let at = format!("{at}.addresses");
-            check_regions(manifest, addresses.keys(), &at, found);
+            check_regions(&manifest.context(), addresses.keys(), &at, found);
             check_addresses(addresses, &at, found);
         }
         Probe::Grpc { targets, service, latency_max, ca_file, server_name } => {
@@ -47,7 +48,7 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
             check_body(answer.as_deref(), &format!("{at}.answer"), found);
         }
         Probe::Postgresql { resource, role: _, lag_max, lag_bytes_max: _ } => {
-            let is_one = |kind: &ResourceKind| matches!(kind, ResourceKind::Postgresql { .. });
+            let is_one = |kind: &ResourceSpec| Postgresql::of(kind).is_some();
             check_named(manifest, resource, is_one, "`postgresql`", &format!("{at}.resource"), found);
             found.unless(
                 lag_max.is_none_or(|lag| !lag.is_zero()),
@@ -57,16 +58,11 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
             );
         }
         Probe::AwsStatus { resource } => {
-            let is_one = |kind: &ResourceKind| match kind {
-                ResourceKind::Rds { .. } => true,
-                ResourceKind::Postgresql { .. } => false,
-                ResourceKind::Declared(declared) => declared.has_status(),
-            };
             let kinds = "`rds`, `eks`, `ecs` or `msk`";
-            check_named(manifest, resource, is_one, kinds, &format!("{at}.resource"), found);
+            check_named(manifest, resource, ResourceSpec::has_status, kinds, &format!("{at}.resource"), found);
         }
         Probe::Cloudwatch { metrics, statistic, period, datapoints, threshold, missing: _ } => {
-            check_regions(manifest, metrics.keys(), &format!("{at}.metrics"), found);
+            check_regions(&manifest.context(), metrics.keys(), &format!("{at}.metrics"), found);
             for (region, metric) in metrics {
                 check_metric(metric, &format!("{at}.metrics.{region}"), found);
             }
@@ -74,7 +70,7 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
             check_threshold(*threshold, &at, found);
         }
         Probe::Alarm { alarms } => {
-            check_regions(manifest, alarms.keys(), &format!("{at}.alarms"), found);
+            check_regions(&manifest.context(), alarms.keys(), &format!("{at}.alarms"), found);
             for (region, alarm) in alarms {
                 check_label(&alarm.alarm, &format!("{at}.alarms.{region}.alarm"), found);
             }
@@ -138,7 +134,7 @@ fn check_host(host: Option<&str>, path: &str, found: &mut Problems) {
 }
 
 fn check_urls(manifest: &Manifest, urls: &BTreeMap<RegionId, String>, path: &str, found: &mut Problems) {
-    check_regions(manifest, urls.keys(), path, found);
+    check_regions(&manifest.context(), urls.keys(), path, found);
     for (region, url) in urls {
         check_url(url, &format!("{path}.{region}"), found);
     }
@@ -160,7 +156,7 @@ fn check_names(
     path: &str,
     found: &mut Problems,
 ) {
-    check_regions(manifest, names.keys(), &format!("{path}.names"), found);
+    check_regions(&manifest.context(), names.keys(), &format!("{path}.names"), found);
     for (region, name) in names {
         found.unless(
             is_host(name),
@@ -183,7 +179,7 @@ fn check_names(
 fn check_named(
     manifest: &Manifest,
     resource: &str,
-    is_one: impl Fn(&ResourceKind) -> bool,
+    is_one: impl Fn(&ResourceSpec) -> bool,
     kinds: &str,
     path: &str,
     found: &mut Problems,

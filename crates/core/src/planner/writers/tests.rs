@@ -1,7 +1,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
-use crate::manifest::{Manifest, PostgresInstance, Resource, ResourceKind};
+use crate::kinds::ResourceSpec;
+use crate::kinds::postgres::{PostgresInstance, Postgresql};
+use crate::manifest::{Manifest, Resource};
 use crate::model::ids::StepId;
 use crate::plan::{Plan, PredictedLoss, Reversibility};
 use crate::planner::validation::check;
@@ -22,7 +24,7 @@ fn server(host: &str) -> PostgresInstance {
 
 fn ledger() -> Resource {
     let instances = BTreeMap::from([(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))]);
-    Resource { name: "ledger".to_owned(), kind: ResourceKind::Postgresql { instances } }
+    Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }
 }
 
 fn plan(resources: Vec<Resource>) -> Plan {
@@ -86,7 +88,7 @@ fn a_region_that_may_write_is_not_rebuilt() {
 fn a_manifest_may_not_send_a_password_where_nobody_was_verified_or_name_paths() {
     let problems = |change: &dyn Fn(&mut PostgresInstance)| {
         let mut resource = ledger();
-        if let ResourceKind::Postgresql { instances } = &mut resource.kind {
+        if let ResourceSpec::Postgresql(Postgresql { instances }) = &mut resource.kind {
             instances.values_mut().for_each(change);
         }
         let manifest = Manifest { resources: vec![resource], ..maip() };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Decision;
 use crate::health::signal::{Reading, Signal};
-use crate::manifest::{Manifest, Steer};
+use crate::manifest::Manifest;
 use crate::model::ids::RegionId;
 use crate::plan::Direction;
 use crate::policy::migration;
@@ -103,7 +103,7 @@ impl Health {
 
     /// A shift may leave a share to a region that fails only if the names are known to send it those clients already.
     pub(super) fn require_no_gain(&self, service: &Service, region: &RegionId) -> Decision {
-        let is_editable = service.manifest.traffic.iter().any(|name| is_editable(name.steer));
+        let is_editable = service.manifest.traffic.iter().any(|name| name.steer.is_editable());
         if !is_editable || matches!(self.readings.names, Names::AsCommitted(_)) {
             return Decision::Allow;
         }
@@ -120,7 +120,7 @@ impl Health {
         };
         let id = &service.manifest.service;
         match &self.readings.names {
-            _ if !service.manifest.traffic.iter().any(|name| is_editable(name.steer)) => Decision::Allow,
+            _ if !service.manifest.traffic.iter().any(|name| name.steer.is_editable()) => Decision::Allow,
             Names::AsCommitted(at) if Some(*at) >= ordered_at => Decision::Allow,
             Names::AsCommitted(_) | Names::Unknown => Decision::Unread {
                 reason: format!(
@@ -135,14 +135,6 @@ impl Health {
                 ),
             },
         }
-    }
-}
-
-/// Whether the name has records in a zone, which others can change. Otherwise agents answer it from the committed state.
-pub(crate) const fn is_editable(steer: Steer) -> bool {
-    match steer {
-        Steer::Route53Records | Steer::Route53Health | Steer::Rfc2136 => true,
-        Steer::MeshDns => false,
     }
 }
 

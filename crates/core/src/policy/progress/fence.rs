@@ -87,10 +87,11 @@ pub(crate) fn fence_seen(run: &Run) -> bool {
 /// Whether every fence in the manifest's list that needs an agent is closed. Database steps that the list does not name
 /// are ignored, because the dead-man fence is in front of the database.
 pub(crate) fn declared_fences_seen(run: &Run, fencing: &Fencing) -> bool {
-    let is_listed = |system| {
-        system == System::Hook || (system == System::Postgresql && fencing.fences.contains(&Fence::PostgresqlReadOnly))
+    let is_listed = |step: &Step| {
+        step.action.system() == System::Hook
+            || (step.action.properties().active_fence && fencing.fences.contains(&Fence::PostgresqlReadOnly))
     };
-    let declared = |step: &&Step| step.action.role() == Role::Fence && is_listed(step.action.system());
+    let declared = |step: &&Step| step.action.role() == Role::Fence && is_listed(step);
     let mut steps = run.plan.steps.iter().filter(|step| step.region == run.plan.from).filter(declared);
     steps.all(|step| run.work(&step.id, Direction::Forward).is_some_and(|work| work.state == WorkState::Done))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::health::loss;
 use crate::model::step_output::Findings;
 use crate::model::time::Timestamp;
-use crate::plan::{Action, Plan, PlanKind, PostgresStep, PredictedLoss, Role, Step, System};
+use crate::plan::{Action, Plan, PlanKind, PredictedLoss, Role, Step};
 use crate::policy::progress::consent::consented;
 use crate::policy::progress::fence::closes_old_region;
 use crate::state::Service;
@@ -67,10 +67,9 @@ fn had_caught_up(run: &Run) -> bool {
         && waits.all(|step| is_done(run, step) && !was_promoted_before(run, step))
 }
 
-/// Whether somebody had promoted the RDS instance before. For PostgreSQL, the wait compares positions even then; RDS
-/// shows none.
+/// Whether the catch-up passed only because somebody had promoted the target before.
 fn was_promoted_before(run: &Run, step: &Step) -> bool {
-    step.action.system() == System::Rds && findings(run, step).is_some_and(|found| found.standalone)
+    step.action.properties().catch_up_accepts_standalone && findings(run, step).is_some_and(|found| found.standalone)
 }
 
 fn counted_by(run: &Run, step: &Step) -> Option<(u64, MeasuredLoss)> {
@@ -152,7 +151,9 @@ pub(crate) fn bytes_beyond(closing: &Run, failover: &Run) -> Option<u64> {
     let fences = closing.plan.steps.iter().filter(|step| step.action.mutates() && step.region == closing.plan.from);
     let mut total = None;
     for fence in fences {
-        let Action::Postgres(PostgresStep::Fence { .. }) = fence.action else { return None };
+        if !fence.action.properties().reports_log_position {
+            return None;
+        }
         let name = fence.id.as_str().strip_prefix(fence.action.name())?;
         let promotion = failover.plan.steps.iter().find(|step| {
             step.action.is_promotion() && step.id.as_str().strip_prefix(step.action.name()) == Some(name)

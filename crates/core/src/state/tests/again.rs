@@ -5,7 +5,9 @@ use super::{accepted, all_done, play};
 use crate::alerts::Kind;
 use crate::controller::readiness::{self, Again, Cause, Fitness, Looks, Obstacle};
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
-use crate::manifest::{PostgresInstance, ProtectPolicy, Resource, ResourceKind};
+use crate::kinds::ResourceSpec;
+use crate::kinds::postgres::{PostgresInstance, Postgresql};
+use crate::manifest::{ProtectPolicy, Resource};
 use crate::model::ids::RunId;
 use crate::planner::plan_protect;
 use crate::state::run::{Cause as Begun, MeasuredLoss};
@@ -95,7 +97,7 @@ fn a_postgresql_server_with_writes_of_its_own_is_rebuilt_only_by_a_person() {
     };
     let instances = [(region(EAST), server("east")), (region(WEST), server("west"))].into();
     maip(&mut fleet).manifest.resources =
-        vec![Resource { name: "ledger".to_owned(), kind: ResourceKind::Postgresql { instances } }];
+        vec![Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
     let run = RunId::new("maip-g1").expect("a name");
     let lost = |fleet: &mut Fleet, measured| fleet.runs.get_mut(&run).expect("the move").measured = Some(measured);
     lost(&mut fleet, MeasuredLoss::Unknown { reason: "the primary is gone".to_owned() });

@@ -12,9 +12,10 @@ use crate::controller::engine::procedures;
 use crate::controller::engine::starts::{BLOCKED_MAX, Start, to_rehearse, to_start as due};
 use crate::controller::evaluation::rules::replicated;
 use crate::fixtures::{EAST, HASH, WEST, at, region, service, start};
+use crate::kinds::rds::RdsStep;
 use crate::manifest::AutomaticMode;
 use crate::plan::workflow::Workflow;
-use crate::plan::{Action, Direction, PlanKind, RdsStep};
+use crate::plan::{Action, Direction, PlanKind, ResourceStep};
 use crate::state::run::OutcomeResult;
 use crate::state::soak::GateResult;
 use crate::state::{Command, Fleet, RefusalCode, Service, WAVE_SIZE};
@@ -163,7 +164,7 @@ fn a_switchover_that_fails_on_the_way_out_ends_the_drill_at_home_with_the_step_a
     let start = next(&fleet, 2).expect("the way out");
     accepted(&mut fleet, at(2), &start);
     play(&mut fleet, 3, &[], &mut |_, _, job| {
-        let fails = matches!(job.action, Action::Rds(RdsStep::Promote { .. }));
+        let fails = matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })));
         Some(outcome(if fails { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     });
     let ended = last(&fleet).ended.clone().expect("it ended");

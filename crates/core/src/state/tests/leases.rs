@@ -10,8 +10,8 @@ use crate::health::{Evidence, Pattern, RegionVerdict, Sight, Verdict};
 use crate::lease::{AskList, Holder, LEASE_MAX, Lease, News, Proof, Stamp};
 use crate::manifest::{AutomaticMode, Fence, Fencing, LossPolicy};
 use crate::model::ids::AgentId;
-use crate::plan::PredictedLoss;
 use crate::plan::job::Job;
+use crate::plan::{PredictedLoss, ResourceStep};
 use crate::state::run::Cause;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -126,7 +126,8 @@ impl Mesh {
                 continue;
             }
             // Nobody can say that a dead region's last writes are here.
-            let blind = matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })) && self.cut.contains(&EAST);
+            let blind = matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })))
+                && self.cut.contains(&EAST);
             let result = if blind { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done };
             let (step, direction, seq) = (job.step, job.direction, job.token.intent);
             let close = Command::CloseIntent { run, step, direction, seq, outcome: outcome(result) };

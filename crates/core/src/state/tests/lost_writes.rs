@@ -2,7 +2,9 @@
 
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
-use crate::manifest::{PostgresInstance, Resource, ResourceKind};
+use crate::kinds::ResourceSpec;
+use crate::kinds::postgres::{PostgresInstance, Postgresql};
+use crate::manifest::Resource;
 use crate::plan::Plan;
 use crate::plan::job::Job;
 use crate::planner::{plan_protect, plan_rejoin, plan_switchover};
@@ -34,7 +36,7 @@ fn with_postgres() -> Fleet {
     };
     let instances = [(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))].into();
     fleet.services.get_mut(&service("maip")).expect("it is there").manifest.resources =
-        vec![Resource { name: "ledger".to_owned(), kind: ResourceKind::Postgresql { instances } }];
+        vec![Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
     fleet
 }
 

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::fixtures::{EAST, WEST, at, fleet, global_table, region, service, start, task_service};
-use crate::kinds::Declared;
+use crate::kinds::ResourceSpec;
+use crate::kinds::dns::DnsStep;
 use crate::kinds::eks::{Eks, EksCluster, Nodes};
 use crate::kinds::msk::Msk;
-use crate::manifest::{Check, Manifest, Probe, Resource, ResourceKind, Vantage};
+use crate::kinds::rds::{Rds, RdsStep};
+use crate::manifest::{Check, Manifest, Probe, Resource, Vantage};
 use crate::model::ids::StepId;
-use crate::plan::{Action, DnsStep, Plan, PredictedLoss, RdsStep, Step};
+use crate::plan::{Action, Plan, PredictedLoss, ResourceStep, Step};
 use crate::planner::{Evidence, plan_failover};
 use crate::state::{Command, Fleet, RefusalCode, Reply};
 
@@ -61,7 +63,7 @@ fn what_observers_saw_stands_until_they_ask_something_else() {
     manifest.policy.sustained = Duration::from_secs(60);
     manifest.resources.push(Resource { name: "sessions".to_owned(), kind: global_table("sessions", &[EAST, WEST]) });
     assert_eq!(since(20, &manifest), at(10), "nobody asks about it");
-    let Some(ResourceKind::Rds { instances, .. }) = manifest.resources.first_mut().map(|one| &mut one.kind) else {
+    let Some(ResourceSpec::Rds(Rds { instances, .. })) = manifest.resources.first_mut().map(|one| &mut one.kind) else {
         panic!("the fixture has a database")
     };
     instances.get_mut(&region(WEST)).expect("a replica").instance = "another".to_owned();
@@ -172,13 +174,13 @@ fn a_plan_that_the_planner_would_not_make_is_not_genuine() {
     let maip = &fleet.services[&service("maip")];
     let Command::StartRun { mut plan, .. } = start(&fleet, WEST) else { panic!("a start") };
     assert_eq!(crate::planner::is_genuine(maip, &plan), Ok(true));
-    plan.steps.retain(|step| !matches!(step.action, Action::Rds(RdsStep::Reboot { .. })));
+    plan.steps.retain(|step| !matches!(step.action, Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. }))));
     assert_eq!(crate::planner::is_genuine(maip, &plan), Ok(false));
 }
 
 #[test]
 fn an_untouched_manifest_has_no_problem_and_each_rule_finds_its_breach() {
-    use crate::manifest::{Manifest, RecordData, ResourceKind, WriterMode};
+    use crate::manifest::{Manifest, RecordData, WriterMode};
     use crate::planner::validation::check;
     let good = crate::fixtures::maip();
     assert_eq!(check(&good), Vec::new());
@@ -193,17 +195,17 @@ fn an_untouched_manifest_has_no_problem_and_each_rule_finds_its_breach() {
         }),
         ("objectives.rto", |m| m.objectives.rto = Duration::ZERO),
         ("resources[0].rds.backup-retention-days", |m| {
-            if let ResourceKind::Rds { backup_retention_days, .. } = &mut m.resources[0].kind {
+            if let ResourceSpec::Rds(Rds { backup_retention_days, .. }) = &mut m.resources[0].kind {
                 *backup_retention_days = 0;
             }
         }),
         ("resources[0].rds.instances", |m| {
-            if let ResourceKind::Rds { instances, .. } = &mut m.resources[0].kind {
+            if let ResourceSpec::Rds(Rds { instances, .. }) = &mut m.resources[0].kind {
                 instances.remove(&region(WEST));
             }
         }),
         ("resources[0].rds.instances.us-east-1.closed-security-group", |m| {
-            if let ResourceKind::Rds { instances, .. } = &mut m.resources[0].kind {
+            if let ResourceSpec::Rds(Rds { instances, .. }) = &mut m.resources[0].kind {
                 instances.get_mut(&region(EAST)).expect("there").closed_security_group = "sg-open".to_owned();
             }
         }),
@@ -247,9 +249,9 @@ fn with_resources(fleet: &mut Fleet) {
     let manifest = &mut fleet.services.get_mut(&service("maip")).expect("the service").manifest;
     manifest.resources.extend([
         resource("analytics", global_table("analytics", &[EAST, WEST])),
-        resource("cluster", ResourceKind::Declared(Declared::Eks(Eks { clusters }))),
+        resource("cluster", ResourceSpec::Eks(Eks { clusters })),
         resource("reports", task_service("reports", &[(WEST, "dr")])),
-        resource("kafka", ResourceKind::Declared(Declared::Msk(kafka))),
+        resource("kafka", ResourceSpec::Msk(kafka)),
     ]);
 }
 
@@ -320,8 +322,8 @@ fn what_was_scaled_is_undone_to_what_a_look_has_recorded() {
     with_resources(&mut fleet);
     let plan = failover(&fleet);
     let as_of = |step: &Step| {
-        let Some(Action::Kind { act }) = &step.undo else { return None };
-        Some((step.id.clone(), act.as_of()?.clone()))
+        let parameters = step.undo.as_ref()?.as_resource()?.write();
+        Some((step.id.clone(), StepId::new(parameters.get("as_of")?.as_str()?).expect("a name")))
     };
     let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(as_of).collect();
     assert_eq!(restores.len(), 3);
@@ -365,7 +367,9 @@ fn a_repair_points_the_records_at_the_active_region_and_touches_nothing_else() {
     let plan = crate::planner::plan_traffic_repair(service).expect("a plan");
     assert_eq!((&plan.from, &plan.to), (&service.active, &service.active));
     for step in &plan.steps {
-        let Action::Dns(DnsStep::Route53Replace { record, sets, .. }) = &step.action else { panic!("{step:?}") };
+        let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { record, sets, .. })) = &step.action else {
+            panic!("{step:?}")
+        };
         let traffic = service.manifest.traffic.iter().find(|traffic| traffic.record == *record).expect("its record");
         assert_eq!(sets, &traffic.active[&service.active]);
     }

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view};
-use crate::manifest::{PostgresInstance, Resource, ResourceKind};
+use crate::kinds::ResourceSpec;
+use crate::kinds::postgres::{PostgresInstance, PostgresStep, Postgresql};
+use crate::kinds::rds::{RdsStep, SecurityGroupPurpose};
+use crate::manifest::Resource;
 use crate::model::ids::{Generation, RunId};
 use crate::plan::job::Job;
-use crate::plan::{Action, PostgresStep, PredictedLoss, RdsStep, SecurityGroupPurpose};
+use crate::plan::{Action, PredictedLoss, ResourceStep};
 use crate::state::run::{INTENTS_MAX, Need, Outcome, OutcomeResult, Run, RunState, WorkState};
 use crate::state::{AuthorityState, Command, Fleet, LeftBehind, OpenCall, RefusalCode, Service};
 use crate::{alerts, auth};
@@ -177,7 +180,7 @@ fn an_abort_opens_again_what_was_closed_on_return() {
     accepted(&mut fleet, at(now + 1), &approve("k2"));
     // The promotion is refused for good, and nothing was sent for it.
     let mut not_promoted = |_: &Fleet, _: &engine::View, job: &Job| {
-        let refuse = matches!(job.action, Action::Rds(RdsStep::Promote { .. }));
+        let refuse = matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })));
         Some(outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
     let now = play(&mut fleet, now + 2, &[], &mut not_promoted);
@@ -260,16 +263,16 @@ fn of_postgres(fence: &str) -> Fleet {
     let instances = BTreeMap::from([(region(EAST), server("pg.east")), (region(WEST), server("pg.west"))]);
     let service = fleet.services.get_mut(&service("maip")).expect("it is there");
     service.manifest.resources =
-        vec![Resource { name: "ledger".to_owned(), kind: ResourceKind::Postgresql { instances } }];
+        vec![Resource { name: "ledger".to_owned(), kind: ResourceSpec::Postgresql(Postgresql { instances }) }];
     enroll(&mut fleet);
     let begin = start(&fleet, WEST);
     accepted(&mut fleet, at(1), &begin);
     let mut answer = |_: &Fleet, _: &engine::View, job: &Job| {
         let read_back = match job.action {
-            Action::Postgres(PostgresStep::Promote { .. }) => {
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Promote { .. })) => {
                 "{\"timeline\":2,\"from_timeline\":1,\"left_at\":\"1/3000060\"}"
             }
-            Action::Postgres(PostgresStep::Fence { .. }) => fence,
+            Action::Resource(ResourceStep::Postgresql(PostgresStep::Fence { .. })) => fence,
             _ => "{}",
         };
         Some(Outcome { read_back: read_back.to_owned(), ..outcome(OutcomeResult::Done) })
@@ -298,7 +301,7 @@ fn a_snapshot_that_cannot_be_made_keeps_no_region_open() {
     let mut fleet = fleet();
     let now = given_up(&mut fleet);
     play(&mut fleet, now + 1, &[], &mut |_, _, job| {
-        let refuse = matches!(job.action, Action::Rds(RdsStep::Snapshot { .. }));
+        let refuse = matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::Snapshot { .. })));
         Some(Outcome {
             detail: "the role lacks rds:CreateDBSnapshot".to_owned(),
             ..outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done })
@@ -315,7 +318,7 @@ fn who_accepts_the_loss_of_the_last_writes_leaves_a_fenced_region_closed() {
     let begin = start(&fleet, WEST);
     accepted(&mut fleet, at(1), &begin);
     let mut behind = |_: &Fleet, _: &engine::View, job: &Job| {
-        let refuse = matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. }));
+        let refuse = matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })));
         Some(outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
     let now = play(&mut fleet, 2, &[], &mut behind);
@@ -339,8 +342,10 @@ fn a_region_that_an_abort_cannot_open_again_asks_for_a_person() {
     accepted(&mut fleet, at(now + 1), &approve("k2"));
     let mut refusing = |_: &Fleet, _: &engine::View, job: &Job| {
         let refuse = match &job.action {
-            Action::Rds(RdsStep::Promote { .. }) => true,
-            Action::Rds(RdsStep::SetSecurityGroups { purpose, .. }) => *purpose == SecurityGroupPurpose::Unfence,
+            Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) => true,
+            Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { purpose, .. })) => {
+                *purpose == SecurityGroupPurpose::Unfence
+            }
             _ => false,
         };
         Some(outcome(if refuse { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))

@@ -8,10 +8,11 @@ use crate::alerts::{self, Kind};
 use crate::controller::engine::starts::{Starter, to_start as due};
 use crate::controller::schedule::{TTLS_AHEAD, ttls_due, unwritten};
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start};
+use crate::kinds::dns::DnsStep;
 use crate::manifest::{RecordData, RecordSet};
 use crate::model::time::Timestamp;
 use crate::plan::workflow::{LATE_MAX, Workflow};
-use crate::plan::{Action, DnsStep};
+use crate::plan::{Action, ResourceStep};
 use crate::planner::{plan_protect, plan_traffic_repair};
 use crate::state::run::Cause;
 use crate::state::{Command, Fleet, RefusalCode};
@@ -115,7 +116,9 @@ fn people_are_notified_of_a_switchover_that_could_not_start_in_time_and_it_never
 fn ttls(command: &Command) -> Vec<u32> {
     let Command::StartRun { plan, .. } = command else { return Vec::new() };
     let sets = plan.steps.iter().filter_map(|step| {
-        let Action::Dns(DnsStep::Route53Replace { sets, .. }) = &step.action else { return None };
+        let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })) = &step.action else {
+            return None;
+        };
         Some(sets)
     });
     let ttl = |set: &RecordSet| match set.data {

@@ -4,8 +4,8 @@ use super::*;
 use crate::alerts;
 use crate::model::ids::StepId;
 use crate::model::step_output::ONLY_STANDALONE;
-use crate::plan::Plan;
 use crate::plan::job::Job;
+use crate::plan::{Plan, ResourceStep};
 use crate::planner::plan_switchover;
 
 const CHECK: &str = "rds-check-replica-database";
@@ -155,7 +155,13 @@ fn a_former_writer_can_be_adopted_only_if_it_was_seen_as_a_replica_since() {
     let adopts = |fleet: &Fleet, to: &str| {
         let Command::StartRun { plan, .. } = start(fleet, to) else { panic!("a start") };
         let adopts = |step: &crate::plan::Step| {
-            matches!(&step.action, Action::Rds(crate::plan::RdsStep::CheckReplica { standalone_ok: true, .. }))
+            matches!(
+                &step.action,
+                Action::Resource(ResourceStep::Rds(crate::kinds::rds::RdsStep::CheckReplica {
+                    standalone_ok: true,
+                    ..
+                }))
+            )
         };
         plan.steps.iter().any(adopts)
     };

@@ -3,10 +3,11 @@
 use super::{accepted, all_done, at, outcome, play};
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service, start, view};
+use crate::kinds::dns::DnsStep;
 use crate::manifest::{Check, Probe, RecordSet, Resource, Routing, StandbyServes, Vantage, WriterMode};
 use crate::model::ids::RunId;
 use crate::plan::shift::Shares;
-use crate::plan::{Action, DnsStep, Plan};
+use crate::plan::{Action, Plan, ResourceStep};
 use crate::planner::{self, plan_shift};
 use crate::policy::guard::Health;
 use crate::state::evaluation::Names;
@@ -65,10 +66,10 @@ fn ten_percent() -> Shares {
 fn records(plan: &Plan) -> (&[RecordSet], Option<&[RecordSet]>) {
     let replaced = plan.steps.iter().find_map(|step| match (&step.action, &step.undo) {
         (
-            Action::Dns(DnsStep::Route53Replace { sets, .. }),
-            Some(Action::Dns(DnsStep::Route53Replace { sets: before, .. })),
+            Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })),
+            Some(Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets: before, .. }))),
         ) => Some((sets.as_slice(), Some(before.as_slice()))),
-        (Action::Dns(DnsStep::Route53Replace { sets, .. }), _) => Some((sets.as_slice(), None)),
+        (Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })), _) => Some((sets.as_slice(), None)),
         _ => None,
     });
     replaced.expect("a plan that replaces records")

@@ -4,8 +4,9 @@ use super::{accepted, all_done, at, outcome, play, refused, run, run_id};
 use crate::apply::writers;
 use crate::auth;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service};
+use crate::kinds::rds::RdsStep;
 use crate::plan::job::Job;
-use crate::plan::{Action, Direction, PlanKind, PredictedLoss, RdsStep};
+use crate::plan::{Action, Direction, PlanKind, PredictedLoss, ResourceStep};
 use crate::planner::plan_switchover;
 use crate::state::run::{Cause, Outcome, OutcomeResult, RunState};
 use crate::state::{Command, Fleet, RefusalCode};
@@ -58,7 +59,9 @@ fn a_switchover_gives_the_other_region_the_service_and_loses_nothing() {
 
 #[test]
 fn a_replica_that_does_not_catch_up_in_time_gives_the_old_region_the_writer_back() {
-    let fleet = played(|action| matches!(action, Action::Rds(RdsStep::AwaitCaughtUp { .. })).then_some(None));
+    let fleet = played(|action| {
+        matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))).then_some(None)
+    });
     assert_writes_on(&fleet, "it never caught up");
 }
 
@@ -66,10 +69,10 @@ fn a_replica_that_does_not_catch_up_in_time_gives_the_old_region_the_writer_back
 fn a_step_that_fails_before_the_promotion_gives_the_old_region_the_writer_back() {
     let never = Some(OutcomeResult::Refused { retry: false });
     let steps: [fn(&Action) -> bool; 4] = [
-        |action| matches!(action, Action::Rds(RdsStep::AwaitLag { .. })),
-        |action| matches!(action, Action::Rds(RdsStep::Reboot { .. })),
-        |action| matches!(action, Action::Rds(RdsStep::AwaitCaughtUp { .. })),
-        |action| matches!(action, Action::Rds(RdsStep::Promote { .. })),
+        |action| matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag { .. }))),
+        |action| matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. }))),
+        |action| matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. }))),
+        |action| matches!(action, Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. }))),
     ];
     for (nth, fails) in steps.into_iter().enumerate() {
         assert_writes_on(&played(|action| fails(action).then_some(never)), &format!("step {nth} failed"));

@@ -3,7 +3,8 @@
 use crate::auth;
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view};
-use crate::plan::{Action, PlanKind, RdsStep, SecurityGroupPurpose};
+use crate::kinds::rds::{RdsStep, SecurityGroupPurpose};
+use crate::plan::{Action, PlanKind, ResourceStep};
 use crate::state::run::{Approval, OutcomeResult, Run, RunState, Stall, StallKind};
 use crate::state::{Command, Fleet};
 
@@ -203,12 +204,18 @@ fn turn(
 
 fn act(fleet: &Fleet, world: &mut World, action: &Action) {
     match action {
-        Action::Rds(RdsStep::SetSecurityGroups { purpose: SecurityGroupPurpose::Fence, .. }) => world.east_open = false,
-        Action::Rds(RdsStep::SetSecurityGroups { purpose: SecurityGroupPurpose::Unfence, .. }) => {
+        Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
+            purpose: SecurityGroupPurpose::Fence,
+            ..
+        })) => world.east_open = false,
+        Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups {
+            purpose: SecurityGroupPurpose::Unfence,
+            ..
+        })) => {
             assert!(!world.promoted, "the old region was un-fenced after the promotion");
             world.east_open = true;
         }
-        Action::Rds(RdsStep::Promote { .. }) => {
+        Action::Resource(ResourceStep::Rds(RdsStep::Promote { .. })) => {
             let authority = &fleet.services[&service("maip")].authority;
             assert_eq!(writers(authority), vec![&region(WEST)], "promoted without authority");
             world.promoted = true;

@@ -6,9 +6,10 @@ use super::{accepted, all_done, outcome, play, refused};
 use crate::alerts;
 use crate::controller::engine;
 use crate::fixtures::{EAST, HASH, WEST, at, fleet, region, service, start, view};
+use crate::kinds::rds::RdsStep;
 use crate::model::ids::{RunId, StepId};
 use crate::plan::job::Job;
-use crate::plan::{Action, Direction, Plan, PlanKind, RdsStep};
+use crate::plan::{Action, Direction, Plan, PlanKind, ResourceStep};
 use crate::planner::{plan_protect, plan_switchover};
 use crate::state::run::{Cause, Need, OutcomeResult, Run, RunState, WorkState};
 use crate::state::{Command, Fleet, RefusalCode, Reply, Service};
@@ -68,8 +69,13 @@ fn protecting() -> (Fleet, u64) {
     let second = play(&mut fleet, 2, &[], &mut all_done);
     let plan = plan_protect(maip(&fleet), Some(&region(EAST))).expect("a plan");
     begin(&mut fleet, second, plan);
-    let waits =
-        |job: &Job| matches!(job.action, Action::Rds(RdsStep::AwaitLag { .. }) | Action::Rds(RdsStep::Snapshot { .. }));
+    let waits = |job: &Job| {
+        matches!(
+            job.action,
+            Action::Resource(ResourceStep::Rds(RdsStep::AwaitLag { .. }))
+                | Action::Resource(ResourceStep::Rds(RdsStep::Snapshot { .. }))
+        )
+    };
     advance(&mut fleet, second..second + 20, |job| !waits(job));
     (fleet, second + 20)
 }
@@ -130,7 +136,9 @@ fn a_planned_move_that_has_closed_its_old_region_is_what_a_failover_would_do() {
 #[test]
 fn the_mesh_itself_never_ends_a_planned_move_that_goes_on() {
     let mut fleet = switching();
-    advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
+    advance(&mut fleet, 2..20, |job| {
+        !matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })))
+    });
     assert!(!maip(&fleet).gives_up_unasked(current(&fleet)));
     assert!(maip(&fleet).gives_up(current(&fleet), PlanKind::Failover), "people may");
 }
@@ -140,7 +148,9 @@ fn the_mesh_itself_never_ends_a_planned_move_that_goes_on() {
 fn a_failover_begins_while_another_is_undone_and_waits_out_what_opens_the_old_region() {
     let mut fleet = fleet();
     let first = fail_over(&mut fleet, 1, WEST);
-    advance(&mut fleet, 2..20, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
+    advance(&mut fleet, 2..20, |job| {
+        !matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })))
+    });
     let abort = Command::Abort { run: first.clone(), by: "ann".to_owned(), reason: "a mistake".to_owned() };
     accepted(&mut fleet, at(20), &abort);
     advance(&mut fleet, 21..25, |job| job.direction == Direction::Forward || !job.action.mutates());
@@ -162,7 +172,9 @@ fn a_failover_begins_while_another_is_undone_and_waits_out_what_opens_the_old_re
 #[test]
 fn an_aborted_failover_opens_what_the_move_before_it_had_closed() {
     let mut fleet = switching();
-    advance(&mut fleet, 2..30, |job| !matches!(job.action, Action::Rds(RdsStep::AwaitCaughtUp { .. })));
+    advance(&mut fleet, 2..30, |job| {
+        !matches!(job.action, Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })))
+    });
     let fence = StepId::new("rds-fence-database").expect("a name");
     assert_eq!(current(&fleet).steps[&fence].forward.state, WorkState::Done);
     // Another failover in between has begun nothing, and leaves as much to undo.

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use mesh_core::plan::PostgresStep;
+use mesh_core::kinds::postgres::PostgresStep;
 
 const CONTROL_FILE: &str = "global/pg_control";
 /// The suffix of an incomplete copy or base backup, which the next attempt removes.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use mesh_core::manifest::PostgresInstance;
+use mesh_core::kinds::postgres::PostgresInstance;
 use tokio::process::Command;
 
 use super::control::Control;

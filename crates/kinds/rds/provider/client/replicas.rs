@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use aws_sdk_rds::operation::RequestId;
 use aws_sdk_rds::types::{DbInstance, Tag};
-use mesh_core::manifest::Placement;
-use mesh_core::plan::FormerInstance;
+use mesh_core::kinds::rds::{FormerInstance, Placement};
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 use serde::{Deserialize, Serialize};

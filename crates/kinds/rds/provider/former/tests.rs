@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use mesh_core::kinds::rds::FormerInstance;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::resource_id::ResourceId;
 use mesh_core::model::time::Timestamp;
-use mesh_core::plan::FormerInstance;
 use mesh_core::plan::job::Observation;
 
 use super::{Looked, Place, check, create, exchanged, parameter_group, set_aside};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesh_core::controller::routing::follows_health;
 use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::kinds::dns::{failover_sets, url};
+use mesh_core::kinds::route53::{failover_sets, url};
 use mesh_core::manifest::{Manifest, TrafficRecord};
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::survey::{Scene, bounded, failed};
@@ -33,7 +33,7 @@ pub(super) fn endpoint(scene: &Scene<'_>, examination: &Examination) -> Option<F
 }
 
 pub(super) fn present(subject: &str, manifest: &Manifest, traffic: &TrafficRecord, listing: &Listing) -> Finding {
-    let (service, sets) = (&manifest.service, failover_sets(manifest, traffic));
+    let (service, sets) = (&manifest.service, failover_sets(&manifest.context(), traffic));
     match differs(&traffic.record, &sets.iter().collect::<Vec<_>>(), listing) {
         None => Finding::ok(subject, "has a failover set with a health check for each region"),
         Some(text) => Finding::problem(subject, text, format!("meshctl traffic setup --service {service}")),

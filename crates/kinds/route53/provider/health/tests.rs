@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use mesh_core::manifest::{RecordData, RecordKind, Steer};
 use mesh_core::model::ids::StepId;
+use mesh_core::plan::ResourceStep;
 
 use super::*;
 use crate::tests::test_jobs;
@@ -56,7 +57,7 @@ fn set(identifier: &str, routing: Routing, value: &str, check: Option<&str>) -> 
 
 #[test]
 fn a_setup_takes_the_health_checks_that_its_run_created() {
-    let action = Action::Dns(DnsStep::Route53SetUp {
+    let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53SetUp {
         zone_id: "Z1".to_owned(),
         record: "api.example.com".to_owned(),
         sets: vec![
@@ -64,7 +65,7 @@ fn a_setup_takes_the_health_checks_that_its_run_created() {
             set("west", Routing::FailoverSecondary, "192.0.2.2", Some("own")),
         ],
         checked_by: BTreeMap::from([("east".to_owned(), StepId::new("health-check-east").expect("a step"))]),
-    });
+    }));
     let mut job = test_jobs::job("route53-set-up-api", action);
     let now = Timestamp::from_millis(1_000_000);
     assert!(matches!(as_replace(&job, now), Err(Observation::Pending { .. })));
@@ -74,7 +75,9 @@ fn a_setup_takes_the_health_checks_that_its_run_created() {
     assert!(matches!(waits, Err(Observation::Pending { .. })), "a new PRIMARY still counts as healthy: {waits:?}");
     assert!(as_replace(&job, Timestamp::from_millis(1_030_000)).is_ok());
     job.evidence.insert(step, r#"{"id":"made","refused_at":null}"#.to_owned());
-    let Action::Dns(DnsStep::Route53Replace { sets, .. }) = as_replace(&job, now).expect("a batch").action else {
+    let Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })) =
+        as_replace(&job, now).expect("a batch").action
+    else {
         panic!("a batch")
     };
     let checks: Vec<_> = sets.iter().map(|set| set.health_check_id.as_deref()).collect();

@@ -1,7 +1,8 @@
 //! Plans that are not what the planner made.
 
+use mesh_core::kinds::rds::RdsStep;
 use mesh_core::model::ids::Hash32;
-use mesh_core::plan::{Action, Plan, PlanKind, RdsStep};
+use mesh_core::plan::{Action, Plan, PlanKind, ResourceStep};
 use mesh_proto::plan_hash;
 use mesh_suite::Rig;
 use meshctl::exit::Exit;
@@ -64,7 +65,11 @@ fn forgeries(good: &Plan) -> Vec<(&'static str, Plan)> {
 fn without_fence(good: &Plan) -> Plan {
     let mut plan = good.clone();
     let fence = |action: &Action| {
-        matches!(action, Action::Rds(RdsStep::SetSecurityGroups { .. }) | Action::Rds(RdsStep::Reboot { .. }))
+        matches!(
+            action,
+            Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. }))
+                | Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. }))
+        )
     };
     let gone: Vec<_> = plan.steps.iter().filter(|step| fence(&step.action)).map(|step| step.id.clone()).collect();
     assert!(!gone.is_empty(), "a failover fences");
@@ -75,7 +80,7 @@ fn without_fence(good: &Plan) -> Plan {
 
 fn promote_another(plan: &mut Plan) {
     for step in &mut plan.steps {
-        if let Action::Rds(RdsStep::Promote { instance, .. }) = &mut step.action {
+        if let Action::Resource(ResourceStep::Rds(RdsStep::Promote { instance, .. })) = &mut step.action {
             "someone-elses".clone_into(instance);
         }
     }

@@ -8,7 +8,9 @@ use crate::controller::evaluation::{Conclusion, Judgement, RuleState, judge, nex
 use crate::fixtures::{EAST, HASH, WEST, agent, at, fleet, region, service};
 use crate::health::signal::{Reading, Signal};
 use crate::health::{Evidence, Observer, Pattern, Quorum, RegionVerdict, Sight, Verdict};
-use crate::manifest::{AutomaticMode, RegionRole, ResourceKind};
+use crate::kinds::ResourceSpec;
+use crate::kinds::rds::Rds;
+use crate::manifest::{AutomaticMode, RegionRole};
 use crate::model::ids::{RegionId, ServiceId};
 use crate::model::time::Timestamp;
 use crate::plan::PredictedLoss;
@@ -91,7 +93,8 @@ impl Stand {
         let (eu, west) = (region(EU), region(WEST));
         let manifest = &mut self.maip().manifest;
         manifest.regions.insert(eu.clone(), RegionRole::Standby);
-        if let Some(ResourceKind::Rds { instances, .. }) = manifest.resources.first_mut().map(|one| &mut one.kind) {
+        if let Some(ResourceSpec::Rds(Rds { instances, .. })) = manifest.resources.first_mut().map(|one| &mut one.kind)
+        {
             let replica = instances[&west].clone();
             instances.insert(eu.clone(), replica);
         }

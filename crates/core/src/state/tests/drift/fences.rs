@@ -3,9 +3,9 @@ use std::time::Duration;
 use super::{DATABASE, Watched, arm, freeze};
 use crate::fixtures::{EAST, WEST, agent, at, region, service, start};
 use crate::health::signal::{FenceState, Reading};
-use crate::kinds::Declared;
+use crate::kinds::ResourceSpec;
 use crate::kinds::lambda::LambdaEventSource;
-use crate::manifest::{Resource, ResourceKind, WriterMode};
+use crate::manifest::{Resource, WriterMode};
 use crate::state::alert::Kind;
 use crate::state::run::OutcomeResult;
 use crate::state::tests::returns::given_up;
@@ -204,7 +204,7 @@ fn a_fence_that_is_reopened_during_the_snapshot_of_a_returned_region_is_repeated
 fn the_event_sources_of_a_lost_region_of_a_multi_service_are_disabled_when_it_returns() {
     let mut mesh = Watched::new(|maip: &mut Service| {
         let mappings = [EAST, WEST].map(|place| (region(place), [format!("uuid-{place}")].into())).into();
-        let kind = ResourceKind::Declared(Declared::LambdaEventSource(LambdaEventSource { mappings }));
+        let kind = ResourceSpec::LambdaEventSource(LambdaEventSource { mappings });
         maip.manifest.resources = vec![Resource { name: "events".to_owned(), kind }];
         maip.manifest.writer = WriterMode::Multi;
         maip.authority.clear();

@@ -1,9 +1,9 @@
 //! Stopping requests proves nothing and holds nothing up: what closes the region stands beside it.
 
 use super::*;
-use crate::kinds::api_gateway::{ApiStage, Throttle};
+use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
 use crate::model::ids::{RunId, StepId};
-use crate::plan::StageStep;
+use crate::plan::ResourceStep;
 
 const CLOSE: &str = "api-gateway-close-web";
 
@@ -111,7 +111,7 @@ fn a_throttle_that_failed_is_given_up_with_a_region_that_is_lost_after_it() {
 fn a_throttle_that_fails_leaves_the_proof_of_the_fence_as_it_is() {
     let mut fleet = beside_a_database();
     let mut refuses = |_: &Fleet, _: &engine::View, job: &Job| {
-        let throttled = matches!(job.action, Action::ApiGateway(StageStep::Close { .. }));
+        let throttled = matches!(job.action, Action::Resource(ResourceStep::ApiGateway(StageStep::Close { .. })));
         Some(outcome(if throttled { OutcomeResult::Refused { retry: false } } else { OutcomeResult::Done }))
     };
     let now = play(&mut fleet, 2, &[], &mut refuses);

@@ -1,9 +1,10 @@
 //! A DNS server other than Route 53 answers plain records: it knows no alias, weight, failover role or health check.
 
-use super::{Problems, is_host};
-use crate::manifest::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord};
+use crate::kinds::Context;
+use crate::manifest::problems::{Problems, is_host};
+use crate::manifest::{RecordData, RecordKind, RecordSet, Routing, TrafficRecord};
 
-pub(super) fn check(record: &TrafficRecord, path: &str, found: &mut Problems) {
+pub(crate) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &mut Problems) {
     let zone = record.zone_id.as_str();
     let is_zone = is_host(zone);
     found.unless(
@@ -21,7 +22,7 @@ pub(super) fn check(record: &TrafficRecord, path: &str, found: &mut Problems) {
         "correct `zone-id` or `record`",
     );
     found.unless(
-        record.variants.is_empty() || record.steer == Steer::MeshDns,
+        record.variants.is_empty() || record.steer.provider().refuses_weights(context.service, record).is_none(),
         &format!("{path}.variants"),
         "variants of a name that does not support weights",
         "traffic can be shifted with `steer: route53-records` and `mesh-dns`",

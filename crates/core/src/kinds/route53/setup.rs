@@ -1,13 +1,12 @@
-//! The one-time setup of a name: its fencing token, or the health checks and failover sets that let agents move it.
+//! The one-time setup of a name: the health checks and failover sets that let agents move it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::{DnsStep, replace};
-use crate::kinds::writer::Draft;
-use crate::manifest::{Manifest, RecordSet, RegionRole, Routing, Steer, TrafficRecord};
+use crate::kinds::dns::{DnsStep, Setup};
+use crate::kinds::{Context, Draft, ResourceStep};
+use crate::manifest::{RecordSet, RegionRole, Routing, Steer, TrafficRecord};
 use crate::model::ids::{NameError, RegionId, ServiceId, StepId};
-use crate::plan::{Action, Step};
 
 /// In US cents a month, as the pricing page of Route 53 had them in September 2026: a basic check, and one feature (an interval
 /// of 10 s). Of an endpoint in AWS, and of any other.
@@ -15,33 +14,12 @@ const CHECK_CENTS: [usize; 2] = [50 + 100, 75 + 200];
 /// $2.50 an hour, in the same month.
 const ARC_CLUSTER: &str = "$1,825";
 
-/// A step of a setup: its id, and the steps that it waits for.
-pub(crate) type SetupStep = (StepId, Draft, BTreeSet<StepId>);
-
-/// The setup of a name whose records a move changes. `current` gives its answers, for a name that agents serve.
-pub(crate) fn adopt(
-    name: &TrafficRecord,
-    current: impl FnOnce() -> Result<Vec<RecordSet>, String>,
-) -> Result<Draft, String> {
-    let (zone, record) = (name.zone_id.clone(), name.record.clone());
-    let title = format!("create the fencing token of {record} and adopt its records");
-    Ok(match name.steer {
-        Steer::Route53Records | Steer::Route53Health => {
-            Draft::new(title, Action::Dns(DnsStep::Route53CreateToken { zone_id: zone, record }))
-        }
-        Steer::Rfc2136 => Draft::new(title, Action::Dns(DnsStep::DnsCreateToken { zone, record })),
-        Steer::MeshDns => {
-            Draft::new(format!("see the name servers of {zone} answer {record}"), replace(name, current()?))
-        }
-    })
-}
-
 /// The steps that create health checks and failover sets. Existing ones are left as they are.
-pub(crate) fn set_up(manifest: &Manifest, active: &RegionId) -> Result<Vec<SetupStep>, NameError> {
+pub(super) fn set_up(context: &Context<'_>, active: &RegionId) -> Result<Setup, NameError> {
     let mut steps = Vec::new();
     // Each health check costs money, so names that share an endpoint share its check.
     let mut checks: BTreeMap<(&RegionId, &String), StepId> = BTreeMap::new();
-    for record in manifest.traffic.iter().filter(|record| record.steer == Steer::Route53Health) {
+    for record in context.traffic.iter().filter(|record| record.steer == Steer::Route53Health) {
         let mut checked_by = BTreeMap::new();
         for (region, endpoint) in &record.health_endpoints {
             let own = |sets: &Vec<RecordSet>| sets.iter().all(|set| set.health_check_id.is_some());
@@ -54,7 +32,7 @@ pub(crate) fn set_up(manifest: &Manifest, active: &RegionId) -> Result<Vec<Setup
                     let nth = checks.keys().filter(|(known, _)| *known == region).count();
                     let id = if nth == 0 { region.to_string() } else { format!("{region}-{}", nth + 1) };
                     let id = StepId::new(format!("health-check-{id}"))?;
-                    let draft = health_check(region, url(endpoint, &manifest.service, region), region == active);
+                    let draft = health_check(region, url(endpoint, context.service, region), region == active);
                     steps.push((id.clone(), draft, BTreeSet::new()));
                     checks.insert((region, endpoint), id.clone());
                     id
@@ -63,32 +41,29 @@ pub(crate) fn set_up(manifest: &Manifest, active: &RegionId) -> Result<Vec<Setup
             checked_by.insert(region.to_string(), id);
         }
         let after: BTreeSet<StepId> = checked_by.values().cloned().collect();
-        let action = Action::Dns(DnsStep::Route53SetUp {
+        let action = ResourceStep::Dns(DnsStep::Route53SetUp {
             zone_id: record.zone_id.clone(),
             record: record.record.clone(),
-            sets: failover_sets(manifest, record),
+            sets: failover_sets(context, record),
             checked_by,
         });
         let id = StepId::new(format!("{}-{}", action.name(), record.name))?;
         steps.push((id, Draft::new(format!("let health checks decide what {} answers", record.record), action), after));
     }
-    Ok(steps)
+    let urls = checks.keys().map(|(region, endpoint)| url(endpoint, context.service, region));
+    Ok(Setup { steps, warnings: warnings(urls) })
 }
 
 fn health_check(about: &RegionId, url: String, passes: bool) -> Draft {
     let seen = if passes { "pass" } else { "fail with 503, as it must while traffic goes elsewhere" };
     let verb = if is_private(&url) { "find" } else { "create" };
     let title = format!("{verb} the health check of {about} and see it {seen}");
-    Draft::new(title, Action::Dns(DnsStep::Route53HealthCheck { about: about.clone(), url, passes }))
+    Draft::new(title, ResourceStep::Dns(DnsStep::Route53HealthCheck { about: about.clone(), url, passes }))
 }
 
 /// Warnings about the health checks of a setup plan.
-pub(crate) fn setup_warnings(steps: &[Step]) -> Vec<String> {
-    let urls = steps.iter().filter_map(|step| {
-        let Action::Dns(DnsStep::Route53HealthCheck { url, .. }) = &step.action else { return None };
-        Some(url)
-    });
-    let (private, public): (Vec<&String>, Vec<&String>) = urls.partition(|url| is_private(url));
+fn warnings(urls: impl Iterator<Item = String>) -> Vec<String> {
+    let (private, public): (Vec<String>, Vec<String>) = urls.partition(|url| is_private(url));
     let by_hand = (!private.is_empty()).then(|| {
         "the mesh does not create health checks of private addresses. Create them first: `meshctl traffic private-checks FILE` \
          prints the commands"
@@ -128,9 +103,9 @@ pub fn url(endpoint: &str, service: &ServiceId, region: &RegionId) -> String {
 
 /// The record sets of a name that follows health checks: one for each region and type, and a move changes none.
 /// They name a health check only if the manifest does.
-pub fn failover_sets(manifest: &Manifest, record: &TrafficRecord) -> Vec<RecordSet> {
+pub fn failover_sets(context: &Context<'_>, record: &TrafficRecord) -> Vec<RecordSet> {
     let of_region = |(region, sets): (&RegionId, &Vec<RecordSet>)| {
-        let is_primary = manifest.regions.get(region) == Some(&RegionRole::Primary);
+        let is_primary = context.regions.get(region) == Some(&RegionRole::Primary);
         let routing = if is_primary { Routing::FailoverPrimary } else { Routing::FailoverSecondary };
         let set_identifier = Some(region.to_string());
         let with_role =

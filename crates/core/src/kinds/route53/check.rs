@@ -4,20 +4,21 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::{Problems, check_regions, is_host};
-use crate::manifest::{Manifest, RecordData, RecordKind, RecordSet, Risk, Routing, TrafficRecord};
+use crate::kinds::Context;
+use crate::manifest::problems::{Problems, check_regions, is_host};
+use crate::manifest::{RecordData, RecordKind, RecordSet, Risk, Routing, TrafficRecord};
 
 /// Route 53 knows no third role.
 const REGIONS: usize = 2;
 
-pub(super) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, found: &mut Problems) {
+pub(super) fn check(context: &Context<'_>, record: &TrafficRecord, path: &str, found: &mut Problems) {
     found.unless(
-        manifest.regions.len() == REGIONS,
+        context.regions.len() == REGIONS,
         &format!("{path}.steer"),
-        format!("{} regions", manifest.regions.len()),
+        format!("{} regions", context.regions.len()),
         "route53-health is for two regions: Route 53 knows one PRIMARY and one SECONDARY. Use route53-records",
     );
-    manifest.require_accepted(
+    context.require_accepted(
         Risk::Route53HealthFailOpen,
         &format!("{path}.steer"),
         "while the standby region is active and none of its agents answers, Route 53 sends clients to the fenced primary region",
@@ -51,7 +52,7 @@ pub(super) fn check(manifest: &Manifest, record: &TrafficRecord, path: &str, fou
         );
     }
     let at = format!("{path}.health-endpoints");
-    check_regions(manifest, record.health_endpoints.keys(), &at, found);
+    check_regions(context, record.health_endpoints.keys(), &at, found);
     for (region, endpoint) in &record.health_endpoints {
         check_endpoint(endpoint, &format!("{at}.{region}"), found);
     }
