@@ -35,7 +35,6 @@ lint:
 
 fmt:
 	$(CARGO) fmt --all
-	rustfmt crates/core/src/kinds/*.rs
 
 docs:
 	MESH_BLESS=1 $(CARGO) test --locked --quiet -p mesh-manifest --test manifest the_tables_of_the_manual

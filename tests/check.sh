@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 tests/lint.sh --no-clippy
 cargo clippy --locked --workspace -- -D warnings
-deciding=(-p mesh-core -p mesh-manifest -p mesh-proto -p mesh-sim -p mesh-operator)
+deciding=(-p mesh-model -p mesh-kind-specs -p mesh-core -p mesh-manifest -p mesh-proto -p mesh-sim -p mesh-operator)
 cargo test --locked --quiet "${deciding[@]}" --lib
 cargo build --locked --quiet "${deciding[@]}" --bins
 programs=${CARGO_TARGET_DIR:-target}/debug

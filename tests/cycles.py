@@ -17,6 +17,7 @@ CRATES = [
     "crates/core",
     "crates/kinds",
     "crates/manifest",
+    "crates/model",
     "crates/provider-api",
     "crates/providers",
     "crates/runbook",
@@ -28,15 +29,7 @@ CRATES = [
 ROOTS = ["src/lib.rs", "src/main.rs", "provider.rs"]
 
 # Modules that only group others. Their members must not import each other, either.
-GROUPS = {"crates/core": {"agent", "controller", "model", "policy"}}
-
-# Imports that close a cycle and are accepted: crate, importing module, imported module.
-ACCEPTED = {
-    # A manifest holds resources of each kind, and a kind's module also has the rules that read the whole manifest.
-    ("crates/core", "manifest", "kinds"),
-    # An action is a step of some kind, and a kind's module also says which actions move its database.
-    ("crates/core", "kinds", "plan"),
-}
+GROUPS = {"crates/core": {"agent", "controller", "policy"}}
 
 NOT_CODE = re.compile(r"""//[^\n]*|/\*.*?\*/|\bb?r(#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])'""", re.S)
 TEST_MODULE = re.compile(r"#\[cfg\(test\)\]\s*(?:#\[.*\]\s*)?(?:pub\S* )?mod (\w+);")
@@ -146,10 +139,6 @@ def main(arguments):
         if "--graph" in arguments:
             for module in sorted(graph):
                 print(f"{crate}: {module} -> {' '.join(sorted(graph[module]))}")
-        for _, module, target in sorted(each for each in ACCEPTED if each[0] == crate):
-            if not graph.get(module, {}).pop(target, None):
-                failed = True
-                print(f"{crate}: {module} no longer imports {target}: remove that from ACCEPTED", file=sys.stderr)
         cycles = filter(None, (shortest_cycle(graph, module) for module in sorted(graph)))
         for cycle in {frozenset(cycle): cycle for cycle in cycles}.values():
             failed = True

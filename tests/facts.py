@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the tables of crates/core/src/model/aws with AWS's newest public service models.
+"""Compares the tables of crates/model/src/aws with AWS's newest public service models.
 
 AWS publishes a new `botocore` on most days. What it has and our tables lack is a fact that a user would meet first.
 
@@ -16,7 +16,7 @@ import sys
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-FACTS = ROOT / "crates/core/src/model/aws"
+FACTS = ROOT / "crates/model/src/aws"
 
 # Regions of the newest models whose load balancers' zones AWS has not published yet ("Elastic Load Balancing endpoints and
 # quotas"), and partitions that publish none. An alias into them is written by hand.
@@ -64,7 +64,7 @@ def databases(data):
     newest = sorted((data / "rds").iterdir())[-1]
     waiter = json.loads((newest / "waiters-2.json").read_text())["waiters"]["DBInstanceAvailable"]
     lasting = {one["expected"] for one in waiter["acceptors"] if one["state"] == "failure"}
-    text = (FACTS / "rds.rs").read_text()
+    text = (ROOT / "crates/kinds/rds/spec/status.rs").read_text()
     stuck = set(re.findall(r'\("([a-z-]+)", DbStatus::Stuck\)', text))
     return [f"rds: AWS does not wait for {status} to pass, and it is not Stuck here" for status in sorted(lasting - stuck)]
 

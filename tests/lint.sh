@@ -3,8 +3,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo fmt --all --check
-# A macro declares these modules, so `cargo fmt` does not find them.
-rustfmt --check crates/core/src/kinds/*.rs
 (cd tests/whole && cargo fmt --check -p mesh-whole -p validit)
 if [ "${1:-}" != --no-clippy ]; then
   cargo clippy --locked --workspace --all-targets -- -D warnings
@@ -20,10 +18,10 @@ fail=0
 complain() { echo "lint: $*" >&2; fail=1; }
 
 # The core decides and does nothing else; clippy.toml bans the calls, this the dependencies.
-allowed='^(hex|schemars|serde|serde_json|thiserror)$'
+allowed='^(mesh-(core|kind-specs|model)|hex|schemars|serde|serde_json|thiserror)$'
 while read -r dependency; do
-  [[ $dependency =~ $allowed ]] || complain "mesh-core depends on $dependency: it may use std, hex, schemars, serde, serde_json and thiserror only"
-done < <(cargo tree --locked -p mesh-core -e normal --depth 1 --prefix none | tail -n +2 | cut -d' ' -f1)
+  [[ $dependency =~ $allowed ]] || complain "a pure crate depends on $dependency: it may use std, hex, schemars, serde, serde_json and thiserror only"
+done < <(cargo tree --locked -p mesh-core -p mesh-kind-specs -p mesh-model -e normal --depth 1 --prefix none | grep . | cut -d' ' -f1)
 
 # One module names openraft, one sled, one each SDK.
 grep -rlE '\bopenraft::' --include='*.rs' coordinator agent cli crates proto | grep -vE '^coordinator/(src|tests/all)/(consensus|store|raft)' &&

@@ -17,11 +17,12 @@ pub mod diagnostics;
 #[cfg(test)]
 mod fixtures;
 pub mod health;
-pub mod kinds;
 pub mod lease;
 pub mod manifest;
-pub mod model;
 pub mod plan;
 pub mod planner;
 pub mod policy;
 pub mod state;
+
+pub use mesh_kind_specs as kinds;
+pub use mesh_model as model;

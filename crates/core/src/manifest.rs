@@ -33,16 +33,17 @@ pub mod window;
 
 pub use fence::{Fence, Fencing};
 pub use notice::{Channel, Notice, Outlet, Payload, Severity};
-pub use risks::Risk;
 pub use safety::{Predicate, PredicateError, RuleScope, SafetyRule};
 pub use window::Window;
 mod probe;
-pub mod problems;
 pub mod rollouts;
 
 pub use probe::{
     Alarm, Check, Decimal, DecimalError, DnsRecord, Metric, Missing, PostgresqlRole, Probe, Threshold, Vantage,
 };
+
+pub use crate::kinds::dns::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, Variant};
+pub use crate::kinds::{Percent, RegionRole, Risk, WriterMode, problems};
 
 /// One service. `service` is its identity; a later `apply` with the same name is its next version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,24 +98,6 @@ pub enum StandbyServes {
     Everything,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum WriterMode {
-    /// At most one region may write: a promoted database.
-    Single,
-    /// All regions write: stateless, or a DynamoDB global table.
-    Multi,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum RegionRole {
-    /// Active when the service is adopted. Exactly one.
-    Primary,
-    /// May become active.
-    Standby,
-}
-
 /// The settings of one region as a failover target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -145,124 +128,6 @@ pub struct Resource {
     pub name: String,
     #[serde(flatten)]
     pub kind: ResourceSpec,
-}
-
-/// 1 to 100, written `80%`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(with = "String", extend("x-type" = "percent", "pattern" = "^(100|[1-9][0-9]?)%$"))]
-pub struct Percent(pub u32);
-
-impl Percent {
-    pub const fn all() -> Self {
-        Self(100)
-    }
-}
-
-/// One DNS name and what it answers while each region is active.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TrafficRecord {
-    pub name: String,
-    /// Route 53 hosted zone id, without `/hostedzone/`; with [`Steer::Rfc2136`] and
-    /// [`Steer::MeshDns`], the zone's name.
-    pub zone_id: String,
-    /// Fully qualified name, without the final dot, lower case.
-    pub record: String,
-    /// All record sets of the name, for each region that can be active.
-    pub active: BTreeMap<RegionId, Vec<RecordSet>>,
-    /// Other ways to serve in a region, to which traffic can be shifted: Lambda beside ECS. By name.
-    pub variants: BTreeMap<String, Variant>,
-    pub steer: Steer,
-    /// `host:port` at which Route 53's health checkers reach the agents of each region, with [`Steer::Route53Health`]. None
-    /// for a region whose record sets name a health check of the operator's own.
-    pub health_endpoints: BTreeMap<RegionId, String>,
-    /// Its answer is the writer's own address: it moves with the promotion, and no share of it goes anywhere else.
-    pub follows_writer: bool,
-}
-
-/// A second implementation of the service in one of its regions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Variant {
-    pub region: RegionId,
-    /// All record sets of the name while all traffic goes to it.
-    pub answers: Vec<RecordSet>,
-}
-
-/// What moves a name from one region to another.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum Steer {
-    /// Its record sets are changed. That needs the control plane of Route 53, which is in us-east-1.
-    #[default]
-    Route53Records,
-    /// Its record sets stay. Agents answer the health checks of Route 53, and those decide what is answered.
-    Route53Health,
-    /// Its records are changed by updates to the zone's own server: BIND, Knot DNS, PowerDNS.
-    Rfc2136,
-    /// Agents answer it themselves, as it is committed.
-    MeshDns,
-}
-
-/// One Route 53 resource record set of a [`TrafficRecord`]. Its name is the record's.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct RecordSet {
-    pub kind: RecordKind,
-    pub set_identifier: Option<String>,
-    pub routing: Routing,
-    pub health_check_id: Option<String>,
-    pub data: RecordData,
-}
-
-impl RecordSet {
-    /// Route 53 refuses a primary failover set that is no alias and has no health check.
-    pub fn lacks_health_check(&self) -> bool {
-        let is_alias = matches!(self.data, RecordData::Alias { .. });
-        self.routing == Routing::FailoverPrimary && !is_alias && self.health_check_id.is_none()
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-pub enum RecordKind {
-    #[serde(rename = "A")]
-    A,
-    #[serde(rename = "AAAA")]
-    Aaaa,
-    #[serde(rename = "CNAME")]
-    Cname,
-}
-
-impl RecordKind {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::A => "A",
-            Self::Aaaa => "AAAA",
-            Self::Cname => "CNAME",
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Routing {
-    Simple,
-    /// 0 to 255; the share is weight / sum of weights.
-    Weighted(u8),
-    FailoverPrimary,
-    FailoverSecondary,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum RecordData {
-    Values {
-        ttl_seconds: u32,
-        values: Vec<String>,
-    },
-    /// An alias has no TTL of its own.
-    Alias {
-        zone_id: String,
-        dns_name: String,
-        evaluate_target_health: bool,
-    },
 }
 
 /// A question asked after traffic has moved. `{region}` in `url` and `body_contains` stands for the target region.

@@ -1,37 +1,6 @@
 //! Configurations with a known risk that the mesh cannot remove. Each is refused unless `accepted-risks` names it.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-use super::Manifest;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum Risk {
-    /// Route 53 answers the PRIMARY record set while no agent of the active standby region answers its health check.
-    Route53HealthFailOpen,
-    /// Routing controls of ARC have no fencing token.
-    LateArcCall,
-    /// Some resolvers may answer a name from a zone that the mesh does not change.
-    OtherDnsZone,
-}
-
-impl Risk {
-    pub const ALL: &[Self] = &[Self::Route53HealthFailOpen, Self::LateArcCall, Self::OtherDnsZone];
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Route53HealthFailOpen => "route53-health-fail-open",
-            Self::LateArcCall => "late-arc-call",
-            Self::OtherDnsZone => "other-dns-zone",
-        }
-    }
-
-    /// The end of a message that refuses something because of this risk.
-    pub fn how_to_accept(self) -> String {
-        format!("accept the risk with `accepted-risks: [{}]` in the manifest", self.name())
-    }
-}
+use super::{Manifest, Risk};
 
 impl Manifest {
     pub fn accepts(&self, risk: Risk) -> bool {

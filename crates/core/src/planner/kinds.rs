@@ -144,3 +144,6 @@ fn timeout(policy: &Policy, facts: &Facts) -> Duration {
         ) => policy.gate_timeout,
     }
 }
+
+#[cfg(test)]
+mod tests;

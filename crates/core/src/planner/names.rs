@@ -102,3 +102,6 @@ impl<'m> Builder<'m> {
         names.into_iter().map(place).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mesh_core::diagnostics::{Examination, Finding};
-use mesh_core::kinds::rds::RdsInstance;
+use mesh_core::kinds::rds::{BUSY_FOR, DbStatus, RdsInstance};
 use mesh_core::model::aws::partition;
-use mesh_core::model::aws::rds::{BUSY_FOR, DbStatus};
 use mesh_core::model::ids::{RegionId, ServiceId};
 use mesh_core::model::resource_id::ResourceId;
 use mesh_providers::aws::cloudwatch::{CloudWatch, LagPoint};

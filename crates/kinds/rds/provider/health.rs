@@ -1,6 +1,6 @@
 //! The health of an instance, for checks of kind `aws-status`.
 
-use mesh_core::model::aws::rds::DbStatus;
+use mesh_core::kinds::rds::DbStatus;
 use mesh_providers::trouble::Trouble;
 
 use super::client::Instance;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use mesh_core::health::signal::FenceState;
-use mesh_core::model::aws::rds::DbStatus;
+use mesh_core::kinds::rds::DbStatus;
 use mesh_core::plan::job::Observation;
 use serde_json::json;
 

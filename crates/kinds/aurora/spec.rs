@@ -1,0 +1,194 @@
+//! Aurora Global Database: one DB cluster writes, and those of other regions follow it.
+//!
+//! AWS itself exchanges the roles of two clusters (SwitchoverGlobalCluster): the old writer takes no more writes, the other one
+//! gets the last of them, and only then writes. So this one call both fences and promotes. It is the fence of every plan, and is
+//! taken back by the same call the other way. The promotion after the grant finds its work done.
+//!
+//! The promotion calls FailoverGlobalCluster with AllowDataLoss only if the old region was given up (by two people, or
+//! by the proof of a dead-man fence). AWS then tries to stop writes in the old region "on a best-effort basis", which
+//! proves nothing. When the region is back, AWS keeps a snapshot of the old volume, which has the lost writes, and
+//! makes the cluster a replica again. That shows the region closed (invariant FenceOnReturn). (AWS, "Using switchover
+//! or failover in Amazon Aurora Global Database".)
+
+use std::collections::BTreeMap;
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_in_every_region, check_text};
+use crate::shared::template;
+use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, WriterMode};
+
+/// The global cluster, and its DB cluster in each region of the service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Aurora {
+    /// Identifier of the global cluster.
+    pub global_cluster: String,
+    /// Identifier of the DB cluster in every region of the service.
+    pub clusters: BTreeMap<RegionId, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    Check,
+    AwaitNear,
+    HandOver,
+    HandBack,
+    AwaitHandedOver,
+    Promote,
+    AwaitReplica,
+}
+
+impl Template for Does {
+    const ALL: &'static [Self] = &[
+        Self::Check,
+        Self::AwaitNear,
+        Self::HandOver,
+        Self::HandBack,
+        Self::AwaitHandedOver,
+        Self::Promote,
+        Self::AwaitReplica,
+    ];
+
+    fn undo(self) -> Option<Self> {
+        match self {
+            Self::HandOver => Some(Self::HandBack),
+            Self::Check
+            | Self::AwaitNear
+            | Self::HandBack
+            | Self::AwaitHandedOver
+            | Self::Promote
+            | Self::AwaitReplica => None,
+        }
+    }
+
+    fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "aurora-check",
+                role: Role::LookAtTarget,
+                part_of: PartOf::Moves,
+                title: "look whether {target} can take over",
+                details: "see that {target} is a replica of {source} in the global cluster {all}, with an instance; changes nothing",
+                precondition: "none",
+                read_back: "the cluster is available, and a member of the global cluster whose writer is the old region's",
+            },
+            Self::AwaitNear => &Facts {
+                name: "aurora-await-lag",
+                role: Role::AwaitLag,
+                part_of: PartOf::Switchovers,
+                title: "wait until {target} is less than a second behind",
+                details: "wait until {target} is less than a second behind {source}; the switchover itself waits for \
+                          the rest",
+                precondition: "the cluster is a replica",
+                read_back: "the newest lag that CloudWatch has",
+            },
+            Self::HandOver => &Facts {
+                name: "aurora-switchover",
+                role: Role::Fence,
+                part_of: PartOf::Moves,
+                title: "switch {all} over from {source} to {target}",
+                details: "SwitchoverGlobalCluster: {source} takes no more writes, {target} gets the last of them and becomes the writer",
+                precondition: "both clusters are available, and no other switchover is under way",
+                read_back: "the old region's cluster is no longer the writer, and follows the new one",
+            },
+            Self::HandBack => &Facts {
+                name: "aurora-switch-back",
+                role: Role::Admit,
+                part_of: PartOf::Undo,
+                title: "switch {all} back to {source}",
+                details: "SwitchoverGlobalCluster: {source} becomes the writer again, with every write",
+                precondition: "both clusters are available, and no other switchover is under way",
+                read_back: "the old region's cluster is the writer",
+            },
+            Self::AwaitHandedOver => &Facts {
+                name: "aurora-await-writer",
+                role: Role::CatchUp,
+                part_of: PartOf::Moves,
+                title: "see that {target} has every write of {source}",
+                details: "see that {target} is the writer: AWS makes it that only with every write of {source}",
+                precondition: "the switchover was done",
+                read_back: "the new region's cluster is the writer",
+            },
+            Self::Promote => &Facts {
+                name: "aurora-promote",
+                role: Role::Promote,
+                part_of: PartOf::Moves,
+                title: "see that {target} is the writer, or fail {all} over",
+                details: "nothing if the switchover was done; else FailoverGlobalCluster with AllowDataLoss: {target} becomes the \
+                          writer without the writes that it lacks",
+                precondition: "the region has write authority",
+                read_back: "the cluster is available, and the writer of the global cluster",
+            },
+            Self::AwaitReplica => &Facts {
+                name: "aurora-await-replica",
+                role: Role::AwaitLag,
+                part_of: PartOf::Protection,
+                title: "wait until {target} follows {source} again",
+                details: "wait until AWS has made {target} a replica of {source} again; changes nothing",
+                precondition: "the cluster is a member of the global cluster",
+                read_back: "the cluster is available, and follows the writer",
+            },
+        }
+    }
+}
+
+impl Declares for Aurora {
+    type Does = Does;
+    const KEY: &'static str = "aurora";
+    const DOC: &'static str = "An Aurora Global Database.";
+    const LAG: Option<&'static str> = Some("CloudWatch's AuroraGlobalDBRPOLag");
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.clusters.iter().map(|(region, cluster)| (region, cluster.clone())).collect()
+    }
+
+    fn shared(&self) -> Option<&str> {
+        Some(&self.global_cluster)
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check_text(&self.global_cluster, &format!("{path}.global-cluster"), found);
+        let at = format!("{path}.clusters");
+        check_in_every_region(context, &self.clusters, &at, found);
+        for (region, cluster) in &self.clusters {
+            check_text(cluster, &format!("{at}.{region}"), found);
+        }
+        found.unless(
+            context.writer == WriterMode::Single,
+            path,
+            "one region of a global cluster writes, and `writer` says that all do",
+            "say `writer: single`",
+        );
+    }
+
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        let cluster = |region: &RegionId, name: &str| Arn {
+            service: "rds",
+            region: region.to_string(),
+            rest: format!("cluster:{}", name.to_lowercase()),
+        };
+        // AWS keeps these names in lower case.
+        let name = self.global_cluster.to_lowercase();
+        let global = Arn { service: "rds", region: String::new(), rest: format!("global-cluster:{name}") };
+        let clusters = self.clusters.iter().map(|(region, name)| cluster(region, name));
+        let own = self.clusters.contains_key(region);
+        let changes = own.then(|| Change {
+            name: "MoveTheGlobalDatabase",
+            actions: &["rds:FailoverGlobalCluster", "rds:SwitchoverGlobalCluster"],
+            resources: clusters.chain([global]).collect(),
+        });
+        Permissions {
+            looks: &["cloudwatch:GetMetricData", "rds:DescribeDBClusterSnapshots", "rds:DescribeDBClusters"],
+            looks_elsewhere: &["rds:DescribeGlobalClusters"],
+            changes: changes.into_iter().collect(),
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! EC2 Auto Scaling groups: the target's gets as much capacity as the old region had, and traffic waits until it serves.
+//!
+//! A lost region cannot report its capacity. The manifest's `at-least` is used then, so `meshctl doctor` compares it
+//! with the capacity of a healthy region.
+
+use std::collections::BTreeMap;
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_regions, check_text};
+use crate::shared::template;
+use crate::{Arn, Change, Context, Declares, Facts, PartOf, Percent, Permissions, Template, TemplateStep};
+
+/// One group in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct AutoScaling {
+    /// Name of the Auto Scaling group, by region.
+    pub groups: BTreeMap<RegionId, String>,
+    /// Smallest capacity of the active region. It is used alone if the old region does not answer.
+    pub at_least: u32,
+    /// Capacity of the target, as a share of the highest desired capacity in the old region within 24 hours.
+    #[serde(default = "Percent::all")]
+    pub percent: Percent,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    Check,
+    Scale,
+    Restore,
+}
+
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
+
+    fn undo(self) -> Option<Self> {
+        match self {
+            Self::Scale => Some(Self::Restore),
+            Self::Check | Self::Restore => None,
+        }
+    }
+
+    fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "auto-scaling-check",
+                role: Role::Look,
+                part_of: PartOf::Moves,
+                title: "check how much capacity {target} needs",
+                details: "compare {target} with the capacity that {source} had within 24 hours; changes nothing",
+                precondition: "none",
+                read_back: "the group can launch instances",
+            },
+            Self::Scale => &Facts {
+                name: "auto-scaling-scale",
+                role: Role::Capacity,
+                part_of: PartOf::Moves,
+                title: "give {target} the capacity of {source}",
+                details: "UpdateAutoScalingGroup: raise the desired capacity of {target}, and its maximum where that is lower; \
+                          nothing is made smaller",
+                precondition: "the group can launch instances",
+                read_back: "enough instances are in service, and healthy in each target group of a load balancer",
+            },
+            Self::Restore => &Facts {
+                name: "auto-scaling-restore",
+                role: Role::Capacity,
+                part_of: PartOf::Undo,
+                title: "give {target} its former size",
+                details: "UpdateAutoScalingGroup: the desired capacity and the maximum that {target} had before",
+                precondition: "the group has the size that this run gave it",
+                read_back: "the former desired capacity",
+            },
+        }
+    }
+}
+
+impl Declares for AutoScaling {
+    type Does = Does;
+    const KEY: &'static str = "auto-scaling";
+    const DOC: &'static str = "EC2 Auto Scaling groups.";
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.groups.iter().map(|(region, group)| (region, group.clone())).collect()
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        let at = format!("{path}.groups");
+        check_regions(context, self.groups.keys(), &at, found);
+        for (region, group) in &self.groups {
+            check_text(group, &format!("{at}.{region}"), found);
+        }
+        found.unless(self.at_least > 0, &format!("{path}.at-least"), "no instance would serve", "1 or more");
+    }
+
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        let group = self.groups.get(region).map(|group| Arn {
+            service: "autoscaling",
+            region: region.to_string(),
+            rest: format!("autoScalingGroup:*:autoScalingGroupName/{group}"),
+        });
+        let changes = group.map(|group| Change {
+            name: "ScaleTheGroups",
+            actions: &["autoscaling:UpdateAutoScalingGroup"],
+            resources: vec![group],
+        });
+        Permissions {
+            looks: &["elasticloadbalancing:DescribeTargetHealth"],
+            looks_elsewhere: &["autoscaling:DescribeAutoScalingGroups", "cloudwatch:GetMetricData"],
+            changes: changes.into_iter().collect(),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! DNS names: the `traffic` list of a manifest. A name's [`Steer`] selects the [`DnsProvider`] that moves it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh_model::ids::{NameError, RegionId, ServiceId, StepId};
+
+use crate::problems::Problems;
+use crate::{Context, Declares, Draft, Permissions, ResourceStep, mesh_dns, rfc2136, route53};
+
+mod check;
+pub(crate) mod plain;
+mod record;
+mod step;
+
+pub use record::{RecordData, RecordKind, RecordSet, Routing, Steer, TrafficRecord, Variant};
+pub use step::DnsStep;
+
+/// What the planner asks of a system that answers for a DNS name.
+pub trait DnsProvider {
+    /// What messages call it.
+    fn noun(&self) -> &'static str;
+
+    fn mechanism(&self) -> Mechanism;
+
+    /// Its own rules for a name of the manifest.
+    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems);
+
+    /// The step that checks whether the name could get these record sets.
+    fn would_accept(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
+
+    /// The step after which the name is answered with these record sets.
+    fn publish(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep;
+
+    /// The step that creates the name's fencing token. `None`: it needs no token.
+    fn create_token(&self, zone: String, record: String) -> Option<ResourceStep>;
+
+    /// Why the name's traffic cannot be divided among regions, and what to do. `None`: it can.
+    fn refuses_weights(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String>;
+
+    /// The record sets that the name has while `region` is active.
+    fn record_sets(&self, _: &Context<'_>, name: &TrafficRecord, region: &RegionId) -> Result<Vec<RecordSet>, String> {
+        answers(name, region)
+    }
+
+    /// The one-time setup of all its names, if fencing tokens are not enough.
+    fn set_up(&self, _: &Context<'_>, _active: &RegionId) -> Result<Setup, NameError> {
+        Ok(Setup::default())
+    }
+
+    /// Whether a switchover may move the name before the fence. Agents that answer health checks or queries expect it to
+    /// move after the promotion.
+    fn may_move_first(&self) -> bool {
+        false
+    }
+
+    /// The warning of a move away from this region.
+    fn warning(&self, _from: &RegionId) -> Option<String> {
+        None
+    }
+
+    /// What the agents of every region need for the name. These ARNs have no account.
+    fn permissions(&self, _: &TrafficRecord) -> Permissions {
+        Permissions::default()
+    }
+
+    /// The IAM condition key that limits those changes, and its allowed values.
+    fn iam_condition(&self, _: &TrafficRecord) -> Option<(&'static str, Vec<String>)> {
+        None
+    }
+}
+
+/// How a provider changes the answer for a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    /// A call changes the records in a zone.
+    ZoneUpdate,
+    /// The records stay. Agents answer the provider's health checks from the committed state.
+    HealthChecks,
+    /// Agents answer the queries from the committed state.
+    AgentAnswers,
+}
+
+/// The name and the record sets that a step checks or publishes.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordStep<'a> {
+    pub steer: Steer,
+    pub zone: &'a str,
+    pub record: &'a str,
+    pub sets: &'a [RecordSet],
+}
+
+#[derive(Default)]
+pub struct Setup {
+    /// Each step with its id, and the steps that it waits for.
+    pub steps: Vec<(StepId, Draft, BTreeSet<StepId>)>,
+    pub warnings: Vec<String>,
+}
+
+impl Steer {
+    pub fn provider(self) -> &'static dyn DnsProvider {
+        match self {
+            Self::Route53Records => &route53::Records,
+            Self::Route53Health => &route53::HealthChecks,
+            Self::Rfc2136 => &rfc2136::Rfc2136,
+            Self::MeshDns => &mesh_dns::MeshDns,
+        }
+    }
+
+    pub fn mechanism(self) -> Mechanism {
+        self.provider().mechanism()
+    }
+
+    /// Whether a move changes the name's records. If not, the name keeps those of its setup.
+    pub fn changes_records(self) -> bool {
+        match self.mechanism() {
+            Mechanism::ZoneUpdate | Mechanism::AgentAnswers => true,
+            Mechanism::HealthChecks => false,
+        }
+    }
+
+    /// Whether the name has records in a zone, which others can change.
+    pub fn is_editable(self) -> bool {
+        match self.mechanism() {
+            Mechanism::ZoneUpdate | Mechanism::HealthChecks => true,
+            Mechanism::AgentAnswers => false,
+        }
+    }
+}
+
+impl Declares for TrafficRecord {
+    type Does = DnsStep;
+    const KEY: &'static str = "dns";
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.active.keys().map(|region| (region, self.record.clone())).collect()
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check::check(context, self, path, found);
+    }
+
+    fn permissions(&self, _: &RegionId) -> Permissions {
+        self.steer.provider().permissions(self)
+    }
+}
+
+/// The step that checks whether the name can be moved to `to`.
+pub fn look(context: &Context<'_>, name: &TrafficRecord, to: &RegionId) -> Result<Draft, String> {
+    let title = match name.steer.changes_records() {
+        true => format!("look whether {} can be pointed at {to}", name.record),
+        false => format!("look whether agents of {to} can move {}", name.record),
+    };
+    Ok(Draft::new(title, would_accept(name, name.steer.provider().record_sets(context, name, to)?)))
+}
+
+/// The step that moves the name.
+pub fn point(name: &TrafficRecord, from: &RegionId, to: &RegionId) -> Result<Draft, String> {
+    let title = match name.steer.changes_records() {
+        true => format!("point {} at {to}", name.record),
+        false => format!("answer health checks so that {} leads to {to}", name.record),
+    };
+    Ok(Draft { title, action: replace(name, answers(name, to)?), undo: Some(replace(name, answers(name, from)?)) })
+}
+
+/// The record sets of the name while `region` is active.
+pub fn answers(name: &TrafficRecord, region: &RegionId) -> Result<Vec<RecordSet>, String> {
+    name.active.get(region).cloned().ok_or_else(|| format!("{} has no record sets for {region}", name.record))
+}
+
+/// The step that checks whether the name could get these record sets.
+pub fn would_accept(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
+    name.steer.provider().would_accept(name.zone_id.clone(), name.record.clone(), sets)
+}
+
+pub fn replace(name: &TrafficRecord, sets: Vec<RecordSet>) -> ResourceStep {
+    name.steer.provider().publish(name.zone_id.clone(), name.record.clone(), sets)
+}
+
+/// The setup of a name whose records a move changes. `current` gives its answers, for a name without a fencing token.
+pub fn adopt(name: &TrafficRecord, current: impl FnOnce() -> Result<Vec<RecordSet>, String>) -> Result<Draft, String> {
+    let TrafficRecord { zone_id: zone, record, .. } = name;
+    Ok(match name.steer.provider().create_token(zone.clone(), record.clone()) {
+        Some(step) => Draft::new(format!("create the fencing token of {record} and adopt its records"), step),
+        None => Draft::new(format!("see the name servers of {zone} answer {record}"), replace(name, current()?)),
+    })
+}
+
+/// The providers of these names, each once.
+pub fn providers(names: &[TrafficRecord]) -> impl Iterator<Item = &'static dyn DnsProvider> {
+    let mut used = Vec::new();
+    for name in names {
+        if !used.contains(&name.steer) {
+            used.push(name.steer);
+        }
+    }
+    used.into_iter().map(Steer::provider)
+}
+
+/// The warnings of a shift that divides traffic with these record sets.
+pub fn weight_warnings(sets: &[RecordSet]) -> Vec<String> {
+    let ttl = sets.iter().filter_map(|set| match set.data {
+        RecordData::Values { ttl_seconds, .. } => Some(ttl_seconds),
+        RecordData::Alias { .. } => None,
+    });
+    // Route 53 answers an alias of a load balancer with a TTL of 60 s.
+    let ttl = ttl.max().unwrap_or(60);
+    let mut warnings = vec![format!(
+        "each resolver sends all its clients to one region for {ttl} s: with few resolvers, a weight of 10 % can \
+         mean none or all of the clients"
+    )];
+    let by_target = |set: &RecordSet| matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
+    if sets.iter().any(|set| by_target(set) || set.health_check_id.is_some()) {
+        warnings.push(
+            "Route 53 leaves out a destination that it sees unhealthy: the others then get all traffic, whatever their \
+             weight"
+                .to_owned(),
+        );
+    }
+    warnings
+}

@@ -1,0 +1,223 @@
+//! The steps on a DNS name: their parameters, roles and wording.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use mesh_model::ids::{RegionId, StepId};
+use mesh_model::role::Role;
+use serde::{Deserialize, Serialize};
+
+use super::RecordStep;
+use crate::dns::{RecordData, RecordSet, Routing, Steer};
+use crate::{StepProperties, StepSpec};
+
+/// What one step does to one name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "type")]
+pub enum DnsStep {
+    /// Checks that Route 53 is reachable and would accept these record sets for the name.
+    Route53Check { zone_id: String, record: String, sets: Vec<RecordSet> },
+    /// Replaces all record sets of a name in one batch that also moves the fencing token.
+    Route53Replace { zone_id: String, record: String, sets: Vec<RecordSet> },
+    /// Creates the fencing token of a name if it has none; leaves its records alone.
+    Route53CreateToken { zone_id: String, record: String },
+    /// Calls CreateHealthCheck for `url`, which the agents of `about` answer, and waits until Route 53 sees their
+    /// current answer. `passes`: traffic goes to that region.
+    Route53HealthCheck { about: RegionId, url: String, passes: bool },
+    /// Replaces all record sets of a name by failover sets, and creates its fencing token if there is none. `checked_by`: the
+    /// step that created the health check of each set, by set identifier.
+    Route53SetUp { zone_id: String, record: String, sets: Vec<RecordSet>, checked_by: BTreeMap<String, StepId> },
+    /// Checks that the agents' answers can move a name: the target's agents answer health checks, the zone's name
+    /// servers answer, and the failover sets exist (if Route 53's control plane is reachable).
+    SteerCheck { zone_id: String, record: String, sets: Vec<RecordSet> },
+    /// Its committed intent changes what the agents answer to Route 53's health checks. Waits until the zone's name servers
+    /// answer `sets`. Calls no control plane.
+    SteerMove { zone_id: String, record: String, sets: Vec<RecordSet> },
+    /// Checks that the zone's server accepts updates with this agent's key, and would accept these records for the
+    /// name.
+    DnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
+    /// Replaces all records of a name in one update. The server refuses it unless the name has the expected fencing token.
+    DnsReplace { zone: String, record: String, sets: Vec<RecordSet> },
+    /// Creates the fencing token of a name if it has none; leaves its records alone.
+    DnsCreateToken { zone: String, record: String },
+    /// Checks that agents answer queries for the name.
+    MeshDnsCheck { zone: String, record: String, sets: Vec<RecordSet> },
+    /// Its committed intent changes what agents answer. Waits until every responding name server of the zone returns
+    /// the new answer.
+    MeshDnsAnswer { zone: String, record: String, sets: Vec<RecordSet> },
+}
+
+impl StepSpec for DnsStep {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Route53Check { .. } => "route53-check",
+            Self::Route53Replace { .. } => "route53-replace",
+            Self::Route53CreateToken { .. } => "route53-create-token",
+            Self::Route53HealthCheck { .. } => "route53-health-check",
+            Self::Route53SetUp { .. } => "route53-set-up",
+            Self::SteerCheck { .. } => "steer-check",
+            Self::SteerMove { .. } => "steer-move",
+            Self::DnsCheck { .. } => "dns-check",
+            Self::DnsReplace { .. } => "dns-replace",
+            Self::DnsCreateToken { .. } => "dns-create-token",
+            Self::MeshDnsCheck { .. } => "mesh-dns-check",
+            Self::MeshDnsAnswer { .. } => "mesh-dns-answer",
+        }
+    }
+
+    fn resource(&self, _: &RegionId) -> String {
+        match self {
+            Self::Route53Check { zone_id, record, .. }
+            | Self::Route53Replace { zone_id, record, .. }
+            | Self::Route53CreateToken { zone_id, record }
+            | Self::Route53SetUp { zone_id, record, .. }
+            | Self::SteerCheck { zone_id, record, .. }
+            | Self::SteerMove { zone_id, record, .. } => {
+                format!("route53/{zone_id}/{record}")
+            }
+            Self::DnsCheck { zone, record, .. }
+            | Self::DnsReplace { zone, record, .. }
+            | Self::DnsCreateToken { zone, record }
+            | Self::MeshDnsCheck { zone, record, .. }
+            | Self::MeshDnsAnswer { zone, record, .. } => format!("dns/{zone}/{record}"),
+            Self::Route53HealthCheck { url, .. } => url.clone(),
+        }
+    }
+
+    fn details(&self, _: fn(Duration) -> String) -> String {
+        let listed = |sets: &[RecordSet]| sets.iter().map(RecordSet::to_string).collect::<Vec<_>>().join("; ");
+        match self {
+            Self::Route53Replace { zone_id, record, sets } => {
+                format!("{record} in zone {zone_id} becomes {}", listed(sets))
+            }
+            Self::Route53Check { zone_id, record, .. } => {
+                format!(
+                    "check that Route 53 answers and would accept the change of {record} in zone {zone_id}; changes nothing"
+                )
+            }
+            Self::Route53CreateToken { zone_id, record } => format!("create TXT _mesh.{record} in zone {zone_id}"),
+            Self::Route53HealthCheck { about, url, .. } => {
+                format!("create a health check that asks the agents of {about} at {url}, unless there is one")
+            }
+            Self::Route53SetUp { zone_id, record, sets, .. } => {
+                format!("{record} in zone {zone_id} becomes {}, each with its region's health check", listed(sets))
+            }
+            Self::DnsCheck { zone, record, .. } => {
+                format!("check that the server of zone {zone} would accept the change of {record}; changes nothing")
+            }
+            Self::MeshDnsCheck { zone, record, .. } => {
+                format!("check that the name servers of {zone} answer {record}; changes nothing")
+            }
+            Self::DnsReplace { zone, record, sets } | Self::MeshDnsAnswer { zone, record, sets } => {
+                format!("{record} in zone {zone} becomes {}", listed(sets))
+            }
+            Self::DnsCreateToken { zone, record } => format!("create TXT _mesh.{record} in zone {zone}"),
+            Self::SteerCheck { record, .. } => {
+                format!("check that this region's agents answer the health checks of {record}; changes nothing")
+            }
+            Self::SteerMove { record, .. } => {
+                format!(
+                    "agents answer the health checks of {record} for this region, until its name servers answer this region; no \
+                 call to an AWS control plane"
+                )
+            }
+        }
+    }
+
+    fn precondition(&self) -> &'static str {
+        match self {
+            Self::Route53Check { .. }
+            | Self::Route53HealthCheck { .. }
+            | Self::SteerCheck { .. }
+            | Self::DnsCheck { .. }
+            | Self::MeshDnsCheck { .. } => "none",
+            Self::Route53Replace { .. } | Self::DnsReplace { .. } => {
+                "the token of the name is there and not newer than this run's"
+            }
+            Self::Route53CreateToken { .. } => "the zone exists and the name has records",
+            Self::Route53SetUp { .. } => "its health checks exist and see what the agents answer",
+            Self::SteerMove { .. } => "the failover sets of `meshctl traffic setup` are there",
+            Self::DnsCreateToken { .. } => "the name has records in the zone",
+            Self::MeshDnsAnswer { .. } => "agents answer the zone",
+        }
+    }
+
+    fn read_back(&self) -> &'static str {
+        match self {
+            Self::Route53Check { .. } => "the zone, the token, and no rule of Route 53 against the change",
+            Self::Route53Replace { .. } | Self::Route53SetUp { .. } => {
+                "the change is INSYNC, the token and every record set are ours"
+            }
+            Self::Route53CreateToken { .. } => "the change is INSYNC and the token is there",
+            Self::Route53HealthCheck { .. } => "Route 53's health checkers see what the agents answer",
+            Self::SteerCheck { .. } => "the agent's own endpoint, the zone's name servers, and the record sets",
+            Self::DnsCheck { .. } => "the token, and an update that changes nothing",
+            Self::DnsReplace { .. } => "the zone's server answers these records and the token",
+            Self::DnsCreateToken { .. } => "the zone's server answers the token",
+            Self::SteerMove { .. } | Self::MeshDnsCheck { .. } | Self::MeshDnsAnswer { .. } => {
+                "the answers of the zone's name servers"
+            }
+        }
+    }
+
+    fn role(&self) -> Role {
+        match self {
+            Self::Route53Check { .. } | Self::SteerCheck { .. } | Self::DnsCheck { .. } | Self::MeshDnsCheck { .. } => {
+                Role::Look
+            }
+            Self::Route53Replace { .. }
+            | Self::Route53CreateToken { .. }
+            | Self::Route53HealthCheck { .. }
+            | Self::Route53SetUp { .. }
+            | Self::SteerMove { .. }
+            | Self::DnsReplace { .. }
+            | Self::DnsCreateToken { .. }
+            | Self::MeshDnsAnswer { .. } => Role::Traffic,
+        }
+    }
+
+    /// Each change of records carries the fencing token in its batch, no record uses a late health check, and a move by
+    /// health checks makes no call.
+    fn properties(&self) -> StepProperties {
+        StepProperties { provider_checked: self.role() == Role::Traffic, any_region: true, ..StepProperties::DEFAULT }
+    }
+
+    fn record(&self) -> Option<RecordStep<'_>> {
+        let (steer, zone, record, sets) = match self {
+            Self::Route53Check { zone_id, record, sets } | Self::Route53Replace { zone_id, record, sets } => {
+                (Steer::Route53Records, zone_id, record, sets)
+            }
+            Self::SteerCheck { zone_id, record, sets } | Self::SteerMove { zone_id, record, sets } => {
+                (Steer::Route53Health, zone_id, record, sets)
+            }
+            Self::DnsCheck { zone, record, sets } | Self::DnsReplace { zone, record, sets } => {
+                (Steer::Rfc2136, zone, record, sets)
+            }
+            Self::MeshDnsCheck { zone, record, sets } | Self::MeshDnsAnswer { zone, record, sets } => {
+                (Steer::MeshDns, zone, record, sets)
+            }
+            Self::Route53CreateToken { .. }
+            | Self::Route53HealthCheck { .. }
+            | Self::Route53SetUp { .. }
+            | Self::DnsCreateToken { .. } => return None,
+        };
+        Some(RecordStep { steer, zone, record, sets })
+    }
+}
+
+impl fmt::Display for RecordSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.kind.as_str())?;
+        match self.routing {
+            Routing::Simple => {}
+            Routing::Weighted(weight) => write!(f, " weight {weight}")?,
+            Routing::FailoverPrimary => f.write_str(" failover primary")?,
+            Routing::FailoverSecondary => f.write_str(" failover secondary")?,
+        }
+        match &self.data {
+            RecordData::Values { ttl_seconds, values } => write!(f, " {} (TTL {ttl_seconds} s)", values.join(", ")),
+            RecordData::Alias { dns_name, .. } => write!(f, " alias {dns_name}"),
+        }
+    }
+}

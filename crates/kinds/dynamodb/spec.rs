@@ -1,0 +1,102 @@
+//! DynamoDB global tables. Every replica accepts writes, so nothing is fenced or promoted: traffic waits until the target's
+//! replica is at most `objectives.rpo` behind.
+//!
+//! Only CloudWatch of the region that sends has the latency. If that region does not answer, the step does not wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_regions, check_text};
+use crate::shared::template;
+use crate::{Arn, Change, Context, Declares, Facts, Object, PartOf, Permissions, Template, TemplateStep};
+
+/// The table has the same name in all regions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DynamodbGlobalTable {
+    /// Table name.
+    pub table: String,
+    /// Regions with a replica.
+    pub regions: BTreeSet<RegionId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    Check,
+    AwaitLag,
+}
+
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::AwaitLag];
+
+    fn undo(self) -> Option<Self> {
+        None
+    }
+
+    fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "dynamodb-check",
+                role: Role::Look,
+                part_of: PartOf::Moves,
+                title: "look at the replica of {target}",
+                details: "see that {target} is active here, as a replica beside {from}; changes nothing",
+                precondition: "none",
+                read_back: "the table and its replica here are active",
+            },
+            Self::AwaitLag => &Facts {
+                name: "dynamodb-await-lag",
+                role: Role::AwaitLag,
+                part_of: PartOf::Moves,
+                title: "wait until {target} has the writes of {from}",
+                details: "wait until replication of {target} from {from} is at most {lag_max} behind; not if {from} cannot be \
+                          asked",
+                precondition: "none",
+                read_back: "the newest latency, or that none can be read",
+            },
+        }
+    }
+}
+
+impl Declares for DynamodbGlobalTable {
+    type Does = Does;
+    const KEY: &'static str = "dynamodb-global-table";
+    const DOC: &'static str = "A DynamoDB global table.";
+    const LAG: Option<&'static str> = Some("CloudWatch's ReplicationLatency");
+    const NOUN: &'static str = "replica";
+    const ONE: &'static str = "a DynamoDB table";
+    const MULTI_WRITER: bool = true;
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.regions.iter().map(|region| (region, self.table.clone())).collect()
+    }
+
+    fn object(&self, _: Does, region: &RegionId) -> Option<Object> {
+        self.regions.contains(region).then(|| Object { system: "dynamodb", name: self.table.clone() })
+    }
+
+    fn counting(&self) -> Option<Change> {
+        let table = Arn { service: "dynamodb", region: "*".to_owned(), rest: format!("table/{}", self.table) };
+        Some(Change { name: "CountItemsForSafetyRules", actions: &["dynamodb:Scan"], resources: vec![table] })
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check_text(&self.table, &format!("{path}.table"), found);
+        check_regions(context, self.regions.iter(), &format!("{path}.regions"), found);
+    }
+
+    fn permissions(&self, _: &RegionId) -> Permissions {
+        Permissions {
+            looks: &["dynamodb:DescribeGlobalTable", "dynamodb:DescribeTable"],
+            looks_elsewhere: &["cloudwatch:GetMetricStatistics"],
+            changes: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! ECS services: the target's gets at least the tasks that the manifest names, and traffic waits until it is steady.
+
+use std::collections::BTreeMap;
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_regions, check_text};
+use crate::shared::template;
+use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+
+/// One service in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Ecs {
+    /// The service in each region.
+    pub services: BTreeMap<RegionId, EcsService>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EcsService {
+    /// Cluster name.
+    pub cluster: String,
+    /// Service name.
+    pub service: String,
+    /// Tasks that run at least while the region is active.
+    pub tasks: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    Check,
+    Scale,
+    Restore,
+}
+
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
+
+    fn undo(self) -> Option<Self> {
+        match self {
+            Self::Scale => Some(Self::Restore),
+            Self::Check | Self::Restore => None,
+        }
+    }
+
+    fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "ecs-check",
+                role: Role::Look,
+                part_of: PartOf::Moves,
+                title: "look at service {service}",
+                details: "see that service {service} of {cluster} is active, and note its count; changes nothing",
+                precondition: "none",
+                read_back: "the service is active; its desired count is recorded",
+            },
+            Self::Scale => &Facts {
+                name: "ecs-scale",
+                role: Role::Capacity,
+                part_of: PartOf::Moves,
+                title: "scale service {service} to {tasks} tasks",
+                details: "service {service} of {cluster}: at least {tasks} running tasks, steady",
+                precondition: "the service is active",
+                read_back: "the service is steady with at least this many running tasks",
+            },
+            Self::Restore => &Facts {
+                name: "ecs-restore",
+                role: Role::Capacity,
+                part_of: PartOf::Undo,
+                title: "give service {service} its former count",
+                details: "service {service} of {cluster}: the count that {as_of} noted",
+                precondition: "the service is active, and its former count is known",
+                read_back: "the service has its former desired count",
+            },
+        }
+    }
+}
+
+impl Declares for Ecs {
+    type Does = Does;
+    const KEY: &'static str = "ecs";
+    const DOC: &'static str = "ECS services.";
+    const NOUN: &'static str = "service";
+    const ONE: &'static str = "an ECS service";
+    const HAS_STATUS: bool = true;
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.services.iter().map(|(region, own)| (region, format!("{}/{}", own.cluster, own.service))).collect()
+    }
+
+    fn words(&self, region: &RegionId) -> Vec<(&'static str, String)> {
+        let Some(EcsService { cluster, service, tasks }) = self.services.get(region).cloned() else {
+            return Vec::new();
+        };
+        vec![("{cluster}", cluster), ("{service}", service), ("{tasks}", tasks.to_string())]
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        let at = format!("{path}.services");
+        check_regions(context, self.services.keys(), &at, found);
+        for (region, own) in &self.services {
+            check_text(&own.cluster, &format!("{at}.{region}.cluster"), found);
+            check_text(&own.service, &format!("{at}.{region}.service"), found);
+        }
+    }
+
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        let changes = self.names().remove(region).map(|name| Change {
+            name: "ScaleTasks",
+            actions: &["ecs:UpdateService"],
+            resources: vec![Arn { service: "ecs", region: region.to_string(), rest: format!("service/{name}") }],
+        });
+        Permissions {
+            looks: &["ecs:DescribeTaskDefinition"],
+            looks_elsewhere: &["ecs:DescribeServices"],
+            changes: changes.into_iter().collect(),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! ElastiCache Global Datastore: one replication group takes writes, and those of other regions follow it.
+//!
+//! The replication is asynchronous, and the one call that moves the writes (FailoverGlobalReplicationGroup) waits for
+//! nothing, so the newest writes of a cache may be lost. The call proves nothing about the old region; it is made after
+//! the grant and before traffic moves. AWS makes the old group a follower automatically.
+
+use std::collections::BTreeMap;
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_regions, check_text};
+use crate::shared::template;
+use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+
+/// The Global Datastore, and its replication group in each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Elasticache {
+    /// Identifier of the Global Datastore, with the prefix that AWS gave it: `ldgnf-shop`.
+    pub global_datastore: String,
+    /// Identifier of the replication group, by region.
+    pub groups: BTreeMap<RegionId, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    Check,
+    Open,
+    GiveBack,
+}
+
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Open, Self::GiveBack];
+
+    fn undo(self) -> Option<Self> {
+        match self {
+            Self::Open => Some(Self::GiveBack),
+            Self::Check | Self::GiveBack => None,
+        }
+    }
+
+    fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "elasticache-check",
+                role: Role::Look,
+                part_of: PartOf::Moves,
+                title: "look at the cache {target}",
+                details: "see that {target} is in the Global Datastore {all}; changes nothing",
+                precondition: "none",
+                read_back: "the replication group is a member of the datastore",
+            },
+            Self::Open => &Facts {
+                name: "elasticache-failover",
+                role: Role::Admit,
+                part_of: PartOf::Moves,
+                title: "let the cache {target} take the writes",
+                details: "FailoverGlobalReplicationGroup: {target} takes the writes of {all}, and {source} follows it. The newest \
+                          writes of the cache may be lost",
+                precondition: "the datastore is available",
+                read_back: "the replication group is the primary of the datastore, which is available",
+            },
+            Self::GiveBack => &Facts {
+                name: "elasticache-give-back",
+                role: Role::StopRequests,
+                part_of: PartOf::Undo,
+                title: "let the cache {source} take the writes again",
+                details: "FailoverGlobalReplicationGroup: {source} takes the writes of {all} again",
+                precondition: "the datastore is available",
+                read_back: "the old region's replication group is the primary of the datastore, which is available",
+            },
+        }
+    }
+}
+
+impl Declares for Elasticache {
+    type Does = Does;
+    const KEY: &'static str = "elasticache";
+    const DOC: &'static str = "An ElastiCache Global Datastore.";
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.groups.iter().map(|(region, group)| (region, group.clone())).collect()
+    }
+
+    fn shared(&self) -> Option<&str> {
+        Some(&self.global_datastore)
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check_text(&self.global_datastore, &format!("{path}.global-datastore"), found);
+        let at = format!("{path}.groups");
+        check_regions(context, self.groups.keys(), &at, found);
+        for (region, group) in &self.groups {
+            check_text(group, &format!("{at}.{region}"), found);
+        }
+    }
+
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        let arn = |region: String, rest: String| Arn { service: "elasticache", region, rest };
+        let groups = self.groups.iter().map(|(region, group)| {
+            // AWS keeps these names in lower case.
+            arn(region.to_string(), format!("replicationgroup:{}", group.to_lowercase()))
+        });
+        let global = arn(String::new(), format!("globalreplicationgroup:{}", self.global_datastore));
+        let changes = self.groups.contains_key(region).then(|| Change {
+            name: "MoveTheGlobalDatastore",
+            actions: &["elasticache:FailoverGlobalReplicationGroup"],
+            resources: groups.chain([global]).collect(),
+        });
+        Permissions {
+            looks: &["elasticache:DescribeGlobalReplicationGroups"],
+            looks_elsewhere: &[],
+            changes: changes.into_iter().collect(),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Event source mappings of Lambda: they read a queue or a stream and call a function. Those of the region that serves are
+//! enabled, those of the others are not, so that no event is worked on twice.
+//!
+//! A running function finishes its batch after its mapping is disabled, so this step proves nothing about writes. The
+//! old region's mappings are disabled alongside the fence, before the new ones are enabled.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_regions, check_text};
+use crate::shared::template;
+use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+
+/// The most mappings in one region. One step changes all of them.
+const MAPPINGS_MAX: usize = 16;
+
+/// The mappings of each region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LambdaEventSource {
+    /// UUIDs of the event source mappings, by region. They are enabled where the service is active, and disabled
+    /// elsewhere.
+    pub mappings: BTreeMap<RegionId, BTreeSet<String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Does {
+    Check,
+    Disable,
+    EnableAgain,
+    Enable,
+    DisableAgain,
+}
+
+impl Template for Does {
+    const ALL: &'static [Self] = &[Self::Check, Self::Disable, Self::EnableAgain, Self::Enable, Self::DisableAgain];
+
+    fn undo(self) -> Option<Self> {
+        match self {
+            Self::Disable => Some(Self::EnableAgain),
+            Self::Enable => Some(Self::DisableAgain),
+            Self::Check | Self::EnableAgain | Self::DisableAgain => None,
+        }
+    }
+
+    fn facts(self) -> &'static Facts {
+        match self {
+            Self::Check => &Facts {
+                name: "lambda-check",
+                role: Role::Look,
+                part_of: PartOf::Moves,
+                title: "look at the event source mappings in {to}",
+                details: "see that {target} exist; changes nothing",
+                precondition: "none",
+                read_back: "every mapping is enabled or disabled",
+            },
+            Self::Disable => &Facts {
+                name: "lambda-disable",
+                role: Role::StopRequests,
+                part_of: PartOf::Moves,
+                title: "disable the event source mappings in {from}",
+                details: "UpdateEventSourceMapping: functions in {from} get no more events of {source}",
+                precondition: "the mappings exist",
+                read_back: "every mapping is disabled",
+            },
+            Self::EnableAgain => &Facts {
+                name: "lambda-enable-again",
+                role: Role::Admit,
+                part_of: PartOf::Undo,
+                title: "enable the event source mappings in {from} again",
+                details: "UpdateEventSourceMapping: functions in {from} get the events of {source} again",
+                precondition: "the mappings exist",
+                read_back: "every mapping is enabled",
+            },
+            Self::Enable => &Facts {
+                name: "lambda-enable",
+                role: Role::Admit,
+                part_of: PartOf::Moves,
+                title: "enable the event source mappings in {to}",
+                details: "UpdateEventSourceMapping: functions in {to} get the events of {target}",
+                precondition: "the mappings exist",
+                read_back: "every mapping is enabled",
+            },
+            Self::DisableAgain => &Facts {
+                name: "lambda-disable-again",
+                role: Role::StopRequests,
+                part_of: PartOf::Undo,
+                title: "disable the event source mappings in {to} again",
+                details: "UpdateEventSourceMapping: functions in {to} get no more events of {target}",
+                precondition: "the mappings exist",
+                read_back: "every mapping is disabled",
+            },
+        }
+    }
+}
+
+impl Declares for LambdaEventSource {
+    type Does = Does;
+    const KEY: &'static str = "lambda-event-source";
+    const DOC: &'static str = "Event source mappings of Lambda functions.";
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        let joined = |uuids: &BTreeSet<String>| uuids.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        self.mappings.iter().map(|(region, uuids)| (region, joined(uuids))).collect()
+    }
+
+    fn identities(&self) -> Vec<(&RegionId, String)> {
+        self.mappings
+            .iter()
+            .flat_map(|(region, uuids)| uuids.iter().map(move |uuid| (region, uuid.to_ascii_lowercase())))
+            .collect()
+    }
+
+    fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        template::all(self, from, to)
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        let at = format!("{path}.mappings");
+        check_regions(context, self.mappings.keys(), &at, found);
+        for (region, uuids) in &self.mappings {
+            let at = format!("{at}.{region}");
+            let hint = "1 to 16 UUIDs, as `aws lambda list-event-source-mappings` shows them";
+            found.unless((1..=MAPPINGS_MAX).contains(&uuids.len()), &at, "none, or too many mappings", hint);
+            for uuid in uuids {
+                check_text(uuid, &at, found);
+            }
+        }
+    }
+
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        let mapping = |uuid: &String| Arn {
+            service: "lambda",
+            region: region.to_string(),
+            rest: format!("event-source-mapping:{uuid}"),
+        };
+        let changes = self.mappings.get(region).map(|uuids| Change {
+            name: "SwitchTheEventSources",
+            actions: &["lambda:UpdateEventSourceMapping"],
+            resources: uuids.iter().map(mapping).collect(),
+        });
+        Permissions {
+            looks: &["lambda:GetEventSourceMapping"],
+            looks_elsewhere: &[],
+            changes: changes.into_iter().collect(),
+        }
+    }
+}

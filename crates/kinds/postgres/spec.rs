@@ -1,0 +1,190 @@
+//! A self-managed PostgreSQL primary and its streaming replicas.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use mesh_model::ids::RegionId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{Problems, check_regions, check_text};
+use crate::writer::{DatabaseProperties, Found};
+use crate::{Context, Declares, Permissions};
+
+mod step;
+mod writer;
+
+pub use step::PostgresStep;
+
+/// PostgreSQL cuts longer names.
+const NAME_MAX: usize = 63;
+const PATH_MAX: usize = 255;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Postgresql {
+    /// The server in every region of the service.
+    pub instances: BTreeMap<RegionId, PostgresInstance>,
+}
+
+/// How an agent of its region reaches the server of one region.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct PostgresInstance {
+    /// Host name or address that agents connect to.
+    pub host: String,
+    /// Its port.
+    #[schemars(range(min = 1, max = 65_535), extend("default" = 5432))]
+    pub port: u16,
+    /// The database that the mesh connects to, and keeps its notes in.
+    #[schemars(extend("default" = "postgres"))]
+    pub database: String,
+    /// A superuser of the mesh's own. A fence ends no session of it.
+    pub user: String,
+    /// File with its password, in the agents' `credentials_dir`.
+    pub password_file: Option<String>,
+    /// Encrypt and verify. Required if a password is sent to another host.
+    #[serde(rename = "tls", default, serialize_with = "Tls::wrap", deserialize_with = "Tls::ca_file")]
+    #[schemars(with = "Option<Tls>")]
+    pub ca_file: Option<String>,
+    /// Its data directory on its host. Only needed for `meshctl rejoin`.
+    pub data_directory: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+struct Tls {
+    /// CA certificates (PEM) for the server's certificate: a file in the agents' `credentials_dir`.
+    ca_file: String,
+}
+
+impl Tls {
+    fn wrap<S: serde::Serializer>(ca_file: &Option<String>, to: S) -> Result<S::Ok, S::Error> {
+        ca_file.clone().map(|ca_file| Self { ca_file }).serialize(to)
+    }
+
+    fn ca_file<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+        Ok(Option::<Self>::deserialize(from)?.map(|tls| tls.ca_file))
+    }
+}
+
+impl PostgresInstance {
+    /// Its name in logs, reasons and the list of outstanding calls.
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
+impl Declares for Postgresql {
+    type Does = PostgresStep;
+    const KEY: &'static str = "postgresql";
+    const DOC: &'static str = "A PostgreSQL primary and its streaming replicas.";
+    const LAG: Option<&'static str> = Some("replayed WAL");
+    /// A replica is queried directly and reports its current lag. The age of the last answer counts as loss.
+    const LAG_INTERVAL: Duration = Duration::from_secs(1);
+    const NOUN: &'static str = "PostgreSQL server";
+    const DATABASE: Option<DatabaseProperties> = Some(DatabaseProperties {
+        fence_drops_packets: false,
+        active_fence: true,
+        rebuilds_in_place: true,
+        counts_rows: true,
+        slow_promotion: None,
+    });
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.instances.iter().map(|(region, one)| (region, one.address())).collect()
+    }
+
+    /// A server is fenced as a whole, whichever database the manifest connects to.
+    fn identities(&self) -> Vec<(&RegionId, String)> {
+        let host = |one: &PostgresInstance| one.host.trim_end_matches('.').to_ascii_lowercase();
+        self.instances.iter().map(|(region, one)| (region, format!("{}:{}", host(one), one.port))).collect()
+    }
+
+    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<Found<'m>> {
+        Some(writer::of(self, name, from, to))
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        check_instances(context, &self.instances, &format!("{path}.instances"), found);
+    }
+
+    fn permissions(&self, _: &RegionId) -> Permissions {
+        Permissions::default()
+    }
+}
+
+fn check_instances(
+    context: &Context<'_>,
+    instances: &BTreeMap<RegionId, PostgresInstance>,
+    at: &str,
+    found: &mut Problems,
+) {
+    check_regions(context, instances.keys(), at, found);
+    for region in context.regions.keys().filter(|region| !instances.contains_key(region)) {
+        found.add(
+            at,
+            format!("no server in {region}"),
+            "name the primary or streaming replica of every region of the service",
+        );
+    }
+    for (region, instance) in instances {
+        check_instance(instance, &format!("{at}.{region}"), found);
+    }
+    let mut addresses: Vec<String> = instances.values().map(PostgresInstance::address).collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    found.unless(
+        addresses.len() == instances.len(),
+        at,
+        "two regions name the same server",
+        "a primary and its replica are two servers",
+    );
+}
+
+fn check_instance(instance: &PostgresInstance, at: &str, found: &mut Problems) {
+    check_text(&instance.host, &format!("{at}.host"), found);
+    found.unless(instance.port > 0, &format!("{at}.port"), "zero", "1 to 65535; PostgreSQL's own is 5432");
+    for (key, name) in [("database", &instance.database), ("user", &instance.user)] {
+        check_text(name, &format!("{at}.{key}"), found);
+        found.unless(name.len() <= NAME_MAX, &format!("{at}.{key}"), "too long", "at most 63 bytes");
+    }
+    for (key, name) in [("password-file", &instance.password_file), ("tls.ca-file", &instance.ca_file)] {
+        found.unless(
+            name.as_deref().is_none_or(is_file_name),
+            &format!("{at}.{key}"),
+            format!("{:?} is not a file name", name.as_deref().unwrap_or_default()),
+            "the name alone: agents look for it in the directory that their configuration names",
+        );
+    }
+    found.unless(
+        instance.password_file.is_none() || instance.ca_file.is_some() || is_here(&instance.host),
+        &format!("{at}.tls"),
+        "a password would be sent over a connection that nobody verified",
+        "name the authorities under `tls: {ca-file: …}`",
+    );
+    found.unless(
+        instance.data_directory.as_deref().is_none_or(is_plain_path),
+        &format!("{at}.data-directory"),
+        "is not a plain absolute path",
+        "like /var/lib/postgresql/15/main, without `..`",
+    );
+}
+
+pub fn is_file_name(name: &str) -> bool {
+    let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(inner) && !name.starts_with('.')
+}
+
+pub fn is_here(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+fn is_plain_path(path: &str) -> bool {
+    path.len() <= PATH_MAX
+        && path.len() > 1
+        && path.starts_with('/')
+        && !path.contains(char::is_control)
+        && path.split('/').skip(1).all(|part| !part.is_empty() && part != "." && part != "..")
+}

@@ -1,0 +1,203 @@
+//! The steps on a PostgreSQL server: their parameters, roles and wording.
+
+use std::time::Duration;
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use mesh_model::step_output::Findings;
+use serde::{Deserialize, Serialize};
+
+use crate::postgres::PostgresInstance;
+use crate::{FenceUse, ResourceStep, StepProperties, StepSpec};
+
+/// A statement sent to PostgreSQL carries a deadline on the server's own clock, two seconds after its session began,
+/// and does nothing after it. The remainder allows for a clock that is being slewed.
+const CALL_LIFETIME: Duration = Duration::from_secs(5);
+/// The wait before a repeat for PostgreSQL. Its reads never lag writes, but a sent statement may need a moment to run.
+const SETTLE: Duration = Duration::from_millis(250);
+/// The server answers from its catalog, and has no quota of calls.
+const FENCE_READ_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What one step does to one server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+pub enum PostgresStep {
+    /// Checks that the target can take over: it is in recovery and a replica of `source` (or, with `promoted_ok`,
+    /// promoted already). Also records its position.
+    #[serde(rename = "postgres-check-replica")]
+    CheckReplica { instance: PostgresInstance, source: PostgresInstance, promoted_ok: bool },
+    /// No database takes sessions any more but a superuser's, new transactions are read-only, open sessions are ended.
+    /// With `replica_ok`, a server that has become a replica counts as closed.
+    #[serde(rename = "postgres-fence")]
+    Fence { instance: PostgresInstance, replica_ok: bool },
+    /// Restores exactly the settings that the fence noted before it changed them.
+    #[serde(rename = "postgres-unfence")]
+    Unfence { instance: PostgresInstance },
+    /// Waits until the replica has replayed the last WAL of the fenced primary.
+    #[serde(rename = "postgres-await-caught-up")]
+    AwaitCaughtUp { instance: PostgresInstance },
+    /// Waits until the replica streams from `source` and is at most `lag_max` behind it.
+    #[serde(rename = "postgres-await-lag")]
+    AwaitLag { instance: PostgresInstance, source: PostgresInstance, lag_max: Duration },
+    /// Calls pg_promote on the timeline that the check saw, and waits until the server is writable on a newer one.
+    #[serde(rename = "postgres-promote")]
+    Promote { instance: PostgresInstance },
+    /// Makes a former primary a replica of `source`, by pg_rewind or a base backup, on its own host. If it has writes that
+    /// `source` lacks, a copy of its data directory is kept.
+    #[serde(rename = "postgres-rejoin")]
+    Rejoin { instance: PostgresInstance, source: PostgresInstance },
+    /// Waits until no client is at `source`, and `percent` of the sessions that its fence ended belong to applications that are
+    /// connected to `instance` now.
+    #[serde(rename = "postgres-clients")]
+    Clients { instance: PostgresInstance, source: PostgresInstance, percent: u32 },
+}
+
+impl PostgresStep {
+    // Names of the steps whose read-backs later steps need.
+    pub const CHECK_REPLICA: &str = "postgres-check-replica";
+    pub const FENCE: &str = "postgres-fence";
+    /// A rejoin keeps a diverged data directory under its path, this suffix and the source's timeline.
+    pub const KEPT_SUFFIX: &str = ".before-rejoin-t";
+
+    /// The server that it acts on.
+    pub const fn instance(&self) -> &PostgresInstance {
+        match self {
+            Self::CheckReplica { instance, .. }
+            | Self::Fence { instance, .. }
+            | Self::Unfence { instance }
+            | Self::AwaitCaughtUp { instance }
+            | Self::AwaitLag { instance, .. }
+            | Self::Promote { instance }
+            | Self::Rejoin { instance, .. }
+            | Self::Clients { instance, .. } => instance,
+        }
+    }
+}
+
+impl StepSpec for PostgresStep {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::CheckReplica { .. } => Self::CHECK_REPLICA,
+            Self::Fence { .. } => Self::FENCE,
+            Self::Unfence { .. } => "postgres-unfence",
+            Self::AwaitCaughtUp { .. } => "postgres-await-caught-up",
+            Self::AwaitLag { .. } => "postgres-await-lag",
+            Self::Promote { .. } => "postgres-promote",
+            Self::Rejoin { .. } => "postgres-rejoin",
+            Self::Clients { .. } => "postgres-clients",
+        }
+    }
+
+    fn role(&self) -> Role {
+        match self {
+            Self::CheckReplica { .. } => Role::LookAtTarget,
+            Self::Fence { .. } => Role::Fence,
+            Self::Unfence { .. } => Role::Admit,
+            Self::AwaitCaughtUp { .. } => Role::CatchUp,
+            Self::AwaitLag { .. } => Role::AwaitLag,
+            Self::Promote { .. } => Role::Promote,
+            Self::Rejoin { .. } => Role::Rebuild,
+            Self::Clients { .. } => Role::Clients,
+        }
+    }
+
+    fn details(&self, duration: fn(Duration) -> String) -> String {
+        match self {
+            Self::CheckReplica { instance, source, .. } => format!(
+                "see that {} is a replica of {} that can be promoted; changes nothing",
+                instance.address(),
+                source.address()
+            ),
+            Self::Fence { instance, .. } => format!(
+                "{}: connection limit 0 on every database, new transactions read-only, open sessions ended",
+                instance.address()
+            ),
+            Self::Unfence { instance } => {
+                format!("{}: the limits and settings that the fence noted", instance.address())
+            }
+            Self::AwaitCaughtUp { instance } => {
+                format!("wait until {} has replayed the last WAL of the fenced primary", instance.address())
+            }
+            Self::AwaitLag { instance, source, lag_max } => format!(
+                "wait until {} is at most {} behind {}",
+                instance.address(),
+                duration(*lag_max),
+                source.address()
+            ),
+            Self::Clients { instance, source, percent } => format!(
+                "wait until {percent} % of the sessions of {} belong to applications that are at {}",
+                source.address(),
+                instance.address()
+            ),
+            Self::Promote { instance } => {
+                format!("promote {} to a newer timeline and admit sessions there", instance.address())
+            }
+            Self::Rejoin { instance, source } => format!(
+                "make {} a replica of {}, by pg_rewind or else by a base backup; diverged data is copied first",
+                instance.address(),
+                source.address()
+            ),
+        }
+    }
+
+    fn precondition(&self) -> &'static str {
+        match self {
+            Self::CheckReplica { .. } => "none",
+            Self::Fence { .. } | Self::Unfence { .. } => {
+                "the server is a primary, and no newer fence or un-fence was there"
+            }
+            Self::AwaitCaughtUp { .. } => "the fence's read-back names the last WAL of the primary",
+            Self::AwaitLag { .. } => "the server is in recovery",
+            Self::Promote { .. } => {
+                "the server is in recovery on the timeline that the look saw, or was promoted from it"
+            }
+            Self::Rejoin { .. } => {
+                "the agent runs on the server's host and may rebuild the data directory; the source is a primary of the \
+                 same cluster on a newer timeline"
+            }
+            Self::Clients { .. } => "none",
+        }
+    }
+
+    fn read_back(&self) -> &'static str {
+        match self {
+            Self::CheckReplica { .. } => "in recovery, with its timeline, its lag and whether it streams",
+            Self::Fence { .. } => {
+                "no database takes sessions, none is open, a write is refused; the last WAL is recorded"
+            }
+            Self::Unfence { .. } => "the former limits and settings are in force",
+            Self::AwaitCaughtUp { .. } => "the replayed WAL reaches the fenced primary's last",
+            Self::AwaitLag { .. } => "in recovery, with a lag that is small enough",
+            Self::Promote { .. } => "out of recovery, on a newer timeline, sessions admitted, writable",
+            Self::Rejoin { .. } => "in recovery, streaming from the source on its timeline",
+            Self::Clients { .. } => "pg_stat_activity of both servers",
+        }
+    }
+
+    fn properties(&self) -> StepProperties {
+        StepProperties {
+            call_lifetime: CALL_LIFETIME,
+            settle: SETTLE,
+            fence_read_interval: FENCE_READ_INTERVAL,
+            partial_fence_stops_clients: true,
+            active_fence: true,
+            reports_log_position: matches!(self, Self::Fence { .. }),
+            rebuild_awaits_replication: matches!(self, Self::Rejoin { .. }),
+            ..StepProperties::DEFAULT
+        }
+    }
+
+    fn resource(&self, region: &RegionId) -> String {
+        format!("postgres/{region}/{}", self.instance().address())
+    }
+
+    fn fence_for(&self, _: FenceUse) -> Option<ResourceStep> {
+        let Self::Fence { instance, .. } = self else { return None };
+        Some(Self::Fence { instance: instance.clone(), replica_ok: true }.into())
+    }
+
+    fn replication_problem(&self, output: &Findings) -> Option<String> {
+        let Self::CheckReplica { source, .. } = self else { return None };
+        output.standalone.then(|| format!("it is not a replica, and gets no more writes of {}", source.address()))
+    }
+}

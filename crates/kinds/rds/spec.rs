@@ -1,0 +1,170 @@
+//! Amazon RDS: a primary DB instance and its cross-region read replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh_model::ids::RegionId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
+use crate::writer::{DatabaseProperties, Found};
+use crate::{Arn, Change, Context, Declares, Permissions};
+
+mod status;
+mod step;
+mod writer;
+
+pub use status::{BUSY_FOR, DbStatus};
+pub use step::{ASIDE, FormerInstance, RdsStep, SecurityGroupPurpose};
+
+/// `protect` renames an old instance to NAME-left-at-gN, and shortens a long name for that. This many characters of the
+/// name are always kept.
+const NAME_KEPT: usize = 40;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Rds {
+    /// The instance in every region of the service.
+    pub instances: BTreeMap<RegionId, RdsInstance>,
+    /// Automated backups of a promoted instance. Failback needs them.
+    #[schemars(range(min = 1, max = 35), extend("default" = 7))]
+    pub backup_retention_days: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct RdsInstance {
+    /// DB instance identifier.
+    pub instance: String,
+    /// The groups of an instance that may be written: what un-fence restores.
+    pub security_groups: BTreeSet<String>,
+    /// A group without ingress rules: what a fence puts in their place.
+    pub closed_security_group: String,
+    #[serde(flatten)]
+    pub placement: Placement,
+}
+
+/// The settings of a new replica in its region, if there is no older instance to copy them from. They are not inherited
+/// from a source in another region.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub struct Placement {
+    /// With it `meshctl protect --in` can create the replica in a region that has no instance yet.
+    pub subnet_group: Option<String>,
+    /// The key of such a new replica, if the database is encrypted: keys are regional.
+    pub kms_key: Option<String>,
+    /// The parameter group of such a new replica: groups are regional.
+    pub parameter_group: Option<String>,
+}
+
+impl Declares for Rds {
+    type Does = RdsStep;
+    const KEY: &'static str = "rds";
+    const DOC: &'static str = "A primary DB instance and its cross-region read replicas.";
+    const LAG: Option<&'static str> = Some("CloudWatch's ReplicaLag");
+    const NOUN: &'static str = "RDS instance";
+    const HAS_STATUS: bool = true;
+    const DATABASE: Option<DatabaseProperties> = Some(DatabaseProperties {
+        fence_drops_packets: true,
+        active_fence: false,
+        rebuilds_in_place: false,
+        counts_rows: false,
+        slow_promotion: Some("RDS needs 5 to 10 minutes for a promotion"),
+    });
+
+    fn names(&self) -> BTreeMap<&RegionId, String> {
+        self.instances.iter().map(|(region, one)| (region, one.instance.clone())).collect()
+    }
+
+    fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<Found<'m>> {
+        Some(writer::of(self, name, from, to))
+    }
+
+    fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+        let Self { instances, backup_retention_days } = self;
+        let at = format!("{path}.instances");
+        check_in_every_region(context, instances, &at, found);
+        for (region, instance) in instances {
+            let at = format!("{at}.{region}");
+            check_text(&instance.instance, &format!("{at}.instance"), found);
+            check_text(&instance.closed_security_group, &format!("{at}.closed-security-group"), found);
+            found.unless(
+                !instance.security_groups.is_empty() && instance.security_groups.len() <= ITEMS_MAX,
+                &format!("{at}.security-groups"),
+                "empty, or more than 16",
+                "name the groups of an instance that may be written: un-fence restores exactly these",
+            );
+            found.unless(
+                !instance.security_groups.contains(&instance.closed_security_group),
+                &format!("{at}.closed-security-group"),
+                "is one of the open groups, so a fence would close nothing",
+                "make a security group without ingress rules",
+            );
+        }
+        found.unless(
+            (1..=35).contains(backup_retention_days),
+            &format!("{path}.backup-retention-days"),
+            format!("{backup_retention_days} days"),
+            "RDS keeps 1 to 35 days; failback needs at least 1",
+        );
+    }
+
+    fn permissions(&self, region: &RegionId) -> Permissions {
+        Permissions {
+            looks: &["rds:DescribeDBSnapshots", "rds:DescribeEvents", "cloudwatch:GetMetricStatistics"],
+            looks_elsewhere: &["rds:DescribeDBInstances"],
+            changes: self.changes(region),
+        }
+    }
+}
+
+impl Rds {
+    fn changes(&self, region: &RegionId) -> Vec<Change> {
+        let Some(own) = self.instances.get(region) else { return Vec::new() };
+        let arn =
+            |region: &RegionId, rest: &str| Arn { service: "rds", region: region.to_string(), rest: rest.to_owned() };
+        let database = |region: &RegionId, one: &RdsInstance| arn(region, &format!("db:{}*", kept(&one.instance)));
+        let snapshot = arn(region, &format!("snapshot:{}*-left-at-*", kept(&own.instance)));
+        let sources = self.instances.iter().filter(|(other, _)| *other != region);
+        vec![
+            Change {
+                name: "FenceAndPromote",
+                actions: &["rds:ModifyDBInstance", "rds:PromoteReadReplica", "rds:RebootDBInstance"],
+                resources: vec![database(region, own)],
+            },
+            Change {
+                name: "KeepWhatAClosedDatabaseHas",
+                actions: &["rds:CreateDBSnapshot"],
+                resources: vec![database(region, own), snapshot],
+            },
+            Change {
+                name: "MakeAStandbyAgain",
+                actions: &["rds:AddTagsToResource", "rds:CreateDBInstanceReadReplica"],
+                resources: vec![
+                    database(region, own),
+                    arn(region, "og:*"),
+                    arn(region, "pg:*"),
+                    arn(region, "subgrp:*"),
+                ],
+            },
+            // RDS repeats the request in the source's region, so a condition on the region would refuse it ("Creating a read
+            // replica in a different AWS Region").
+            Change {
+                name: "CopyFromOtherRegions",
+                actions: &["rds:CreateDBInstanceReadReplica"],
+                resources: sources.map(|(other, one)| database(other, one)).collect(),
+            },
+            Change {
+                name: "GiveTheStandbyItsParameters",
+                actions: &["rds:ModifyDBInstance"],
+                resources: vec![arn(region, "pg:*")],
+            },
+        ]
+    }
+}
+
+/// The beginning of an instance's name. It is in lower case, as RDS stores it, because IAM's comparison is
+/// case-sensitive.
+fn kept(instance: &str) -> String {
+    instance.to_lowercase().chars().take(NAME_KEPT).collect()
+}

@@ -1,0 +1,44 @@
+//! Dynamic updates (RFC 2136) to a zone's own server: BIND, Knot DNS, PowerDNS.
+
+use mesh_model::ids::ServiceId;
+
+use crate::dns::{DnsProvider, DnsStep, Mechanism, RecordSet, TrafficRecord, plain};
+use crate::problems::Problems;
+use crate::{Context, ResourceStep};
+
+pub struct Rfc2136;
+
+impl DnsProvider for Rfc2136 {
+    fn noun(&self) -> &'static str {
+        "the zone's server"
+    }
+
+    fn mechanism(&self) -> Mechanism {
+        Mechanism::ZoneUpdate
+    }
+
+    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems) {
+        plain::check(context, name, path, found);
+    }
+
+    fn would_accept(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::DnsCheck { zone, record, sets }.into()
+    }
+
+    fn publish(&self, zone: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::DnsReplace { zone, record, sets }.into()
+    }
+
+    fn create_token(&self, zone: String, record: String) -> Option<ResourceStep> {
+        Some(DnsStep::DnsCreateToken { zone, record }.into())
+    }
+
+    fn refuses_weights(&self, _: &ServiceId, name: &TrafficRecord) -> Option<String> {
+        Some(format!(
+            "{} is in zone {}, whose server does not support weights: its traffic goes to one region at a time. To shift \
+             it, make it a CNAME of a name with `steer: mesh-dns` or `steer: route53-records`, and put that name \
+             into the manifest instead",
+            name.record, name.zone_id
+        ))
+    }
+}

@@ -1,0 +1,150 @@
+//! Amazon Route 53, which moves a name in one of two ways.
+
+use mesh_model::aws::partition;
+use mesh_model::ids::{NameError, RegionId, ServiceId};
+
+use crate::dns::{DnsProvider, DnsStep, Mechanism, RecordSet, Setup, TrafficRecord};
+use crate::problems::Problems;
+use crate::{Arn, Change, Context, Permissions, ResourceStep};
+
+mod check;
+mod setup;
+
+pub use setup::{failover_sets, is_private, url};
+
+/// A move changes the record sets, which needs the control plane.
+pub struct Records;
+
+/// A move changes what the agents answer to the health checks of failover record sets.
+pub struct HealthChecks;
+
+impl DnsProvider for Records {
+    fn noun(&self) -> &'static str {
+        "Route 53"
+    }
+
+    fn mechanism(&self) -> Mechanism {
+        Mechanism::ZoneUpdate
+    }
+
+    /// The rules for all names are those of Route 53.
+    fn check(&self, _: &Context<'_>, _: &TrafficRecord, _: &str, _: &mut Problems) {}
+
+    fn would_accept(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::Route53Check { zone_id, record, sets }.into()
+    }
+
+    fn publish(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::Route53Replace { zone_id, record, sets }.into()
+    }
+
+    fn create_token(&self, zone_id: String, record: String) -> Option<ResourceStep> {
+        Some(DnsStep::Route53CreateToken { zone_id, record }.into())
+    }
+
+    fn refuses_weights(&self, _: &ServiceId, _: &TrafficRecord) -> Option<String> {
+        None
+    }
+
+    fn may_move_first(&self) -> bool {
+        true
+    }
+
+    fn warning(&self, from: &RegionId) -> Option<String> {
+        let control = partition::of_region(from.as_str()).global_region;
+        let lost = if from.as_str() == control { ", the region this plan leaves" } else { "" };
+        Some(format!(
+            "changing Route 53 records needs the Route 53 control plane in {control}{lost}: while it is down, the \
+             traffic steps wait"
+        ))
+    }
+
+    fn permissions(&self, name: &TrafficRecord) -> Permissions {
+        let zone = Arn { service: "route53", region: String::new(), rest: format!("hostedzone/{}", name.zone_id) };
+        Permissions {
+            // `meshctl doctor` checks for the table of a DNS controller that would revert the records.
+            looks: &["dynamodb:DescribeTable"],
+            looks_elsewhere: &[
+                "route53:GetChange",
+                "route53:GetHealthCheck",
+                "route53:GetHostedZone",
+                "route53:ListHostedZones",
+                "route53:ListResourceRecordSetProtections",
+                "route53:ListResourceRecordSets",
+            ],
+            changes: vec![Change {
+                name: "MoveRecordsAndTheirTokens",
+                actions: &["route53:ChangeResourceRecordSets"],
+                resources: vec![zone],
+            }],
+        }
+    }
+
+    /// The name itself and its fencing token. IAM compares them with an octal code in place of the asterisk (Route 53
+    /// developer guide, "Using IAM policy conditions").
+    fn iam_condition(&self, name: &TrafficRecord) -> Option<(&'static str, Vec<String>)> {
+        let record = name.record.replace('*', "\\052");
+        Some(("route53:ChangeResourceRecordSetsNormalizedRecordNames", vec![format!("_mesh.{record}"), record]))
+    }
+}
+
+impl DnsProvider for HealthChecks {
+    fn noun(&self) -> &'static str {
+        "Route 53"
+    }
+
+    fn mechanism(&self) -> Mechanism {
+        Mechanism::HealthChecks
+    }
+
+    fn check(&self, context: &Context<'_>, name: &TrafficRecord, path: &str, found: &mut Problems) {
+        check::check(context, name, path, found);
+    }
+
+    fn would_accept(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::SteerCheck { zone_id, record, sets }.into()
+    }
+
+    fn publish(&self, zone_id: String, record: String, sets: Vec<RecordSet>) -> ResourceStep {
+        DnsStep::SteerMove { zone_id, record, sets }.into()
+    }
+
+    fn create_token(&self, zone_id: String, record: String) -> Option<ResourceStep> {
+        Some(DnsStep::Route53CreateToken { zone_id, record }.into())
+    }
+
+    fn refuses_weights(&self, service: &ServiceId, name: &TrafficRecord) -> Option<String> {
+        Some(format!(
+            "{} follows health checks, which cannot be weighted: its traffic goes to one region at a time. Write `steer: \
+             route53-records` for it, then `meshctl traffic repair {service}`, to shift it",
+            name.record
+        ))
+    }
+
+    fn record_sets(&self, context: &Context<'_>, name: &TrafficRecord, _: &RegionId) -> Result<Vec<RecordSet>, String> {
+        Ok(failover_sets(context, name))
+    }
+
+    fn set_up(&self, context: &Context<'_>, active: &RegionId) -> Result<Setup, NameError> {
+        setup::set_up(context, active)
+    }
+
+    fn permissions(&self, name: &TrafficRecord) -> Permissions {
+        let looks_elsewhere = &[
+            "route53:CreateHealthCheck",
+            "route53:GetChange",
+            "route53:GetHealthCheck",
+            "route53:GetHealthCheckStatus",
+            "route53:GetHostedZone",
+            "route53:ListHealthChecks",
+            "route53:ListHostedZones",
+            "route53:ListResourceRecordSetProtections",
+            "route53:ListResourceRecordSets",
+        ];
+        Permissions { looks_elsewhere, ..Records.permissions(name) }
+    }
+
+    fn iam_condition(&self, name: &TrafficRecord) -> Option<(&'static str, Vec<String>)> {
+        Records.iam_condition(name)
+    }
+}

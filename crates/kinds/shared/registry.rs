@@ -1,0 +1,148 @@
+//! Makes the enums of all resources and all steps from the list of kinds. Their methods only dispatch to the kind.
+
+macro_rules! kinds {
+    (
+        resources { $( $Kind:ident($Spec:ty, $Step:ty), )+ }
+        others { $( $Other:ident($OtherSpec:ty, $OtherStep:ty), )+ }
+    ) => {
+        kinds!(@steps $( $Kind($Spec, $Step), )+ $( $Other($OtherSpec, $OtherStep), )+);
+
+        /// A resource of any kind, as a manifest declares it.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum ResourceSpec {
+            $( #[schemars(description = <$Spec>::DOC)] $Kind($Spec), )+
+        }
+
+        /// The keys of the kinds in a resource of the manifest.
+        pub const KEYS: &[&str] = &[$( <$Spec>::KEY, )+];
+        /// [`Declares::ONE`] of each, in the same order.
+        pub const ONES: &[&str] = &[$( <$Spec>::ONE, )+];
+
+        $( impl $Spec {
+            /// The resource, if it is of this kind.
+            pub const fn of(resource: &ResourceSpec) -> Option<&Self> {
+                if let ResourceSpec::$Kind(resource) = resource { Some(resource) } else { None }
+            }
+
+            pub fn write(&self) -> Keys {
+                keys(self)
+            }
+        } )+
+
+        impl ResourceSpec {
+            pub const fn key(&self) -> &'static str {
+                match self { $( Self::$Kind(_) => <$Spec>::KEY, )+ }
+            }
+
+            pub const fn lag(&self) -> Option<&'static str> {
+                match self { $( Self::$Kind(_) => <$Spec>::LAG, )+ }
+            }
+
+            pub const fn lag_interval(&self) -> Duration {
+                match self { $( Self::$Kind(_) => <$Spec>::LAG_INTERVAL, )+ }
+            }
+
+            pub const fn noun(&self) -> &'static str {
+                match self { $( Self::$Kind(_) => <$Spec>::NOUN, )+ }
+            }
+
+            pub const fn drafted_as(&self) -> Option<&'static str> {
+                match self { $( Self::$Kind(_) => <$Spec>::DRAFTED_AS, )+ }
+            }
+
+            pub const fn is_multi_writer(&self) -> bool {
+                match self { $( Self::$Kind(_) => <$Spec>::MULTI_WRITER, )+ }
+            }
+
+            pub const fn has_status(&self) -> bool {
+                match self { $( Self::$Kind(_) => <$Spec>::HAS_STATUS, )+ }
+            }
+
+            pub const fn database(&self) -> Option<writer::DatabaseProperties> {
+                match self { $( Self::$Kind(_) => <$Spec>::DATABASE, )+ }
+            }
+
+            pub fn write(&self) -> Keys {
+                match self { $( Self::$Kind(resource) => resource.write(), )+ }
+            }
+
+            pub fn names(&self) -> BTreeMap<&RegionId, String> {
+                match self { $( Self::$Kind(resource) => resource.names(), )+ }
+            }
+
+            pub fn shared(&self) -> Option<&str> {
+                match self { $( Self::$Kind(resource) => resource.shared(), )+ }
+            }
+
+            pub fn identities(&self) -> Vec<(&RegionId, String)> {
+                match self { $( Self::$Kind(resource) => resource.identities(), )+ }
+            }
+
+            pub fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+                match self { $( Self::$Kind(resource) => resource.templates(from, to), )+ }
+            }
+
+            pub fn writer<'m>(&'m self, name: &'m str, from: &'m RegionId, to: &'m RegionId) -> Option<writer::Found<'m>> {
+                match self { $( Self::$Kind(resource) => resource.writer(name, from, to), )+ }
+            }
+
+            pub fn warning(&self, to: &RegionId) -> Option<String> {
+                match self { $( Self::$Kind(resource) => resource.warning(to), )+ }
+            }
+
+            pub fn counting(&self) -> Option<Change> {
+                match self { $( Self::$Kind(resource) => resource.counting(), )+ }
+            }
+
+            pub fn check(&self, context: &Context<'_>, path: &str, found: &mut Problems) {
+                match self { $( Self::$Kind(resource) => resource.check(context, path, found), )+ }
+            }
+
+            pub fn permissions(&self, region: &RegionId) -> Permissions {
+                match self { $( Self::$Kind(resource) => resource.permissions(region), )+ }
+            }
+        }
+    };
+    (@steps $( $Kind:ident($Spec:ty, $Step:ty), )+) => {
+        /// A step of any kind. It dereferences to its [`StepSpec`].
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(untagged)]
+        pub enum ResourceStep {
+            $( $Kind($Step), )+
+        }
+
+        impl ResourceStep {
+            /// `None`: no such kind, or parameters that do not fit it.
+            pub fn read(kind: &str, parameters: Keys) -> Option<Self> {
+                $( if kind == <$Spec>::KEY {
+                    return serde_json::from_value(parameters.into()).ok().map(Self::$Kind);
+                } )+
+                None
+            }
+
+            pub fn write(&self) -> Keys {
+                keys(self)
+            }
+
+            pub const fn kind(&self) -> &'static str {
+                match self { $( Self::$Kind(_) => <$Spec>::KEY, )+ }
+            }
+        }
+
+        impl std::ops::Deref for ResourceStep {
+            type Target = dyn StepSpec;
+
+            fn deref(&self) -> &Self::Target {
+                match self { $( Self::$Kind(step) => step, )+ }
+            }
+        }
+
+        $( impl From<$Step> for ResourceStep {
+            fn from(step: $Step) -> Self {
+                Self::$Kind(step)
+            }
+        } )+
+    };
+}
+pub(crate) use kinds;

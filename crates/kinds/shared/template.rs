@@ -1,0 +1,220 @@
+//! Steps whose only parameters are the resource and the two regions. A kind lists them in an enum, with a role and texts
+//! for each, and the planner orders them by their roles.
+
+use std::time::Duration;
+
+use mesh_model::ids::{RegionId, StepId};
+use mesh_model::role::Role;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::{Declares, Draft, ResourceStep, StepProperties, StepSpec};
+
+/// The enum of a kind's steps.
+pub trait Template: Copy + 'static {
+    /// Changes that have the same role run in this order.
+    const ALL: &'static [Self];
+
+    /// The step that reverses this one when a run is aborted.
+    fn undo(self) -> Option<Self>;
+
+    fn facts(self) -> &'static Facts;
+}
+
+/// The role and the texts of one step of a kind. In the texts, `{source}` and `{target}` stand for the resource in the
+/// old and the new region, `{from}` and `{to}` for these regions, `{all}` for the name that all regions share, and
+/// `{as_of}` and `{lag_max}` for the fields of the [`Deed`]. [`Declares::words`] adds more.
+#[derive(Debug)]
+pub struct Facts {
+    /// The id of the step is this name, followed by the name of the resource.
+    pub name: &'static str,
+    pub role: Role,
+    pub part_of: PartOf,
+    pub title: &'static str,
+    /// What is changed, and how.
+    pub details: &'static str,
+    pub precondition: &'static str,
+    pub read_back: &'static str,
+}
+
+/// The plans that have a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartOf {
+    /// Failovers and switchovers.
+    Moves,
+    Switchovers,
+    /// `meshctl protect`.
+    Protection,
+    /// The step only undoes another one.
+    Undo,
+}
+
+/// One step on one resource, in a move between two regions. For a check without a move, `from` and `to` are the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(serialize = "R: Serialize, D: Template", deserialize = "R: Deserialize<'de>, D: Template"))]
+pub struct Deed<R, D> {
+    pub resource: R,
+    #[serde(rename = "type", serialize_with = "write_name", deserialize_with = "read_name")]
+    pub does: D,
+    pub from: RegionId,
+    pub to: RegionId,
+    /// For a step that changes capacity, and for its undo: the check that recorded the previous capacity.
+    pub as_of: Option<StepId>,
+    /// For a step of a move that waits for replication: the greatest acceptable lag.
+    pub lag_max: Duration,
+}
+
+impl<R, D> Deed<R, D> {
+    pub fn new(resource: R, does: D, from: &RegionId, to: &RegionId) -> Self {
+        Self { resource, does, from: from.clone(), to: to.clone(), as_of: None, lag_max: Duration::ZERO }
+    }
+}
+
+/// What a step acts on in one region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Object {
+    /// `ecs`, `kubernetes`.
+    pub system: &'static str,
+    pub name: String,
+}
+
+/// A [`Deed`] of any kind, as the planner needs it.
+pub trait TemplateStep {
+    fn facts(&self) -> &'static Facts;
+
+    /// The region whose agents carry it out.
+    fn region(&self) -> &RegionId;
+
+    fn object(&self, region: &RegionId) -> Option<Object>;
+
+    /// Whether the manifest names the object that it acts on. If not, no plan has this step.
+    fn has_object(&self) -> bool;
+
+    /// The step and its undo, with the parameters that the planner sets.
+    fn draft(&self, as_of: Option<StepId>, lag_max: Duration) -> Draft;
+
+    fn is_check(&self) -> bool {
+        matches!(self.facts().role, Role::LookAtTarget | Role::Look)
+    }
+}
+
+/// Every step of a resource, for a move between two regions.
+pub fn all<R: Declares<Does = D> + Clone + 'static, D: Template>(
+    resource: &R,
+    from: &RegionId,
+    to: &RegionId,
+) -> Vec<Box<dyn TemplateStep>>
+where
+    Deed<R, D>: TemplateStep,
+{
+    let step = |does: &D| -> Box<dyn TemplateStep> { Box::new(Deed::new(resource.clone(), *does, from, to)) };
+    D::ALL.iter().map(step).collect()
+}
+
+impl<R: Declares<Does = D> + Clone, D: Template> TemplateStep for Deed<R, D>
+where
+    Self: Into<ResourceStep>,
+{
+    fn facts(&self) -> &'static Facts {
+        self.does.facts()
+    }
+
+    fn region(&self) -> &RegionId {
+        let (from, to) = (&self.from, &self.to);
+        match self.facts().role {
+            Role::Fence | Role::StopRequests => from,
+            Role::LookAtTarget
+            | Role::Look
+            | Role::CatchUp
+            | Role::AwaitLag
+            | Role::Grant
+            | Role::Promote
+            | Role::Admit
+            | Role::Capacity
+            | Role::Rebuild
+            | Role::Traffic
+            | Role::Verify
+            | Role::Clients
+            | Role::Notify
+            | Role::Custom
+            | Role::CustomCheck
+            | Role::Pause => to,
+        }
+    }
+
+    fn object(&self, region: &RegionId) -> Option<Object> {
+        self.resource.object(self.does, region)
+    }
+
+    fn has_object(&self) -> bool {
+        self.object(self.region()).is_some() && (!R::MULTI_WRITER || self.object(&self.from).is_some())
+    }
+
+    fn draft(&self, as_of: Option<StepId>, lag_max: Duration) -> Draft {
+        let step = Self { as_of, lag_max, ..self.clone() };
+        let undo = self.does.undo().map(|does| Self { does, ..step.clone() }.into());
+        Draft { title: step.filled(self.facts().title), action: step.into(), undo }
+    }
+}
+
+impl<R: Declares<Does = D>, D: Template> StepSpec for Deed<R, D> {
+    fn name(&self) -> &'static str {
+        self.does.facts().name
+    }
+
+    fn role(&self) -> Role {
+        self.does.facts().role
+    }
+
+    fn properties(&self) -> StepProperties {
+        // A database whose replica can be promoted on its own implements `Writer` instead.
+        StepProperties { multi_writer: R::MULTI_WRITER, managed_handover: true, ..StepProperties::DEFAULT }
+    }
+
+    fn resource(&self, region: &RegionId) -> String {
+        match (self.resource.shared(), self.resource.object(self.does, region)) {
+            (Some(shared), _) => format!("{}/{shared}", R::KEY),
+            (None, Some(Object { system, name })) => format!("{system}/{region}/{name}"),
+            (None, None) => format!("{}/{region}/", R::KEY),
+        }
+    }
+
+    fn details(&self, duration: fn(Duration) -> String) -> String {
+        self.filled(self.does.facts().details).replace("{lag_max}", &duration(self.lag_max))
+    }
+
+    fn precondition(&self) -> &'static str {
+        self.does.facts().precondition
+    }
+
+    fn read_back(&self) -> &'static str {
+        self.does.facts().read_back
+    }
+}
+
+impl<R: Declares, D> Deed<R, D> {
+    fn filled(&self, text: &str) -> String {
+        let Self { resource, from, to, .. } = self;
+        let name = |region: &RegionId| resource.names().remove(region).unwrap_or_else(|| region.to_string());
+        let words = [
+            ("{target}", name(to)),
+            ("{source}", name(from)),
+            ("{to}", to.to_string()),
+            ("{from}", from.to_string()),
+            ("{all}", resource.shared().unwrap_or_default().to_owned()),
+            ("{as_of}", self.as_of.as_ref().map_or("the look", StepId::as_str).to_owned()),
+        ];
+        let words = words.into_iter().chain(resource.words(to));
+        words.fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, &value))
+    }
+}
+
+fn write_name<S: Serializer>(step: &impl Template, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(step.facts().name)
+}
+
+fn read_name<'de, D: Deserializer<'de>, T: Template>(deserializer: D) -> Result<T, D::Error> {
+    let name = String::deserialize(deserializer)?;
+    let step = T::ALL.iter().find(|step| step.facts().name == name);
+    step.copied().ok_or_else(|| D::Error::custom("the type is not a step of this kind"))
+}

@@ -1,0 +1,85 @@
+//! What the planner asks of a database that has one writer. The database says what each step does; the planner says when, in
+//! which region and for how long.
+
+use std::time::Duration;
+
+use mesh_model::ids::Generation;
+
+use crate::{Context, Draft, ResourceStep};
+
+/// A database of the manifest, or why it cannot be moved between these regions.
+pub type Found<'m> = Result<Box<dyn Writer + 'm>, String>;
+
+/// The properties of a kind that has a [`Writer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatabaseProperties {
+    /// Its fence drops packets, so clients wait for their timeouts. Otherwise it refuses them.
+    pub fence_drops_packets: bool,
+    /// `active` under the manifest's `fence` may refer to its fence.
+    pub active_fence: bool,
+    /// A rebuild replaces the data of the former primary. Otherwise that is kept beside the new replica.
+    pub rebuilds_in_place: bool,
+    /// A safety rule may count the rows of a table.
+    pub counts_rows: bool,
+    /// A sentence on how long a promotion takes, if that is minutes.
+    pub slow_promotion: Option<&'static str>,
+}
+
+/// One database in a move: the source is in the active region, the target in another one.
+pub trait Writer {
+    /// The name of the database's resource in the manifest.
+    fn name(&self) -> &str;
+
+    /// Checks whether the target can take over. With `promoted_ok`, a manually promoted target is accepted.
+    fn look(&self, promoted_ok: bool) -> Draft;
+
+    /// Waits until the target is at most `lag_max` behind. Returns the target's name, and the action.
+    fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep);
+
+    /// After these steps, one after the other, the source accepts no writes.
+    fn fence(&self) -> Vec<Draft>;
+
+    /// Waits until the target has every write of the fenced source.
+    fn catch_up(&self) -> Draft;
+
+    fn promote(&self) -> Draft;
+
+    /// What the target needs after its promotion. Traffic does not wait for it.
+    fn after_promotion(&self) -> Option<Draft>;
+
+    /// Waits until `percent` of the source's clients use the target. None: this database does not show its clients.
+    fn watch_clients(&self, percent: u32) -> Option<Draft>;
+
+    /// Makes the target a replica of the source again.
+    fn protect(&self, context: &Context<'_>, past: Past) -> Protection;
+
+    /// The same on the target's own host, for `meshctl rejoin`. None: the mesh has no access to that host.
+    fn rejoin(&self, context: &Context<'_>) -> Option<Rebuild>;
+}
+
+/// What is known of the region that becomes a standby.
+#[derive(Clone, Copy)]
+pub struct Past {
+    /// It had write authority once.
+    pub has_written: bool,
+    /// Distinguishes the data that is kept now from what was kept after earlier moves.
+    pub left_at: Generation,
+}
+
+pub struct Protection {
+    pub steps: Vec<Rebuild>,
+    /// What is kept or replaced.
+    pub warning: Option<String>,
+}
+
+/// A step that rebuilds a replica. Its region and its timeout do not follow from its role.
+pub struct Rebuild {
+    pub draft: Draft,
+    /// It runs in the source's region, not in the target's.
+    pub at_source: bool,
+    /// The name of the action of this database that it waits for.
+    pub after: Option<&'static str>,
+    pub timeout: Duration,
+    /// None: as many as for any other call.
+    pub attempts_max: Option<u32>,
+}

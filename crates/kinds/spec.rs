@@ -1,0 +1,168 @@
+//! The pure half of every kind of resource: its keys, rules, steps and permissions (docs/adding-a-resource.md).
+//!
+//! Every kind implements [`Declares`], and its steps implement [`StepSpec`]. A database that the mesh fences and
+//! promotes step by step also has a [`writer::Writer`], and a DNS name has a [`dns::DnsProvider`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mesh_model::ids::RegionId;
+use mesh_model::role::Role;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::problems::Problems;
+use self::shared::registry::kinds;
+
+/// What all kinds share.
+mod shared {
+    pub(crate) mod context;
+    pub(crate) mod kind;
+    pub(crate) mod permissions;
+    pub mod problems;
+    pub(crate) mod registry;
+    pub(crate) mod settings;
+    pub(crate) mod step;
+    pub(crate) mod template;
+    pub mod writer;
+}
+
+pub use shared::context::Context;
+pub use shared::kind::Declares;
+pub use shared::permissions::{Arn, Change, Permissions};
+pub use shared::settings::{Percent, RegionRole, Risk, WriterMode};
+pub use shared::step::{CALL_LIFETIME, Draft, FenceUse, SETTLE, StepProperties, StepSpec};
+pub use shared::template::{Deed, Facts, Object, PartOf, Template, TemplateStep};
+pub use shared::{problems, writer};
+
+pub mod api_gateway {
+    mod spec;
+    pub use spec::*;
+}
+pub mod aurora {
+    mod spec;
+    pub use spec::*;
+}
+pub mod auto_scaling {
+    mod spec;
+    pub use spec::*;
+}
+pub mod dns {
+    mod spec;
+    pub use spec::*;
+}
+pub mod dynamodb {
+    mod spec;
+    pub use spec::*;
+}
+pub mod ecs {
+    mod spec;
+    pub use spec::*;
+}
+pub mod eks {
+    mod spec;
+    pub use spec::*;
+}
+pub mod elasticache {
+    mod spec;
+    pub use spec::*;
+}
+pub mod lambda {
+    mod spec;
+    pub use spec::*;
+}
+pub mod mesh_dns {
+    mod spec;
+    pub use spec::*;
+}
+pub mod msk {
+    mod spec;
+    pub use spec::*;
+}
+pub mod postgres {
+    mod spec;
+    pub use spec::*;
+}
+pub mod rds {
+    mod spec;
+    pub use spec::*;
+}
+pub mod rfc2136 {
+    mod spec;
+    pub use spec::*;
+}
+pub mod route53 {
+    mod spec;
+    pub use spec::*;
+}
+
+// Each kind with its type and the type of its steps. A manifest lists the `others` under `fence` and `traffic`.
+kinds! {
+    resources {
+        Rds(rds::Rds, rds::RdsStep),
+        Postgresql(postgres::Postgresql, postgres::PostgresStep),
+        DynamodbGlobalTable(dynamodb::DynamodbGlobalTable, Deed<dynamodb::DynamodbGlobalTable, dynamodb::Does>),
+        Eks(eks::Eks, Deed<eks::Eks, eks::Does>),
+        Ecs(ecs::Ecs, Deed<ecs::Ecs, ecs::Does>),
+        Msk(msk::Msk, Deed<msk::Msk, msk::Does>),
+        Aurora(aurora::Aurora, Deed<aurora::Aurora, aurora::Does>),
+        Elasticache(elasticache::Elasticache, Deed<elasticache::Elasticache, elasticache::Does>),
+        AutoScaling(auto_scaling::AutoScaling, Deed<auto_scaling::AutoScaling, auto_scaling::Does>),
+        LambdaEventSource(lambda::LambdaEventSource, Deed<lambda::LambdaEventSource, lambda::Does>),
+    }
+    others {
+        ApiGateway(api_gateway::ApiGateway<'_>, api_gateway::StageStep),
+        Dns(dns::TrafficRecord, dns::DnsStep),
+    }
+}
+
+/// A resource or a step of any kind as `serde` maps it, for the wire and for drafts.
+pub type Keys = serde_json::Map<String, Value>;
+
+impl ResourceSpec {
+    /// `None`: no such kind, or keys that do not fit it.
+    pub fn read(kind: &str, keys: &Keys) -> Option<Self> {
+        serde_json::from_value(serde_json::json!({ kind: keys })).ok()
+    }
+
+    pub fn regions(&self) -> Vec<&RegionId> {
+        self.names().into_keys().collect()
+    }
+
+    /// Whether the resource has one writer, which a failover moves by a promotion.
+    pub fn is_promoted(&self) -> bool {
+        self.database().is_some() || self.template_roles().contains(&Role::Promote)
+    }
+
+    /// Whether a move takes it away from the active region, and does not only add to the target.
+    pub fn is_taken(&self) -> bool {
+        let takes = [Role::Fence, Role::StopRequests, Role::Promote, Role::Admit];
+        self.database().is_some() || self.template_roles().iter().any(|role| takes.contains(role))
+    }
+
+    /// Whether a move only checks it.
+    pub fn is_only_looked_at(&self) -> bool {
+        let roles = self.template_roles();
+        !roles.is_empty() && roles.iter().all(|role| matches!(role, Role::LookAtTarget | Role::Look))
+    }
+
+    /// The steps that examine its part in `here`, while `active` serves. They change nothing. A copy that accepts writes is
+    /// compared with the active region's, and that one with any other.
+    pub fn checks(&self, active: &RegionId, here: &RegionId) -> Vec<Box<dyn TemplateStep>> {
+        let others = self.names().into_keys().filter(|region| *region != here);
+        let from = if self.is_multi_writer() { others.min_by_key(|region| *region != active) } else { Some(active) };
+        let mut steps = from.map(|from| self.templates(from, here)).unwrap_or_default();
+        steps.retain(|step| step.is_check() && step.has_object());
+        steps
+    }
+
+    fn template_roles(&self) -> Vec<Role> {
+        let steps = self.regions().first().map(|region| self.templates(region, region)).unwrap_or_default();
+        steps.iter().map(|step| step.facts().role).collect()
+    }
+}
+
+fn keys(value: &impl Serialize) -> Keys {
+    if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { Keys::new() }
+}
