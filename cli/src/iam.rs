@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh_core::kinds::{Arn, Change, Declares, Permissions};
+use mesh_core::kinds::{Arn, Change, Permissions, ResourceKind};
 use mesh_core::manifest::{Channel, Manifest, Predicate, Probe};
 use mesh_core::model::aws::partition;
 use mesh_core::model::ids::RegionId;

@@ -1,6 +1,6 @@
 //! The pure half of every kind of resource: its keys, rules, steps and permissions (docs/adding-a-resource.md).
 //!
-//! Every kind implements [`Declares`], and its steps implement [`StepSpec`]. A database that the mesh fences and
+//! Every kind implements [`ResourceKind`], and its steps implement [`StepSpec`]. A database that the mesh fences and
 //! promotes step by step also has a [`writer::Writer`], and a DNS name has a [`dns::DnsProvider`].
 
 use std::collections::BTreeMap;
@@ -29,11 +29,11 @@ mod shared {
 }
 
 pub use shared::context::Context;
-pub use shared::kind::Declares;
+pub use shared::kind::ResourceKind;
 pub use shared::permissions::{Arn, Change, Permissions};
 pub use shared::settings::{Percent, RegionRole, Risk, WriterMode};
 pub use shared::step::{CALL_LIFETIME, Draft, FenceUse, SETTLE, StepProperties, StepSpec};
-pub use shared::template::{Deed, Facts, Object, PartOf, Template, TemplateStep};
+pub use shared::template::{Object, PartOf, StepInfo, StepParams, Template, TemplateStep};
 pub use shared::{problems, writer};
 
 pub mod api_gateway {
@@ -102,14 +102,14 @@ kinds! {
     resources {
         Rds(rds::Rds, rds::RdsStep),
         Postgresql(postgres::Postgresql, postgres::PostgresStep),
-        DynamodbGlobalTable(dynamodb::DynamodbGlobalTable, Deed<dynamodb::DynamodbGlobalTable, dynamodb::Does>),
-        Eks(eks::Eks, Deed<eks::Eks, eks::Does>),
-        Ecs(ecs::Ecs, Deed<ecs::Ecs, ecs::Does>),
-        Msk(msk::Msk, Deed<msk::Msk, msk::Does>),
-        Aurora(aurora::Aurora, Deed<aurora::Aurora, aurora::Does>),
-        Elasticache(elasticache::Elasticache, Deed<elasticache::Elasticache, elasticache::Does>),
-        AutoScaling(auto_scaling::AutoScaling, Deed<auto_scaling::AutoScaling, auto_scaling::Does>),
-        LambdaEventSource(lambda::LambdaEventSource, Deed<lambda::LambdaEventSource, lambda::Does>),
+        DynamodbGlobalTable(dynamodb::DynamodbGlobalTable, StepParams<dynamodb::DynamodbGlobalTable, dynamodb::Step>),
+        Eks(eks::Eks, StepParams<eks::Eks, eks::Step>),
+        Ecs(ecs::Ecs, StepParams<ecs::Ecs, ecs::Step>),
+        Msk(msk::Msk, StepParams<msk::Msk, msk::Step>),
+        Aurora(aurora::Aurora, StepParams<aurora::Aurora, aurora::Step>),
+        Elasticache(elasticache::Elasticache, StepParams<elasticache::Elasticache, elasticache::Step>),
+        AutoScaling(auto_scaling::AutoScaling, StepParams<auto_scaling::AutoScaling, auto_scaling::Step>),
+        LambdaEventSource(lambda::LambdaEventSource, StepParams<lambda::LambdaEventSource, lambda::Step>),
     }
     others {
         ApiGateway(api_gateway::ApiGateway<'_>, api_gateway::StageStep),
@@ -159,7 +159,7 @@ impl ResourceSpec {
 
     fn template_roles(&self) -> Vec<Role> {
         let steps = self.regions().first().map(|region| self.templates(region, region)).unwrap_or_default();
-        steps.iter().map(|step| step.facts().role).collect()
+        steps.iter().map(|step| step.info().role).collect()
     }
 }
 

@@ -6,7 +6,7 @@ use mesh_core::diagnostics::alike::{self, Kinship, Matches, kinship};
 use mesh_core::diagnostics::{Cluster, Finding, Inventory, NodeGroup, Sight};
 use mesh_core::kinds::eks::Eks;
 use mesh_core::kinds::rds::Rds;
-use mesh_core::kinds::{Declares, KEYS, ONES};
+use mesh_core::kinds::{KEYS, ONES, ResourceKind};
 
 use super::databases::{Databases, Entry};
 use super::declared::{self, Found};

@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{FENCE_NAME_MAX, Problems};
-use crate::{Arn, Change, Context, Declares, Draft, Permissions, ResourceStep, StepProperties, StepSpec};
+use crate::{Arn, Change, Context, Draft, Permissions, ResourceKind, ResourceStep, StepProperties, StepSpec};
 
 /// The longest API identifier and stage name that API Gateway accepts.
 const API_ID_MAX: usize = 64;
@@ -149,8 +149,8 @@ impl<'m> ApiGateway<'m> {
     }
 }
 
-impl Declares for ApiGateway<'_> {
-    type Does = StageStep;
+impl ResourceKind for ApiGateway<'_> {
+    type Step = StageStep;
     const KEY: &'static str = "api-gateway-throttle";
 
     fn names(&self) -> BTreeMap<&RegionId, String> {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
 use mesh_core::health::signal::FenceState;
-use mesh_core::kinds::aurora::{Aurora, Does};
+use mesh_core::kinds::aurora::{Aurora, Step};
 use mesh_core::kinds::rds::DbStatus;
-use mesh_core::kinds::{Declares, Deed, Template};
+use mesh_core::kinds::{ResourceKind, StepParams, Template};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 use mesh_core::model::step_output::Findings;
@@ -46,7 +46,7 @@ pub(crate) struct AuroraProvider {
 #[async_trait]
 impl Kind for AuroraProvider {
     type Resource = Aurora;
-    type Step = Deed<Aurora, Does>;
+    type Step = StepParams<Aurora, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
@@ -55,24 +55,24 @@ impl Kind for AuroraProvider {
     async fn observe(
         &self,
         job: &Job,
-        deed: &Deed<Aurora, Does>,
+        params: &StepParams<Aurora, Step>,
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let rds = Rds::new(&self.aws.config(&self.aws.region));
-        let global = rds.global_cluster(&deed.resource.global_cluster).await?;
-        let clusters = Clusters::for_step(deed, &global);
-        Ok(match deed.does {
-            Does::Check => match deed.resource.clusters.get(&deed.to) {
+        let global = rds.global_cluster(&params.resource.global_cluster).await?;
+        let clusters = Clusters::for_step(params, &global);
+        Ok(match params.step {
+            Step::Check => match params.resource.clusters.get(&params.to) {
                 Some(name) => check(&clusters, &rds.db_cluster(name).await?),
-                None => not_here(&deed.to),
+                None => not_here(&params.to),
             },
-            Does::AwaitNear => near(lag_here(&deed.resource, &self.aws, unix_now()).await?),
-            Does::HandOver => {
+            Step::AwaitNear => near(lag_here(&params.resource, &self.aws, unix_now()).await?),
+            Step::HandOver => {
                 let seen = handed_over(&clusters, accepted);
                 // Look for a snapshot only after a failover, because it holds the writes that the failover discarded.
                 if matches!(seen, Observation::Satisfied { .. }) && !accepted {
-                    let kept = kept(&deed.resource, &self.aws, &rds).await?;
+                    let kept = kept(&params.resource, &self.aws, &rds).await?;
                     let findings = Findings { snapshot: kept, ..Findings::default() };
                     Observation::Satisfied {
                         read_back: mesh_providers::read_back::with(
@@ -84,36 +84,36 @@ impl Kind for AuroraProvider {
                     seen
                 }
             }
-            Does::AwaitHandedOver => arrived(&clusters),
-            Does::HandBack => moved(&clusters, clusters.source, accepted),
-            Does::Promote if clusters.is_writer(clusters.target) => match deed.resource.clusters.get(&deed.to) {
+            Step::AwaitHandedOver => arrived(&clusters),
+            Step::HandBack => moved(&clusters, clusters.source, accepted),
+            Step::Promote if clusters.is_writer(clusters.target) => match params.resource.clusters.get(&params.to) {
                 Some(name) => serving(&clusters, &rds.db_cluster(name).await?),
-                None => not_here(&deed.to),
+                None => not_here(&params.to),
             },
             // After a handover the old region lacks the later writes, so the mesh does not fail over to it or past it.
-            Does::Promote
-                if evidence::<serde_json::Value>(job, Does::Promote.facts().name, Does::HandOver.facts().name)
+            Step::Promote
+                if evidence::<serde_json::Value>(job, Step::Promote.info().name, Step::HandOver.info().name)
                     .is_some() =>
             {
                 elsewhere(&clusters)
             }
-            Does::Promote => moved(&clusters, clusters.target, accepted),
-            Does::AwaitReplica => follows(&clusters),
+            Step::Promote => moved(&clusters, clusters.target, accepted),
+            Step::AwaitReplica => follows(&clusters),
         })
     }
 
-    async fn call(&self, _: &Job, deed: &Deed<Aurora, Does>, before: &str) -> CallResult {
+    async fn call(&self, _: &Job, params: &StepParams<Aurora, Step>, before: &str) -> CallResult {
         let Ok(Move { to, writer_region }) = serde_json::from_str(before) else {
             return CallResult::Rejected { reason: "the check left no record of the clusters".to_owned() };
         };
-        let global = &deed.resource.global_cluster;
-        match deed.does {
-            Does::HandOver | Does::HandBack => {
+        let global = &params.resource.global_cluster;
+        match params.step {
+            Step::HandOver | Step::HandBack => {
                 Rds::new(&self.aws.config(&writer_region)).switch_over(global, &to).await
             }
-            Does::Promote => Rds::new(&self.aws.config(&self.aws.region)).fail_over(global, &to).await,
-            Does::Check | Does::AwaitNear | Does::AwaitHandedOver | Does::AwaitReplica => {
-                CallResult::Rejected { reason: format!("{} calls nothing", deed.does.facts().name) }
+            Step::Promote => Rds::new(&self.aws.config(&self.aws.region)).fail_over(global, &to).await,
+            Step::Check | Step::AwaitNear | Step::AwaitHandedOver | Step::AwaitReplica => {
+                CallResult::Rejected { reason: format!("{} calls nothing", params.step.info().name) }
             }
         }
     }
@@ -143,11 +143,11 @@ async fn things(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
     Ok(Listed { items, more })
 }
 
-/// Whether the cluster of the region that `deed` leaves accepts writes. One that has left its global cluster does.
-async fn fence_state(aws: &Aws, deed: &Deed<Aurora, Does>) -> Result<FenceState, ReadError> {
+/// Whether the cluster of the region that `params` leaves accepts writes. One that has left its global cluster does.
+async fn fence_state(aws: &Aws, params: &StepParams<Aurora, Step>) -> Result<FenceState, ReadError> {
     let rds = Rds::new(&aws.config(&aws.region));
-    let global = rds.global_cluster(&deed.resource.global_cluster).await?;
-    Ok(match (Clusters::for_step(deed, &global).source, deed.resource.clusters.get(&deed.from)) {
+    let global = rds.global_cluster(&params.resource.global_cluster).await?;
+    Ok(match (Clusters::for_step(params, &global).source, params.resource.clusters.get(&params.from)) {
         _ if global.moving.is_some() => FenceState::Unknown,
         (Some(member), _) if member.writes => FenceState::Open,
         (Some(_), _) | (None, None) => FenceState::Closed,
@@ -185,12 +185,12 @@ struct Clusters<'a> {
 }
 
 impl<'a> Clusters<'a> {
-    fn for_step(deed: &Deed<Aurora, Does>, global: &'a GlobalCluster) -> Self {
+    fn for_step(params: &StepParams<Aurora, Step>, global: &'a GlobalCluster) -> Self {
         let member = |region: &RegionId| {
-            let name = deed.resource.clusters.get(region)?.to_ascii_lowercase();
+            let name = params.resource.clusters.get(region)?.to_ascii_lowercase();
             global.members.iter().find(|member| member.id.region == *region && member.id.name == name)
         };
-        Self { global, source: member(&deed.from), target: member(&deed.to), stays: deed.from == deed.to }
+        Self { global, source: member(&params.from), target: member(&params.to), stays: params.from == params.to }
     }
 
     fn writer(&self) -> Option<&Member> {

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_in_every_region, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep, WriterMode};
+use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep, WriterMode};
 
 /// The global cluster, and its DB cluster in each region of the service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -32,7 +32,7 @@ pub struct Aurora {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
     AwaitNear,
     HandOver,
@@ -42,7 +42,7 @@ pub enum Does {
     AwaitReplica,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[
         Self::Check,
         Self::AwaitNear,
@@ -65,9 +65,9 @@ impl Template for Does {
         }
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "aurora-check",
                 role: Role::LookAtTarget,
                 part_of: PartOf::Moves,
@@ -76,7 +76,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the cluster is available, and a member of the global cluster whose writer is the old region's",
             },
-            Self::AwaitNear => &Facts {
+            Self::AwaitNear => &StepInfo {
                 name: "aurora-await-lag",
                 role: Role::AwaitLag,
                 part_of: PartOf::Switchovers,
@@ -86,7 +86,7 @@ impl Template for Does {
                 precondition: "the cluster is a replica",
                 read_back: "the newest lag that CloudWatch has",
             },
-            Self::HandOver => &Facts {
+            Self::HandOver => &StepInfo {
                 name: "aurora-switchover",
                 role: Role::Fence,
                 part_of: PartOf::Moves,
@@ -95,7 +95,7 @@ impl Template for Does {
                 precondition: "both clusters are available, and no other switchover is under way",
                 read_back: "the old region's cluster is no longer the writer, and follows the new one",
             },
-            Self::HandBack => &Facts {
+            Self::HandBack => &StepInfo {
                 name: "aurora-switch-back",
                 role: Role::Admit,
                 part_of: PartOf::Undo,
@@ -104,7 +104,7 @@ impl Template for Does {
                 precondition: "both clusters are available, and no other switchover is under way",
                 read_back: "the old region's cluster is the writer",
             },
-            Self::AwaitHandedOver => &Facts {
+            Self::AwaitHandedOver => &StepInfo {
                 name: "aurora-await-writer",
                 role: Role::CatchUp,
                 part_of: PartOf::Moves,
@@ -113,7 +113,7 @@ impl Template for Does {
                 precondition: "the switchover was done",
                 read_back: "the new region's cluster is the writer",
             },
-            Self::Promote => &Facts {
+            Self::Promote => &StepInfo {
                 name: "aurora-promote",
                 role: Role::Promote,
                 part_of: PartOf::Moves,
@@ -123,7 +123,7 @@ impl Template for Does {
                 precondition: "the region has write authority",
                 read_back: "the cluster is available, and the writer of the global cluster",
             },
-            Self::AwaitReplica => &Facts {
+            Self::AwaitReplica => &StepInfo {
                 name: "aurora-await-replica",
                 role: Role::AwaitLag,
                 part_of: PartOf::Protection,
@@ -136,8 +136,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for Aurora {
-    type Does = Does;
+impl ResourceKind for Aurora {
+    type Step = Step;
     const KEY: &'static str = "aurora";
     const DOC: &'static str = "An Aurora Global Database.";
     const LAG: Option<&'static str> = Some("CloudWatch's AuroraGlobalDBRPOLag");

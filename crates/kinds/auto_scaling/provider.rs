@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use aws_sdk_autoscaling::{Client, types};
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
-use mesh_core::kinds::auto_scaling::{AutoScaling, Does};
-use mesh_core::kinds::{Declares, Deed, Template};
+use mesh_core::kinds::auto_scaling::{AutoScaling, Step};
+use mesh_core::kinds::{ResourceKind, StepParams, Template};
 use mesh_core::manifest::Percent;
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
@@ -108,7 +108,7 @@ pub(crate) struct AutoScalingProvider {
 #[async_trait]
 impl Kind for AutoScalingProvider {
     type Resource = AutoScaling;
-    type Step = Deed<AutoScaling, Does>;
+    type Step = StepParams<AutoScaling, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
@@ -117,15 +117,15 @@ impl Kind for AutoScalingProvider {
     async fn observe(
         &self,
         job: &Job,
-        deed: &Deed<AutoScaling, Does>,
+        params: &StepParams<AutoScaling, Step>,
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
-        let Some(name) = deed.resource.groups.get(&deed.to) else {
-            return Ok(blocked(Problem::new(format!("the manifest names no group in {}", deed.to), "add it")));
+        let Some(name) = params.resource.groups.get(&params.to) else {
+            return Ok(blocked(Problem::new(format!("the manifest names no group in {}", params.to), "add it")));
         };
-        let group = group(&self.aws, &deed.to, name).await?;
-        let launches = deed.does != Does::Restore;
+        let group = group(&self.aws, &params.to, name).await?;
+        let launches = params.step != Step::Restore;
         if launches && group.suspended_processes.iter().any(|process| process == "Launch") {
             return Ok(blocked(Problem::new(
                 "the group launches no instances, since that process is suspended",
@@ -135,19 +135,19 @@ impl Kind for AutoScalingProvider {
                 ),
             )));
         }
-        let scaled = Does::Scale.facts().name;
-        let before = evidence::<Size>(job, scaled, Does::Check.facts().name);
-        Ok(match deed.does {
-            Does::Check => {
-                let had = match deed.from == deed.to {
+        let scaled = Step::Scale.info().name;
+        let before = evidence::<Size>(job, scaled, Step::Check.info().name);
+        Ok(match params.step {
+            Step::Check => {
+                let had = match params.from == params.to {
                     true => None,
-                    false => had(&self.aws, &deed.from, deed.resource.groups.get(&deed.from)).await,
+                    false => had(&self.aws, &params.from, params.resource.groups.get(&params.from)).await,
                 };
-                check(&deed.resource, &group, had, &deed.from)
+                check(&params.resource, &group, had, &params.from)
             }
-            Does::Scale => {
-                let needed = evidence::<Needed>(job, scaled, Does::Check.facts().name);
-                let needed = needed.map_or(deed.resource.at_least, |look| look.needed);
+            Step::Scale => {
+                let needed = evidence::<Needed>(job, scaled, Step::Check.info().name);
+                let needed = needed.map_or(params.resource.at_least, |look| look.needed);
                 if group.desired_capacity < needed {
                     let now = Size { desired: group.desired_capacity, max: group.max_size };
                     // A scaling policy may have lowered it since our call: the group is idle until traffic comes.
@@ -155,9 +155,9 @@ impl Kind for AutoScalingProvider {
                 }
                 serving(&group, needed, &unhealthy(&self.aws, &group).await?)
             }
-            Does::Restore => {
+            Step::Restore => {
                 // A scaling that timed out has no read-back, so its target size is used instead.
-                let needed = evidence::<Needed>(job, scaled, Does::Check.facts().name);
+                let needed = evidence::<Needed>(job, scaled, Step::Check.info().name);
                 let aim = before.zip(needed).map(|(before, look)| before.raised_to(look.needed));
                 let left = evidence(job, scaled, scaled).or(aim);
                 restore(&group, before, left, job.retried_by_person, accepted)
@@ -165,11 +165,12 @@ impl Kind for AutoScalingProvider {
         })
     }
 
-    async fn call(&self, _: &Job, deed: &Deed<AutoScaling, Does>, before: &str) -> CallResult {
-        let (Some(name), Ok(to)) = (deed.resource.groups.get(&deed.to), serde_json::from_str::<Size>(before)) else {
+    async fn call(&self, _: &Job, params: &StepParams<AutoScaling, Step>, before: &str) -> CallResult {
+        let (Some(name), Ok(to)) = (params.resource.groups.get(&params.to), serde_json::from_str::<Size>(before))
+        else {
             return CallResult::Rejected { reason: "the check left no size for the group".to_owned() };
         };
-        let call = Client::new(&self.aws.config(&deed.to)).update_auto_scaling_group().auto_scaling_group_name(name);
+        let call = Client::new(&self.aws.config(&params.to)).update_auto_scaling_group().auto_scaling_group_name(name);
         let sent = call.desired_capacity(signed(to.desired)).max_size(signed(to.max)).send().await;
         call_result(&CODES, "autoscaling:UpdateAutoScalingGroup", sent)
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, PartOf, Percent, Permissions, Template, TemplateStep};
+use crate::{Arn, Change, Context, PartOf, Percent, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 /// One group in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -28,13 +28,13 @@ pub struct AutoScaling {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
     Scale,
     Restore,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
 
     fn undo(self) -> Option<Self> {
@@ -44,9 +44,9 @@ impl Template for Does {
         }
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "auto-scaling-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -55,7 +55,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the group can launch instances",
             },
-            Self::Scale => &Facts {
+            Self::Scale => &StepInfo {
                 name: "auto-scaling-scale",
                 role: Role::Capacity,
                 part_of: PartOf::Moves,
@@ -65,7 +65,7 @@ impl Template for Does {
                 precondition: "the group can launch instances",
                 read_back: "enough instances are in service, and healthy in each target group of a load balancer",
             },
-            Self::Restore => &Facts {
+            Self::Restore => &StepInfo {
                 name: "auto-scaling-restore",
                 role: Role::Capacity,
                 part_of: PartOf::Undo,
@@ -78,8 +78,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for AutoScaling {
-    type Does = Does;
+impl ResourceKind for AutoScaling {
+    type Step = Step;
     const KEY: &'static str = "auto-scaling";
     const DOC: &'static str = "EC2 Auto Scaling groups.";
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mesh_model::ids::{NameError, RegionId, ServiceId, StepId};
 
 use crate::problems::Problems;
-use crate::{Context, Declares, Draft, Permissions, ResourceStep, mesh_dns, rfc2136, route53};
+use crate::{Context, Draft, Permissions, ResourceKind, ResourceStep, mesh_dns, rfc2136, route53};
 
 mod check;
 pub(crate) mod plain;
@@ -127,8 +127,8 @@ impl Steer {
     }
 }
 
-impl Declares for TrafficRecord {
-    type Does = DnsStep;
+impl ResourceKind for TrafficRecord {
+    type Step = DnsStep;
     const KEY: &'static str = "dns";
 
     fn names(&self) -> BTreeMap<&RegionId, String> {

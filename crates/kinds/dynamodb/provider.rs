@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mesh_core::diagnostics::{Examination, Finding, Thing};
-use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::dynamodb::{DynamodbGlobalTable, Step};
+use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{Job, Observation};
 use mesh_provider_api::{Lag, Replica};
@@ -34,7 +34,7 @@ pub(crate) struct DynamodbProvider {
 #[async_trait]
 impl Kind for DynamodbProvider {
     type Resource = DynamodbGlobalTable;
-    type Step = Deed<DynamodbGlobalTable, Does>;
+    type Step = StepParams<DynamodbGlobalTable, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
@@ -43,15 +43,17 @@ impl Kind for DynamodbProvider {
     async fn observe(
         &self,
         _: &Job,
-        deed: &Deed<DynamodbGlobalTable, Does>,
+        params: &StepParams<DynamodbGlobalTable, Step>,
         _: Option<&str>,
     ) -> Result<Observation, ReadError> {
-        let table = &deed.resource.table;
+        let table = &params.resource.table;
         let found = Dynamodb::new(&self.aws.config).table(table).await?;
-        Ok(match deed.does {
-            Does::Check => replica::observe(&found, table, &self.aws.region, &deed.from),
-            Does::AwaitLag if found.is_strong => lag::strongly_consistent(),
-            Does::AwaitLag => lag::observe(&latency(&self.aws, table, &deed.from).await?, &deed.from, deed.lag_max),
+        Ok(match params.step {
+            Step::Check => replica::observe(&found, table, &self.aws.region, &params.from),
+            Step::AwaitLag if found.is_strong => lag::strongly_consistent(),
+            Step::AwaitLag => {
+                lag::observe(&latency(&self.aws, table, &params.from).await?, &params.from, params.lag_max)
+            }
         })
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, Object, PartOf, Permissions, Template, TemplateStep};
+use crate::{Arn, Change, Context, Object, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 /// The table has the same name in all regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -24,21 +24,21 @@ pub struct DynamodbGlobalTable {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
     AwaitLag,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[Self::Check, Self::AwaitLag];
 
     fn undo(self) -> Option<Self> {
         None
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "dynamodb-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -47,7 +47,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the table and its replica here are active",
             },
-            Self::AwaitLag => &Facts {
+            Self::AwaitLag => &StepInfo {
                 name: "dynamodb-await-lag",
                 role: Role::AwaitLag,
                 part_of: PartOf::Moves,
@@ -61,8 +61,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for DynamodbGlobalTable {
-    type Does = Does;
+impl ResourceKind for DynamodbGlobalTable {
+    type Step = Step;
     const KEY: &'static str = "dynamodb-global-table";
     const DOC: &'static str = "A DynamoDB global table.";
     const LAG: Option<&'static str> = Some("CloudWatch's ReplicationLatency");
@@ -74,7 +74,7 @@ impl Declares for DynamodbGlobalTable {
         self.regions.iter().map(|region| (region, self.table.clone())).collect()
     }
 
-    fn object(&self, _: Does, region: &RegionId) -> Option<Object> {
+    fn object(&self, _: Step, region: &RegionId) -> Option<Object> {
         self.regions.contains(region).then(|| Object { system: "dynamodb", name: self.table.clone() })
     }
 

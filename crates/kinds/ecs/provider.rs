@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mesh_core::diagnostics::{Examination, Finding, Thing};
-use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::ecs::{Ecs, EcsService, Step};
+use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
@@ -52,7 +52,7 @@ pub(crate) struct EcsProvider {
 #[async_trait]
 impl Kind for EcsProvider {
     type Resource = Ecs;
-    type Step = Deed<Ecs, Does>;
+    type Step = StepParams<Ecs, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
@@ -61,14 +61,14 @@ impl Kind for EcsProvider {
     async fn observe(
         &self,
         job: &Job,
-        deed: &Deed<Ecs, Does>,
+        params: &StepParams<Ecs, Step>,
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
-        let own = deed.resource.services.get(&deed.to).ok_or_else(|| unnamed("service", &deed.to))?;
+        let own = params.resource.services.get(&params.to).ok_or_else(|| unnamed("service", &params.to))?;
         let ecs = Client::new(&self.aws.config);
         let found = ecs.service(&own.cluster, &own.service).await?;
-        let decided = decide(job, deed, own.tasks, &found, accepted.is_some());
-        if deed.does != Does::Check || !matches!(decided, Observation::Satisfied { .. }) {
+        let decided = decide(job, params, own.tasks, &found, accepted.is_some());
+        if params.step != Step::Check || !matches!(decided, Observation::Satisfied { .. }) {
             return Ok(decided);
         }
         let asked = tokio::time::timeout(WARNING_WITHIN, ecs.images(&found.task_definition));
@@ -77,8 +77,8 @@ impl Kind for EcsProvider {
         Ok(Observation::Satisfied { read_back: checked(job, &found, images).to_string() })
     }
 
-    async fn call(&self, _: &Job, deed: &Deed<Ecs, Does>, before: &str) -> CallResult {
-        let (Some(own), Ok(Before { to })) = (deed.resource.services.get(&deed.to), serde_json::from_str(before))
+    async fn call(&self, _: &Job, params: &StepParams<Ecs, Step>, before: &str) -> CallResult {
+        let (Some(own), Ok(Before { to })) = (params.resource.services.get(&params.to), serde_json::from_str(before))
         else {
             return CallResult::Rejected { reason: "the check left no count for the service".to_owned() };
         };
@@ -117,7 +117,7 @@ async fn things(aws: &Aws) -> Result<Listed<Thing>, ReadError> {
     Ok(Listed { items: items.into_iter().map(thing).collect(), more })
 }
 
-fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accepted: bool) -> Observation {
+fn decide(job: &Job, params: &StepParams<Ecs, Step>, tasks: u32, found: &Service, accepted: bool) -> Observation {
     if found.status != "ACTIVE" {
         return Observation::blocked(format!(
             "the service is {}, and will not recover automatically: create it again",
@@ -129,11 +129,11 @@ fn decide(job: &Job, deed: &Deed<Ecs, Does>, tasks: u32, found: &Service, accept
             "the service runs one task on each instance (DAEMON): it has no count, scale its instances",
         );
     }
-    match deed.does {
-        Does::Scale => scale(found, tasks, accepted),
-        Does::Restore => restore(job, deed, found, accepted),
+    match params.step {
+        Step::Scale => scale(found, tasks, accepted),
+        Step::Restore => restore(job, params, found, accepted),
         // The scaling would find a failed deployment only after the old region was closed.
-        Does::Check => failed(found).unwrap_or_else(|| satisfied(&read_back(found))),
+        Step::Check => failed(found).unwrap_or_else(|| satisfied(&read_back(found))),
     }
 }
 
@@ -183,11 +183,11 @@ fn why(found: &Service, primary: Option<&Deployment>) -> String {
 
 /// A service carries no token, so its current count is compared with the count that this run set. If the end of the
 /// scaling was not observed, that count is unknown, and a person decides.
-fn restore(job: &Job, deed: &Deed<Ecs, Does>, found: &Service, accepted: bool) -> Observation {
-    let Some(before) = recorded::<Counted>(job, deed.as_of.as_ref()) else {
+fn restore(job: &Job, params: &StepParams<Ecs, Step>, found: &Service, accepted: bool) -> Observation {
+    let Some(before) = recorded::<Counted>(job, params.as_of.as_ref()) else {
         return Observation::blocked(format!(
             "there is no read-back of {}, so the count before is not known",
-            as_of(deed)
+            as_of(params)
         ));
     };
     let left = recorded::<Counted>(job, Some(&job.step));

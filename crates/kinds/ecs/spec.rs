@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 /// One service in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -29,13 +29,13 @@ pub struct EcsService {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
     Scale,
     Restore,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[Self::Check, Self::Scale, Self::Restore];
 
     fn undo(self) -> Option<Self> {
@@ -45,9 +45,9 @@ impl Template for Does {
         }
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "ecs-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -56,7 +56,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the service is active; its desired count is recorded",
             },
-            Self::Scale => &Facts {
+            Self::Scale => &StepInfo {
                 name: "ecs-scale",
                 role: Role::Capacity,
                 part_of: PartOf::Moves,
@@ -65,7 +65,7 @@ impl Template for Does {
                 precondition: "the service is active",
                 read_back: "the service is steady with at least this many running tasks",
             },
-            Self::Restore => &Facts {
+            Self::Restore => &StepInfo {
                 name: "ecs-restore",
                 role: Role::Capacity,
                 part_of: PartOf::Undo,
@@ -78,8 +78,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for Ecs {
-    type Does = Does;
+impl ResourceKind for Ecs {
+    type Step = Step;
     const KEY: &'static str = "ecs";
     const DOC: &'static str = "ECS services.";
     const NOUN: &'static str = "service";

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding, Sight};
-use mesh_core::kinds::eks::{Does, Eks, EksCluster, Nodes};
-use mesh_core::kinds::{Declares, Deed, ResourceStep};
+use mesh_core::kinds::eks::{Eks, EksCluster, Nodes, Step};
+use mesh_core::kinds::{ResourceKind, ResourceStep, StepParams};
 use mesh_core::model::aws::states::{State, of_eks_issue, of_eks_nodegroup};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{CallResult, Job, Observation};
@@ -43,7 +43,7 @@ pub(crate) struct EksProvider {
 #[async_trait]
 impl Kind for EksProvider {
     type Resource = Eks;
-    type Step = Deed<Eks, Does>;
+    type Step = StepParams<Eks, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws), kubernetes: kubernetes(&context.aws) }
@@ -52,47 +52,47 @@ impl Kind for EksProvider {
     async fn observe(
         &self,
         job: &Job,
-        deed: &Deed<Eks, Does>,
+        params: &StepParams<Eks, Step>,
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
-        let own = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
-        let (look, pods) = (deed.as_of.as_ref(), pods::Workloads { api: &self.kubernetes, own });
-        match deed.does {
-            Does::CheckNodes => nodes(&self.aws, own, accepted, |found, _| check(found)).await,
-            Does::ScaleNodes => nodes(&self.aws, own, accepted, scale::observe).await,
-            Does::RestoreNodes => {
+        let own = params.resource.clusters.get(&params.to).ok_or_else(|| unnamed("cluster", &params.to))?;
+        let (look, pods) = (params.as_of.as_ref(), pods::Workloads { api: &self.kubernetes, own });
+        match params.step {
+            Step::CheckNodes => nodes(&self.aws, own, accepted, |found, _| check(found)).await,
+            Step::ScaleNodes => nodes(&self.aws, own, accepted, scale::observe).await,
+            Step::RestoreNodes => {
                 let (before, left) = (recorded(job, look), recorded(job, Some(&job.step)));
                 nodes(&self.aws, own, accepted, |found, _| restore::observe(found, before, left, job.retried_by_person))
                     .await
             }
-            Does::CheckPods => pods.check(job).await,
-            Does::ScalePods => pods.scale(job, &recorded(job, look).unwrap_or_default()).await,
-            Does::RestorePods => match recorded(job, look) {
+            Step::CheckPods => pods.check(job).await,
+            Step::ScalePods => pods.scale(job, &recorded(job, look).unwrap_or_default()).await,
+            Step::RestorePods => match recorded(job, look) {
                 Some(before) => pods.restore(job, &before).await,
                 None => Ok(blocked(format!(
                     "there is no read-back of {}, so the replicas before are not known",
-                    as_of(deed)
+                    as_of(params)
                 ))),
             },
         }
     }
 
-    async fn call(&self, job: &Job, deed: &Deed<Eks, Does>, before: &str) -> CallResult {
+    async fn call(&self, job: &Job, params: &StepParams<Eks, Step>, before: &str) -> CallResult {
         let rejected = |reason: &str| CallResult::Rejected { reason: reason.to_owned() };
-        let Some(own) = deed.resource.clusters.get(&deed.to) else {
+        let Some(own) = params.resource.clusters.get(&params.to) else {
             return rejected("the manifest names no cluster here");
         };
-        match deed.does {
-            Does::ScaleNodes | Does::RestoreNodes => {
+        match params.step {
+            Step::ScaleNodes | Step::RestoreNodes => {
                 let (Some((group, _)), Ok(Before { to, .. })) = (own.group(), serde_json::from_str(before)) else {
                     return rejected("the check left no sizes for the node group");
                 };
                 Client::new(&self.aws.config).scale(&own.cluster, group, to, &request_token(job, to)).await
             }
-            Does::ScalePods | Does::RestorePods => {
+            Step::ScalePods | Step::RestorePods => {
                 pods::Workloads { api: &self.kubernetes, own }.call(job, before).await
             }
-            Does::CheckNodes | Does::CheckPods => rejected("a look calls nothing"),
+            Step::CheckNodes | Step::CheckPods => rejected("a look calls nothing"),
         }
     }
 
@@ -140,8 +140,8 @@ fn kubernetes(aws: &Aws) -> pods::Api {
 
 /// The plan may raise a node group's maximum; whether AWS has that many instances is known only then.
 fn advice(act: &ResourceStep, subject: &str, read_back: &str) -> Option<Finding> {
-    let ResourceStep::Eks(deed) = act else { return None };
-    let own = deed.resource.clusters.get(&deed.to).filter(|_| deed.does == Does::CheckNodes)?;
+    let ResourceStep::Eks(params) = act else { return None };
+    let own = params.resource.clusters.get(&params.to).filter(|_| params.step == Step::CheckNodes)?;
     let (group, Nodes { max, desired, .. }) = own.group()?;
     let found: Sizes = serde_json::from_str(read_back).ok()?;
     (found.max < *desired).then(|| {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, Object, PartOf, Permissions, Template, TemplateStep};
+use crate::{Arn, Change, Context, Object, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 const DEPLOYMENTS_MAX: usize = 64;
 
@@ -51,7 +51,7 @@ pub struct Nodes {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     CheckNodes,
     CheckPods,
     ScaleNodes,
@@ -60,7 +60,7 @@ pub enum Does {
     RestorePods,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] =
         &[Self::CheckNodes, Self::CheckPods, Self::ScaleNodes, Self::ScalePods, Self::RestoreNodes, Self::RestorePods];
 
@@ -72,9 +72,9 @@ impl Template for Does {
         }
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::CheckNodes => &Facts {
+            Self::CheckNodes => &StepInfo {
                 name: "eks-check-nodegroup",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -83,7 +83,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the node group is active; its sizes are recorded",
             },
-            Self::CheckPods => &Facts {
+            Self::CheckPods => &StepInfo {
                 name: "kubernetes-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -93,7 +93,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the deployments are there; their replicas are recorded",
             },
-            Self::ScaleNodes => &Facts {
+            Self::ScaleNodes => &StepInfo {
                 name: "eks-scale-nodegroup",
                 role: Role::Capacity,
                 part_of: PartOf::Moves,
@@ -102,7 +102,7 @@ impl Template for Does {
                 precondition: "the node group is active",
                 read_back: "the node group is active and healthy with at least these sizes",
             },
-            Self::ScalePods => &Facts {
+            Self::ScalePods => &StepInfo {
                 name: "kubernetes-scale",
                 role: Role::Capacity,
                 part_of: PartOf::Moves,
@@ -111,7 +111,7 @@ impl Template for Does {
                 precondition: "the deployments exist, and none carries a newer token",
                 read_back: "every deployment has at least these replicas, updated and ready",
             },
-            Self::RestoreNodes => &Facts {
+            Self::RestoreNodes => &StepInfo {
                 name: "eks-restore-nodegroup",
                 role: Role::Capacity,
                 part_of: PartOf::Undo,
@@ -120,7 +120,7 @@ impl Template for Does {
                 precondition: "the node group is active, and its former sizes are known",
                 read_back: "the node group is active with its former sizes",
             },
-            Self::RestorePods => &Facts {
+            Self::RestorePods => &StepInfo {
                 name: "kubernetes-restore",
                 role: Role::Capacity,
                 part_of: PartOf::Undo,
@@ -133,8 +133,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for Eks {
-    type Does = Does;
+impl ResourceKind for Eks {
+    type Step = Step;
     const KEY: &'static str = "eks";
     const DOC: &'static str = "EKS clusters, their node groups and deployments.";
     const NOUN: &'static str = "cluster";
@@ -145,11 +145,11 @@ impl Declares for Eks {
         self.clusters.iter().map(|(region, own)| (region, own.cluster.clone())).collect()
     }
 
-    fn object(&self, does: Does, region: &RegionId) -> Option<Object> {
+    fn object(&self, step: Step, region: &RegionId) -> Option<Object> {
         let own = self.clusters.get(region)?;
-        let (system, part) = match does {
-            Does::CheckNodes | Does::ScaleNodes | Does::RestoreNodes => ("eks", own.group()?.0),
-            Does::CheckPods | Does::ScalePods | Does::RestorePods => ("kubernetes", own.namespace.as_str()),
+        let (system, part) = match step {
+            Step::CheckNodes | Step::ScaleNodes | Step::RestoreNodes => ("eks", own.group()?.0),
+            Step::CheckPods | Step::ScalePods | Step::RestorePods => ("kubernetes", own.namespace.as_str()),
         };
         Some(Object { system, name: format!("{}/{part}", own.cluster) })
     }
@@ -201,7 +201,7 @@ impl Declares for Eks {
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {
-        let changes = self.object(Does::ScaleNodes, region).map(|Object { name, .. }| Change {
+        let changes = self.object(Step::ScaleNodes, region).map(|Object { name, .. }| Change {
             name: "ScaleNodes",
             actions: &["eks:UpdateNodegroupConfig"],
             resources: vec![Arn { service: "eks", region: region.to_string(), rest: format!("nodegroup/{name}/*") }],

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use aws_sdk_elasticache::Client;
 use aws_sdk_elasticache::types::{GlobalReplicationGroup, GlobalReplicationGroupMember};
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
-use mesh_core::kinds::elasticache::{Does, Elasticache};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::elasticache::{Elasticache, Step};
+use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
@@ -76,7 +76,7 @@ pub(crate) struct ElasticacheProvider {
 #[async_trait]
 impl Kind for ElasticacheProvider {
     type Resource = Elasticache;
-    type Step = Deed<Elasticache, Does>;
+    type Step = StepParams<Elasticache, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
@@ -85,29 +85,29 @@ impl Kind for ElasticacheProvider {
     async fn observe(
         &self,
         _: &Job,
-        deed: &Deed<Elasticache, Does>,
+        params: &StepParams<Elasticache, Step>,
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
-        let id = &deed.resource.global_datastore;
+        let id = &params.resource.global_datastore;
         let found = datastores(&self.aws, Some(id)).await?;
         let found = found.items.into_iter().find(|found| found.global_replication_group_id.eq_ignore_ascii_case(id));
         let found = found.ok_or_else(|| ReadError::NotFound(format!("{DESCRIBE}: there is no datastore {id}")))?;
-        Ok(seen(deed, &found, accepted))
+        Ok(seen(params, &found, accepted))
     }
 
-    async fn call(&self, _: &Job, deed: &Deed<Elasticache, Does>, _: &str) -> CallResult {
-        let region = match deed.does {
-            Does::Open => &deed.to,
-            Does::GiveBack => &deed.from,
-            Does::Check => return CallResult::Rejected { reason: "a look calls nothing".to_owned() },
+    async fn call(&self, _: &Job, params: &StepParams<Elasticache, Step>, _: &str) -> CallResult {
+        let region = match params.step {
+            Step::Open => &params.to,
+            Step::GiveBack => &params.from,
+            Step::Check => return CallResult::Rejected { reason: "a look calls nothing".to_owned() },
         };
-        let Some(group) = deed.resource.groups.get(region) else {
+        let Some(group) = params.resource.groups.get(region) else {
             return CallResult::Rejected { reason: format!("the manifest names no replication group in {region}") };
         };
         let call = Client::new(&self.aws.config)
             .failover_global_replication_group()
-            .global_replication_group_id(&deed.resource.global_datastore)
+            .global_replication_group_id(&params.resource.global_datastore)
             .primary_region(region.as_str())
             .primary_replication_group_id(group);
         call_result(&CODES, "elasticache:FailoverGlobalReplicationGroup", call.send().await)
@@ -151,9 +151,9 @@ fn thing(found: Datastore) -> Thing {
     Thing { name, keys }
 }
 
-fn seen(deed: &Deed<Elasticache, Does>, found: &Datastore, accepted: bool) -> Observation {
-    let wanted = if deed.does == Does::GiveBack { &deed.from } else { &deed.to };
-    let member = deed.resource.groups.get(wanted).and_then(|group| {
+fn seen(params: &StepParams<Elasticache, Step>, found: &Datastore, accepted: bool) -> Observation {
+    let wanted = if params.step == Step::GiveBack { &params.from } else { &params.to };
+    let member = params.resource.groups.get(wanted).and_then(|group| {
         let is_it = |member: &&Member| {
             member.replication_group_region == wanted.as_str()
                 && member.replication_group_id.eq_ignore_ascii_case(group)
@@ -174,18 +174,18 @@ fn seen(deed: &Deed<Elasticache, Does>, found: &Datastore, accepted: bool) -> Ob
         ));
     };
     let read_back = json!({ "status": found.status, "role": member.role });
-    match deed.does {
-        Does::Check if found.status == AVAILABLE => satisfied(&read_back),
+    match params.step {
+        Step::Check if found.status == AVAILABLE => satisfied(&read_back),
         // Only a warning, because a lost region must be left anyway: its cache follows later, or is skipped.
-        Does::Check => {
+        Step::Check => {
             let text = format!("the datastore is {}: AWS moves its writes only when it is {AVAILABLE}", found.status);
             satisfied(&json!({ "status": found.status, "role": member.role, WARNINGS: [Problem::from(text)] }))
         }
-        Does::Open | Does::GiveBack if found.status != AVAILABLE => {
+        Step::Open | Step::GiveBack if found.status != AVAILABLE => {
             pending(format!("the datastore is {}", found.status))
         }
-        Does::Open | Does::GiveBack if member.is_primary() => satisfied(&read_back),
-        Does::Open | Does::GiveBack => ready(&read_back, accepted),
+        Step::Open | Step::GiveBack if member.is_primary() => satisfied(&read_back),
+        Step::Open | Step::GiveBack => ready(&read_back, accepted),
     }
 }
 
@@ -204,28 +204,28 @@ mod tests {
         Datastore { global_replication_group_id: "ldgnf-shop".to_owned(), status: status.to_owned(), members }
     }
 
-    fn deed(does: Does, west: &str) -> Deed<Elasticache, Does> {
+    fn params(step: Step, west: &str) -> StepParams<Elasticache, Step> {
         let region = |name: &str| RegionId::new(name).expect("a region");
         let groups = [(region("us-east-1"), "shop-east".to_owned()), (region("us-west-2"), west.to_owned())].into();
         let resource = Elasticache { global_datastore: "ldgnf-shop".to_owned(), groups };
-        Deed::new(resource, does, &region("us-east-1"), &region("us-west-2"))
+        StepParams::new(resource, step, &region("us-east-1"), &region("us-west-2"))
     }
 
     #[test]
     fn writes_move_once_and_back_only_while_the_datastore_is_available() {
-        for (does, found, accepted, expected) in [
-            (Does::Open, datastore("shop-east", AVAILABLE), false, "ready"),
-            (Does::Open, datastore("shop-east", AVAILABLE), true, "pending"),
-            (Does::Open, datastore("shop-east", "modifying"), false, "pending"),
-            (Does::Open, datastore("shop-west", "modifying"), true, "pending"),
-            (Does::Open, datastore("shop-west", AVAILABLE), true, "satisfied"),
-            (Does::GiveBack, datastore("shop-west", AVAILABLE), false, "ready"),
-            (Does::GiveBack, datastore("shop-east", AVAILABLE), false, "satisfied"),
-            (Does::Check, datastore("shop-east", "modifying"), false, "satisfied"),
+        for (step, found, accepted, expected) in [
+            (Step::Open, datastore("shop-east", AVAILABLE), false, "ready"),
+            (Step::Open, datastore("shop-east", AVAILABLE), true, "pending"),
+            (Step::Open, datastore("shop-east", "modifying"), false, "pending"),
+            (Step::Open, datastore("shop-west", "modifying"), true, "pending"),
+            (Step::Open, datastore("shop-west", AVAILABLE), true, "satisfied"),
+            (Step::GiveBack, datastore("shop-west", AVAILABLE), false, "ready"),
+            (Step::GiveBack, datastore("shop-east", AVAILABLE), false, "satisfied"),
+            (Step::Check, datastore("shop-east", "modifying"), false, "satisfied"),
         ] {
-            assert_eq!(kind(&seen(&deed(does, "shop-west"), &found, accepted)), expected, "{does:?} {found:?}");
+            assert_eq!(kind(&seen(&params(step, "shop-west"), &found, accepted)), expected, "{step:?} {found:?}");
         }
-        let stranger = seen(&deed(Does::Check, "billing"), &datastore("shop-east", AVAILABLE), false);
+        let stranger = seen(&params(Step::Check, "billing"), &datastore("shop-east", AVAILABLE), false);
         assert_eq!(kind(&stranger), "blocked");
     }
 }

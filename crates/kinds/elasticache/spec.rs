@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 /// The Global Datastore, and its replication group in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,13 +26,13 @@ pub struct Elasticache {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
     Open,
     GiveBack,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[Self::Check, Self::Open, Self::GiveBack];
 
     fn undo(self) -> Option<Self> {
@@ -42,9 +42,9 @@ impl Template for Does {
         }
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "elasticache-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -53,7 +53,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "the replication group is a member of the datastore",
             },
-            Self::Open => &Facts {
+            Self::Open => &StepInfo {
                 name: "elasticache-failover",
                 role: Role::Admit,
                 part_of: PartOf::Moves,
@@ -63,7 +63,7 @@ impl Template for Does {
                 precondition: "the datastore is available",
                 read_back: "the replication group is the primary of the datastore, which is available",
             },
-            Self::GiveBack => &Facts {
+            Self::GiveBack => &StepInfo {
                 name: "elasticache-give-back",
                 role: Role::StopRequests,
                 part_of: PartOf::Undo,
@@ -76,8 +76,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for Elasticache {
-    type Does = Does;
+impl ResourceKind for Elasticache {
+    type Step = Step;
     const KEY: &'static str = "elasticache";
     const DOC: &'static str = "An ElastiCache Global Datastore.";
 

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use aws_sdk_lambda::Client;
 use futures::future::join_all;
 use mesh_core::diagnostics::{Examination, Finding, THINGS_MAX, Thing};
-use mesh_core::kinds::lambda::{Does, LambdaEventSource};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::lambda::{LambdaEventSource, Step};
+use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation, WARNINGS};
 use mesh_providers::aws::Aws;
@@ -34,7 +34,7 @@ pub(crate) struct LambdaProvider {
 #[async_trait]
 impl Kind for LambdaProvider {
     type Resource = LambdaEventSource;
-    type Step = Deed<LambdaEventSource, Does>;
+    type Step = StepParams<LambdaEventSource, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
@@ -43,27 +43,27 @@ impl Kind for LambdaProvider {
     async fn observe(
         &self,
         _: &Job,
-        deed: &Deed<LambdaEventSource, Does>,
+        params: &StepParams<LambdaEventSource, Step>,
         accepted: Option<&str>,
     ) -> Result<Observation, ReadError> {
         let accepted = accepted.is_some();
         let lambda = Client::new(&self.aws.config);
-        let reads = uuids(&self.aws, deed).map(|uuid| mapping(&lambda, uuid));
+        let reads = uuids(&self.aws, params).map(|uuid| mapping(&lambda, uuid));
         let found = join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(match wanted(deed.does) {
+        Ok(match wanted(params.step) {
             Some(wanted) => switched(&found, wanted, accepted),
-            None => check(&found, deed.from == deed.to),
+            None => check(&found, params.from == params.to),
         })
     }
 
     /// A call does not change a mapping that is already in the wanted state, so repeating it is harmless.
-    async fn call(&self, _: &Job, deed: &Deed<LambdaEventSource, Does>, _: &str) -> CallResult {
-        let Some(wanted) = wanted(deed.does) else {
+    async fn call(&self, _: &Job, params: &StepParams<LambdaEventSource, Step>, _: &str) -> CallResult {
+        let Some(wanted) = wanted(params.step) else {
             return CallResult::Rejected { reason: "a look calls nothing".to_owned() };
         };
         let lambda = Client::new(&self.aws.config);
         let calls =
-            uuids(&self.aws, deed).map(|uuid| lambda.update_event_source_mapping().uuid(uuid).enabled(wanted).send());
+            uuids(&self.aws, params).map(|uuid| lambda.update_event_source_mapping().uuid(uuid).enabled(wanted).send());
         let results = join_all(calls).await.into_iter();
         together(results.map(|sent| call_result(&CODES, "lambda:UpdateEventSourceMapping", sent)).collect())
     }
@@ -107,8 +107,8 @@ async fn mapping(lambda: &Client, uuid: &str) -> Result<Mapping, ReadError> {
 }
 
 /// The mappings in the agent's region, which is the step's region.
-fn uuids<'a>(aws: &Aws, deed: &'a Deed<LambdaEventSource, Does>) -> impl Iterator<Item = &'a String> {
-    deed.resource.mappings.get(&aws.region).into_iter().flatten()
+fn uuids<'a>(aws: &Aws, params: &'a StepParams<LambdaEventSource, Step>) -> impl Iterator<Item = &'a String> {
+    params.resource.mappings.get(&aws.region).into_iter().flatten()
 }
 
 /// `arn:aws:lambda:us-east-1:123456789012:function:orders:live` is a version of `orders`.
@@ -116,11 +116,11 @@ fn function(arn: &str) -> &str {
     arn.split(':').nth(6).unwrap_or(arn)
 }
 
-const fn wanted(does: Does) -> Option<bool> {
-    match does {
-        Does::Check => None,
-        Does::Enable | Does::EnableAgain => Some(true),
-        Does::Disable | Does::DisableAgain => Some(false),
+const fn wanted(step: Step) -> Option<bool> {
+    match step {
+        Step::Check => None,
+        Step::Enable | Step::EnableAgain => Some(true),
+        Step::Disable | Step::DisableAgain => Some(false),
     }
 }
 

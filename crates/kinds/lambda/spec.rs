@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Arn, Change, Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+use crate::{Arn, Change, Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 /// The most mappings in one region. One step changes all of them.
 const MAPPINGS_MAX: usize = 16;
@@ -27,7 +27,7 @@ pub struct LambdaEventSource {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
     Disable,
     EnableAgain,
@@ -35,7 +35,7 @@ pub enum Does {
     DisableAgain,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[Self::Check, Self::Disable, Self::EnableAgain, Self::Enable, Self::DisableAgain];
 
     fn undo(self) -> Option<Self> {
@@ -46,9 +46,9 @@ impl Template for Does {
         }
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "lambda-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -57,7 +57,7 @@ impl Template for Does {
                 precondition: "none",
                 read_back: "every mapping is enabled or disabled",
             },
-            Self::Disable => &Facts {
+            Self::Disable => &StepInfo {
                 name: "lambda-disable",
                 role: Role::StopRequests,
                 part_of: PartOf::Moves,
@@ -66,7 +66,7 @@ impl Template for Does {
                 precondition: "the mappings exist",
                 read_back: "every mapping is disabled",
             },
-            Self::EnableAgain => &Facts {
+            Self::EnableAgain => &StepInfo {
                 name: "lambda-enable-again",
                 role: Role::Admit,
                 part_of: PartOf::Undo,
@@ -75,7 +75,7 @@ impl Template for Does {
                 precondition: "the mappings exist",
                 read_back: "every mapping is enabled",
             },
-            Self::Enable => &Facts {
+            Self::Enable => &StepInfo {
                 name: "lambda-enable",
                 role: Role::Admit,
                 part_of: PartOf::Moves,
@@ -84,7 +84,7 @@ impl Template for Does {
                 precondition: "the mappings exist",
                 read_back: "every mapping is enabled",
             },
-            Self::DisableAgain => &Facts {
+            Self::DisableAgain => &StepInfo {
                 name: "lambda-disable-again",
                 role: Role::StopRequests,
                 part_of: PartOf::Undo,
@@ -97,8 +97,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for LambdaEventSource {
-    type Does = Does;
+impl ResourceKind for LambdaEventSource {
+    type Step = Step;
     const KEY: &'static str = "lambda-event-source";
     const DOC: &'static str = "Event source mappings of Lambda functions.";
 

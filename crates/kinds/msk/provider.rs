@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mesh_core::diagnostics::{Examination, Finding, Thing};
-use mesh_core::kinds::msk::{Does, Msk};
-use mesh_core::kinds::{Declares, Deed};
+use mesh_core::kinds::msk::{Msk, Step};
+use mesh_core::kinds::{ResourceKind, StepParams};
 use mesh_core::model::aws::states::{State, of_msk_cluster};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{Job, Observation};
@@ -31,14 +31,19 @@ pub(crate) struct MskProvider {
 #[async_trait]
 impl Kind for MskProvider {
     type Resource = Msk;
-    type Step = Deed<Msk, Does>;
+    type Step = StepParams<Msk, Step>;
 
     async fn new(context: &Context) -> Self {
         Self { aws: Arc::clone(&context.aws) }
     }
 
-    async fn observe(&self, _: &Job, deed: &Deed<Msk, Does>, _: Option<&str>) -> Result<Observation, ReadError> {
-        let name = deed.resource.clusters.get(&deed.to).ok_or_else(|| unnamed("cluster", &deed.to))?;
+    async fn observe(
+        &self,
+        _: &Job,
+        params: &StepParams<Msk, Step>,
+        _: Option<&str>,
+    ) -> Result<Observation, ReadError> {
+        let name = params.resource.clusters.get(&params.to).ok_or_else(|| unnamed("cluster", &params.to))?;
         Ok(decide(name, &Kafka::new(&self.aws.config).cluster(name).await?))
     }
 

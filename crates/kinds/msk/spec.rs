@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
-use crate::{Context, Declares, Facts, PartOf, Permissions, Template, TemplateStep};
+use crate::{Context, PartOf, Permissions, ResourceKind, StepInfo, Template, TemplateStep};
 
 /// One cluster in each region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,20 +19,20 @@ pub struct Msk {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Does {
+pub enum Step {
     Check,
 }
 
-impl Template for Does {
+impl Template for Step {
     const ALL: &'static [Self] = &[Self::Check];
 
     fn undo(self) -> Option<Self> {
         None
     }
 
-    fn facts(self) -> &'static Facts {
+    fn info(self) -> &'static StepInfo {
         match self {
-            Self::Check => &Facts {
+            Self::Check => &StepInfo {
                 name: "msk-check",
                 role: Role::Look,
                 part_of: PartOf::Moves,
@@ -45,8 +45,8 @@ impl Template for Does {
     }
 }
 
-impl Declares for Msk {
-    type Does = Does;
+impl ResourceKind for Msk {
+    type Step = Step;
     const KEY: &'static str = "msk";
     const DOC: &'static str = "MSK clusters.";
     const NOUN: &'static str = "cluster";

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::writer::{DatabaseProperties, Found};
-use crate::{Context, Declares, Permissions};
+use crate::{Context, Permissions, ResourceKind};
 
 mod step;
 mod writer;
@@ -76,8 +76,8 @@ impl PostgresInstance {
     }
 }
 
-impl Declares for Postgresql {
-    type Does = PostgresStep;
+impl ResourceKind for Postgresql {
+    type Step = PostgresStep;
     const KEY: &'static str = "postgresql";
     const DOC: &'static str = "A PostgreSQL primary and its streaming replicas.";
     const LAG: Option<&'static str> = Some("replayed WAL");

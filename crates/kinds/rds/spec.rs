@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
 use crate::writer::{DatabaseProperties, Found};
-use crate::{Arn, Change, Context, Declares, Permissions};
+use crate::{Arn, Change, Context, Permissions, ResourceKind};
 
 mod status;
 mod step;
@@ -57,8 +57,8 @@ pub struct Placement {
     pub parameter_group: Option<String>,
 }
 
-impl Declares for Rds {
-    type Does = RdsStep;
+impl ResourceKind for Rds {
+    type Step = RdsStep;
     const KEY: &'static str = "rds";
     const DOC: &'static str = "A primary DB instance and its cross-region read replicas.";
     const LAG: Option<&'static str> = Some("CloudWatch's ReplicaLag");

@@ -10,9 +10,9 @@ use crate::writer::{DatabaseProperties, Found};
 use crate::{Change, Context, Object, Permissions, TemplateStep};
 
 /// The description of a kind.
-pub trait Declares {
+pub trait ResourceKind {
     /// Its steps.
-    type Does;
+    type Step;
     /// Its name on the wire, and its key in a resource of the manifest.
     const KEY: &'static str;
     /// The description of that key.
@@ -59,7 +59,7 @@ pub trait Declares {
     }
 
     /// What a step acts on in a region. `None`: there is nothing, so no plan has the step.
-    fn object(&self, _: Self::Does, region: &RegionId) -> Option<Object> {
+    fn object(&self, _: Self::Step, region: &RegionId) -> Option<Object> {
         self.names().remove(region).map(|name| Object { system: Self::KEY, name })
     }
 

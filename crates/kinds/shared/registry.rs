@@ -16,7 +16,7 @@ macro_rules! kinds {
 
         /// The keys of the kinds in a resource of the manifest.
         pub const KEYS: &[&str] = &[$( <$Spec>::KEY, )+];
-        /// [`Declares::ONE`] of each, in the same order.
+        /// [`ResourceKind::ONE`] of each, in the same order.
         pub const ONES: &[&str] = &[$( <$Spec>::ONE, )+];
 
         $( impl $Spec {

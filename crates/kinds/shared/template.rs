@@ -8,7 +8,7 @@ use mesh_model::role::Role;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Declares, Draft, ResourceStep, StepProperties, StepSpec};
+use crate::{Draft, ResourceKind, ResourceStep, StepProperties, StepSpec};
 
 /// The enum of a kind's steps.
 pub trait Template: Copy + 'static {
@@ -18,14 +18,14 @@ pub trait Template: Copy + 'static {
     /// The step that reverses this one when a run is aborted.
     fn undo(self) -> Option<Self>;
 
-    fn facts(self) -> &'static Facts;
+    fn info(self) -> &'static StepInfo;
 }
 
 /// The role and the texts of one step of a kind. In the texts, `{source}` and `{target}` stand for the resource in the
 /// old and the new region, `{from}` and `{to}` for these regions, `{all}` for the name that all regions share, and
-/// `{as_of}` and `{lag_max}` for the fields of the [`Deed`]. [`Declares::words`] adds more.
+/// `{as_of}` and `{lag_max}` for the fields of the [`StepParams`]. [`ResourceKind::words`] adds more.
 #[derive(Debug)]
-pub struct Facts {
+pub struct StepInfo {
     /// The id of the step is this name, followed by the name of the resource.
     pub name: &'static str,
     pub role: Role,
@@ -52,10 +52,10 @@ pub enum PartOf {
 /// One step on one resource, in a move between two regions. For a check without a move, `from` and `to` are the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(serialize = "R: Serialize, D: Template", deserialize = "R: Deserialize<'de>, D: Template"))]
-pub struct Deed<R, D> {
+pub struct StepParams<R, D> {
     pub resource: R,
     #[serde(rename = "type", serialize_with = "write_name", deserialize_with = "read_name")]
-    pub does: D,
+    pub step: D,
     pub from: RegionId,
     pub to: RegionId,
     /// For a step that changes capacity, and for its undo: the check that recorded the previous capacity.
@@ -64,9 +64,9 @@ pub struct Deed<R, D> {
     pub lag_max: Duration,
 }
 
-impl<R, D> Deed<R, D> {
-    pub fn new(resource: R, does: D, from: &RegionId, to: &RegionId) -> Self {
-        Self { resource, does, from: from.clone(), to: to.clone(), as_of: None, lag_max: Duration::ZERO }
+impl<R, D> StepParams<R, D> {
+    pub fn new(resource: R, step: D, from: &RegionId, to: &RegionId) -> Self {
+        Self { resource, step, from: from.clone(), to: to.clone(), as_of: None, lag_max: Duration::ZERO }
     }
 }
 
@@ -78,9 +78,9 @@ pub struct Object {
     pub name: String,
 }
 
-/// A [`Deed`] of any kind, as the planner needs it.
+/// A [`StepParams`] of any kind, as the planner needs it.
 pub trait TemplateStep {
-    fn facts(&self) -> &'static Facts;
+    fn info(&self) -> &'static StepInfo;
 
     /// The region whose agents carry it out.
     fn region(&self) -> &RegionId;
@@ -94,34 +94,34 @@ pub trait TemplateStep {
     fn draft(&self, as_of: Option<StepId>, lag_max: Duration) -> Draft;
 
     fn is_check(&self) -> bool {
-        matches!(self.facts().role, Role::LookAtTarget | Role::Look)
+        matches!(self.info().role, Role::LookAtTarget | Role::Look)
     }
 }
 
 /// Every step of a resource, for a move between two regions.
-pub fn all<R: Declares<Does = D> + Clone + 'static, D: Template>(
+pub fn all<R: ResourceKind<Step = D> + Clone + 'static, D: Template>(
     resource: &R,
     from: &RegionId,
     to: &RegionId,
 ) -> Vec<Box<dyn TemplateStep>>
 where
-    Deed<R, D>: TemplateStep,
+    StepParams<R, D>: TemplateStep,
 {
-    let step = |does: &D| -> Box<dyn TemplateStep> { Box::new(Deed::new(resource.clone(), *does, from, to)) };
+    let step = |step: &D| -> Box<dyn TemplateStep> { Box::new(StepParams::new(resource.clone(), *step, from, to)) };
     D::ALL.iter().map(step).collect()
 }
 
-impl<R: Declares<Does = D> + Clone, D: Template> TemplateStep for Deed<R, D>
+impl<R: ResourceKind<Step = D> + Clone, D: Template> TemplateStep for StepParams<R, D>
 where
     Self: Into<ResourceStep>,
 {
-    fn facts(&self) -> &'static Facts {
-        self.does.facts()
+    fn info(&self) -> &'static StepInfo {
+        self.step.info()
     }
 
     fn region(&self) -> &RegionId {
         let (from, to) = (&self.from, &self.to);
-        match self.facts().role {
+        match self.info().role {
             Role::Fence | Role::StopRequests => from,
             Role::LookAtTarget
             | Role::Look
@@ -143,7 +143,7 @@ where
     }
 
     fn object(&self, region: &RegionId) -> Option<Object> {
-        self.resource.object(self.does, region)
+        self.resource.object(self.step, region)
     }
 
     fn has_object(&self) -> bool {
@@ -151,19 +151,19 @@ where
     }
 
     fn draft(&self, as_of: Option<StepId>, lag_max: Duration) -> Draft {
-        let step = Self { as_of, lag_max, ..self.clone() };
-        let undo = self.does.undo().map(|does| Self { does, ..step.clone() }.into());
-        Draft { title: step.filled(self.facts().title), action: step.into(), undo }
+        let params = Self { as_of, lag_max, ..self.clone() };
+        let undo = self.step.undo().map(|step| Self { step, ..params.clone() }.into());
+        Draft { title: params.filled(self.info().title), action: params.into(), undo }
     }
 }
 
-impl<R: Declares<Does = D>, D: Template> StepSpec for Deed<R, D> {
+impl<R: ResourceKind<Step = D>, D: Template> StepSpec for StepParams<R, D> {
     fn name(&self) -> &'static str {
-        self.does.facts().name
+        self.step.info().name
     }
 
     fn role(&self) -> Role {
-        self.does.facts().role
+        self.step.info().role
     }
 
     fn properties(&self) -> StepProperties {
@@ -172,7 +172,7 @@ impl<R: Declares<Does = D>, D: Template> StepSpec for Deed<R, D> {
     }
 
     fn resource(&self, region: &RegionId) -> String {
-        match (self.resource.shared(), self.resource.object(self.does, region)) {
+        match (self.resource.shared(), self.resource.object(self.step, region)) {
             (Some(shared), _) => format!("{}/{shared}", R::KEY),
             (None, Some(Object { system, name })) => format!("{system}/{region}/{name}"),
             (None, None) => format!("{}/{region}/", R::KEY),
@@ -180,19 +180,19 @@ impl<R: Declares<Does = D>, D: Template> StepSpec for Deed<R, D> {
     }
 
     fn details(&self, duration: fn(Duration) -> String) -> String {
-        self.filled(self.does.facts().details).replace("{lag_max}", &duration(self.lag_max))
+        self.filled(self.step.info().details).replace("{lag_max}", &duration(self.lag_max))
     }
 
     fn precondition(&self) -> &'static str {
-        self.does.facts().precondition
+        self.step.info().precondition
     }
 
     fn read_back(&self) -> &'static str {
-        self.does.facts().read_back
+        self.step.info().read_back
     }
 }
 
-impl<R: Declares, D> Deed<R, D> {
+impl<R: ResourceKind, D> StepParams<R, D> {
     fn filled(&self, text: &str) -> String {
         let Self { resource, from, to, .. } = self;
         let name = |region: &RegionId| resource.names().remove(region).unwrap_or_else(|| region.to_string());
@@ -210,11 +210,11 @@ impl<R: Declares, D> Deed<R, D> {
 }
 
 fn write_name<S: Serializer>(step: &impl Template, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(step.facts().name)
+    serializer.serialize_str(step.info().name)
 }
 
 fn read_name<'de, D: Deserializer<'de>, T: Template>(deserializer: D) -> Result<T, D::Error> {
     let name = String::deserialize(deserializer)?;
-    let step = T::ALL.iter().find(|step| step.facts().name == name);
+    let step = T::ALL.iter().find(|step| step.info().name == name);
     step.copied().ok_or_else(|| D::Error::custom("the type is not a step of this kind"))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
 use mesh_core::kinds::rds::{Rds, RdsInstance};
-use mesh_core::kinds::{Deed, ResourceSpec, ResourceStep};
+use mesh_core::kinds::{ResourceSpec, ResourceStep, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
 use mesh_core::plan::job::Observation;
@@ -12,11 +12,11 @@ use mesh_core::plan::job::Observation;
 pub use mesh_providers::test_jobs::{here, job, kind};
 
 /// Of a move to [`here`].
-pub fn deed<R, D>(resource: R, does: D) -> Deed<R, D> {
-    Deed::new(resource, does, &RegionId::new("us-east-1").expect("a name"), &here())
+pub fn params<R, D>(resource: R, step: D) -> StepParams<R, D> {
+    StepParams::new(resource, step, &RegionId::new("us-east-1").expect("a name"), &here())
 }
 
-pub fn of_cluster(does: eks::Does) -> Action {
+pub fn of_cluster(step: eks::Step) -> Action {
     let cluster = EksCluster {
         cluster: "maip".to_owned(),
         node_group: Some("nodes".to_owned()),
@@ -25,7 +25,7 @@ pub fn of_cluster(does: eks::Does) -> Action {
         replicas: 4,
         deployments: BTreeMap::new(),
     };
-    Action::Resource(ResourceStep::Eks(deed(Eks { clusters: [(here(), cluster)].into() }, does)))
+    Action::Resource(ResourceStep::Eks(params(Eks { clusters: [(here(), cluster)].into() }, step)))
 }
 
 /// Do the coordinators learn from it that the database has no primary?

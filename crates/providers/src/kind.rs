@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::health::signal::{FenceState, NameDrift};
-use mesh_core::kinds::Deed;
+use mesh_core::kinds::StepParams;
 use mesh_core::model::ids::{RegionId, StepId};
 use mesh_core::model::problem::Problem;
 use mesh_core::plan::job::{CallResult, Job, Observation};
@@ -101,8 +101,8 @@ pub fn recorded<T: for<'a> Deserialize<'a>>(job: &Job, step: Option<&StepId>) ->
 }
 
 /// The name of the check that recorded the state that an undo restores, for messages.
-pub fn as_of<R, D>(deed: &Deed<R, D>) -> &str {
-    deed.as_of.as_ref().map_or("the look", StepId::as_str)
+pub fn as_of<R, D>(params: &StepParams<R, D>) -> &str {
+    params.as_of.as_ref().map_or("the look", StepId::as_str)
 }
 
 /// The error if the manifest names no resource for a step's region. No valid plan has such a step.

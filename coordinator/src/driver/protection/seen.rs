@@ -28,7 +28,7 @@ fn trouble(look: &Action, read_back: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use mesh_core::kinds::rds::RdsStep;
-    use mesh_core::kinds::{Deed, ResourceStep, eks};
+    use mesh_core::kinds::{ResourceStep, StepParams, eks};
 
     use super::*;
 
@@ -45,7 +45,7 @@ mod tests {
     fn nodes() -> Action {
         let here = "us-west-2".parse().expect("a region");
         let resource = eks::Eks { clusters: std::collections::BTreeMap::new() };
-        Action::Resource(ResourceStep::Eks(Deed::new(resource, eks::Does::CheckNodes, &here, &here)))
+        Action::Resource(ResourceStep::Eks(StepParams::new(resource, eks::Step::CheckNodes, &here, &here)))
     }
 
     fn satisfied(look: &Action, read_back: &str) -> Seen {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Builder, PlanError, RETRY, step_id};
-use crate::kinds::{Draft, Facts, PartOf, ResourceSpec, TemplateStep};
+use crate::kinds::{Draft, PartOf, ResourceSpec, StepInfo, TemplateStep};
 use crate::manifest::{Policy, Resource, WriterMode};
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Role};
@@ -79,15 +79,15 @@ impl Builder<'_> {
         let manifest = self.manifest;
         let mut added = Vec::new();
         for (name, declared) in manifest.declared() {
-            let fits = |facts: &Facts| facts.part_of == part_of && roles.contains(&facts.role);
+            let fits = |info: &StepInfo| info.part_of == part_of && roles.contains(&info.role);
             let mut changed: Option<StepId> = None;
             for step in
-                declared.templates(self.from, self.to).iter().filter(|step| fits(step.facts()) && step.has_object())
+                declared.templates(self.from, self.to).iter().filter(|step| fits(step.info()) && step.has_object())
             {
                 let Draft { title, action, undo } = self.draft(&**step, name, declared)?;
                 let (action, undo) = (Action::from(action), undo.map(Action::from));
                 let id = step_id(&format!("{nth}{}", action.name()), name)?;
-                let (region, timeout) = (step.region().clone(), timeout(&manifest.policy, step.facts()));
+                let (region, timeout) = (step.region().clone(), timeout(&manifest.policy, step.info()));
                 let before = if action.mutates() { changed.replace(id.clone()) } else { None };
                 added.retain(|other| Some(other) != before.as_ref());
                 let after = before.map_or_else(|| after.clone(), |before| BTreeSet::from([before]));
@@ -99,10 +99,10 @@ impl Builder<'_> {
 
     /// Capacity is restored to what the look at the same object recorded. Data may be as far behind as the objective allows.
     fn draft(&self, step: &dyn TemplateStep, name: &str, declared: &ResourceSpec) -> Result<Draft, PlanError> {
-        let Facts { role, part_of, .. } = *step.facts();
+        let StepInfo { role, part_of, .. } = *step.info();
         let mut checks = declared.checks(self.from, self.to).into_iter();
         let look = checks.find(|check| role == Role::Capacity && check.object(self.to) == step.object(self.to));
-        let as_of = look.map(|look| step_id(look.facts().name, name)).transpose()?;
+        let as_of = look.map(|look| step_id(look.info().name, name)).transpose()?;
         let awaits_data = (role, part_of) == (Role::AwaitLag, PartOf::Moves);
         Ok(step.draft(as_of, if awaits_data { self.manifest.objectives.rpo } else { Duration::ZERO }))
     }
@@ -122,8 +122,8 @@ pub(super) fn warning(Resource { name, kind: declared }: &Resource, to: &RegionI
 /// AWS makes a replica of many terabytes in another region within hours.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-fn timeout(policy: &Policy, facts: &Facts) -> Duration {
-    match (facts.role, facts.part_of) {
+fn timeout(policy: &Policy, info: &StepInfo) -> Duration {
+    match (info.role, info.part_of) {
         (_, PartOf::Protection) => REPLICA_TIMEOUT,
         (Role::AwaitLag, PartOf::Moves) => policy.gate_timeout,
         (Role::LookAtTarget | Role::Fence | Role::StopRequests, _) => policy.fence_timeout,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::kinds::Declares;
+use crate::kinds::ResourceKind;
 use crate::manifest::clients::{Clients, Moved};
 use crate::manifest::problems::{check_regions, is_host};
 use crate::manifest::{Channel, Manifest, Notice, Outlet, RegionRole, Resource, Verification, WriterMode};

@@ -27,12 +27,12 @@ fn global(writer: &str, old: &str, moving: Option<&str>) -> GlobalCluster {
     }
 }
 
-fn deed(does: Does) -> Deed<Aurora, Does> {
+fn params(step: Step) -> StepParams<Aurora, Step> {
     let region = |name: &str| RegionId::new(name).expect("a region");
     let clusters =
         [(region("us-east-1"), "Shop-East".to_owned()), (region("us-west-2"), "shop-west".to_owned())].into();
     let resource = Aurora { global_cluster: "shop".to_owned(), clusters };
-    Deed::new(resource, does, &region("us-east-1"), &region("us-west-2"))
+    StepParams::new(resource, step, &region("us-east-1"), &region("us-west-2"))
 }
 
 fn db(status: &str, instances: usize) -> DbCluster {
@@ -51,12 +51,12 @@ fn the_old_region_is_closed_by_a_switchover_or_once_aws_has_made_its_cluster_a_r
         (global("west", "connected", None), false, "satisfied"),
         (global("europe", "connected", None), false, "satisfied"),
     ] {
-        let clusters = Clusters::for_step(&deed(Does::HandOver), &global);
+        let clusters = Clusters::for_step(&params(Step::HandOver), &global);
         assert_eq!(kind(&handed_over(&clusters, accepted)), expected, "{global:?} {accepted}");
     }
     let mut alone = global("west", "connected", None);
     alone.members.remove(0);
-    let seen = handed_over(&Clusters::for_step(&deed(Does::HandOver), &alone), false);
+    let seen = handed_over(&Clusters::for_step(&params(Step::HandOver), &alone), false);
     assert_eq!(kind(&seen), "blocked", "a cluster that was taken out writes by itself");
 }
 
@@ -68,7 +68,7 @@ fn a_switchover_that_is_under_way_is_taken_back_when_it_has_ended() {
         (global("west", "connected", None), "ready"),
         (global("east", "connected", None), "satisfied"),
     ] {
-        let clusters = Clusters::for_step(&deed(Does::HandBack), &global);
+        let clusters = Clusters::for_step(&params(Step::HandBack), &global);
         assert_eq!(kind(&moved(&clusters, clusters.source, false)), expected, "{global:?}");
     }
 }
@@ -77,7 +77,7 @@ fn a_switchover_that_is_under_way_is_taken_back_when_it_has_ended() {
 fn a_run_does_not_wait_for_a_writer_that_went_to_another_region() {
     for (writer, expected) in [("east", "pending"), ("west", "satisfied"), ("europe", "blocked")] {
         let global = global(writer, "connected", None);
-        assert_eq!(kind(&arrived(&Clusters::for_step(&deed(Does::AwaitHandedOver), &global))), expected, "{writer}");
+        assert_eq!(kind(&arrived(&Clusters::for_step(&params(Step::AwaitHandedOver), &global))), expected, "{writer}");
     }
 }
 
@@ -90,7 +90,7 @@ fn a_writer_that_is_being_backed_up_serves() {
         ("failing-over", None, "pending"),
     ] {
         let global = global("west", "connected", moving);
-        let clusters = Clusters::for_step(&deed(Does::Promote), &global);
+        let clusters = Clusters::for_step(&params(Step::Promote), &global);
         assert_eq!(kind(&serving(&clusters, &db(status, 1))), expected, "{status} {moving:?}");
     }
 }
@@ -98,7 +98,8 @@ fn a_writer_that_is_being_backed_up_serves() {
 #[test]
 fn a_switchover_is_asked_for_in_the_region_of_the_writer_and_names_the_target_by_its_arn() {
     let global = global("east", "connected", None);
-    let Observation::Ready { before } = handed_over(&Clusters::for_step(&deed(Does::HandOver), &global), false) else {
+    let Observation::Ready { before } = handed_over(&Clusters::for_step(&params(Step::HandOver), &global), false)
+    else {
         panic!("it can be called")
     };
     let Move { to, writer_region } = serde_json::from_str(&before).expect("its own words");
@@ -109,7 +110,7 @@ fn a_switchover_is_asked_for_in_the_region_of_the_writer_and_names_the_target_by
 fn nothing_is_closed_for_a_target_that_could_not_take_over() {
     let of = |writer: &str, db: &DbCluster| {
         let global = global(writer, "connected", None);
-        kind(&check(&Clusters::for_step(&deed(Does::Check), &global), db))
+        kind(&check(&Clusters::for_step(&params(Step::Check), &global), db))
     };
     assert_eq!(of("east", &db("available", 1)), "satisfied");
     assert_eq!(of("west", &db("available", 1)), "satisfied", "somebody switched over already");
@@ -118,7 +119,7 @@ fn nothing_is_closed_for_a_target_that_could_not_take_over() {
     assert_eq!(of("east", &db("upgrading", 1)), "pending");
     let mut without = global("east", "connected", None);
     without.members.remove(1);
-    let seen = check(&Clusters::for_step(&deed(Does::Check), &without), &db("available", 1));
+    let seen = check(&Clusters::for_step(&params(Step::Check), &without), &db("available", 1));
     assert!(
         matches!(seen, Observation::Blocked { reason } if reason.to_string().contains("not a member of the global cluster shop"))
     );

@@ -1,7 +1,7 @@
 //! Rules of the ECS actions, as tables over plain values.
 
-use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
-use mesh_core::kinds::{Deed, ResourceStep};
+use mesh_core::kinds::ecs::{Ecs, EcsService, Step};
+use mesh_core::kinds::{ResourceStep, StepParams};
 use mesh_core::model::ids::StepId;
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{Job, Observation};
@@ -32,29 +32,29 @@ fn deployment(status: &str, rollout: &str) -> Deployment {
     }
 }
 
-fn job(step: &str, does: Does, tasks: u32) -> Job {
+fn job(id: &str, step: Step, tasks: u32) -> Job {
     let service = EcsService { cluster: "dr".to_owned(), service: "web".to_owned(), tasks };
-    let deed = test_jobs::deed(Ecs { services: [(test_jobs::here(), service)].into() }, does);
-    let act = ResourceStep::Ecs(Deed { as_of: StepId::new("ecs-check-web").ok(), ..deed });
-    test_jobs::job(step, Action::Resource(act))
+    let params = test_jobs::params(Ecs { services: [(test_jobs::here(), service)].into() }, step);
+    let act = ResourceStep::Ecs(StepParams { as_of: StepId::new("ecs-check-web").ok(), ..params });
+    test_jobs::job(id, Action::Resource(act))
 }
 
 fn decide(job: &Job, found: &Service, accepted: bool) -> Observation {
-    let Action::Resource(ResourceStep::Ecs(deed)) = &job.action else { panic!("no step of ECS") };
-    super::decide(job, deed, deed.resource.services[&deed.to].tasks, found, accepted)
+    let Action::Resource(ResourceStep::Ecs(params)) = &job.action else { panic!("no step of ECS") };
+    super::decide(job, params, params.resource.services[&params.to].tasks, found, accepted)
 }
 
 fn scale(tasks: u32) -> Job {
-    job("ecs-scale-web", Does::Scale, tasks)
+    job("ecs-scale-web", Step::Scale, tasks)
 }
 
 fn check() -> Job {
-    job("ecs-check-web", Does::Check, 6)
+    job("ecs-check-web", Step::Check, 6)
 }
 
 fn restore(before: u32, left: Option<u32>) -> Job {
     let as_of = StepId::new("ecs-check-web").expect("a name");
-    let mut job = job("ecs-scale-web", Does::Restore, 6);
+    let mut job = job("ecs-scale-web", Step::Restore, 6);
     let read_back = |desired: u32| format!(r#"{{"desired":{desired},"running":0,"status":"ACTIVE"}}"#);
     job.evidence.insert(as_of, read_back(before));
     if let Some(left) = left {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesh_core::diagnostics::Level;
-use mesh_core::kinds::eks::Does;
+use mesh_core::kinds::eks::Step;
 use mesh_core::model::ids::StepId;
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{Job, Observation};
@@ -24,7 +24,7 @@ fn group(status: &str, sizes: Sizes, issues: &[&str]) -> NodeGroup {
 }
 
 fn job() -> Job {
-    test_jobs::job("eks-scale-nodegroup-platform", test_jobs::of_cluster(Does::ScaleNodes))
+    test_jobs::job("eks-scale-nodegroup-platform", test_jobs::of_cluster(Step::ScaleNodes))
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn one_effect_has_one_request_token_and_another_has_another() {
 
 #[test]
 fn a_node_group_that_is_too_small_is_told_before_the_failover_finds_it() {
-    let Action::Resource(look) = test_jobs::of_cluster(Does::CheckNodes) else { panic!("no step of EKS") };
+    let Action::Resource(look) = test_jobs::of_cluster(Step::CheckNodes) else { panic!("no step of EKS") };
     let advice = |read_back| super::advice(&look, "x", read_back);
     let small = advice(r#"{"min":1,"max":6,"desired":1,"status":"ACTIVE"}"#).expect("a finding");
     assert_eq!(small.level, Level::Warning);

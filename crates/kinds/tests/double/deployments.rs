@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh_core::kinds::eks::{Does, EksCluster, Nodes};
+use mesh_core::kinds::eks::{EksCluster, Nodes, Step};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_double::WorldFile;
 use mesh_provider_api::Provider;
@@ -19,12 +19,12 @@ fn roomy(file: &mut WorldFile) {
 const LOOK: &str = "kubernetes-check-platform";
 
 fn look() -> Job {
-    job(LOOK, "7.2", of_cluster(cluster(), Does::CheckPods, None))
+    job(LOOK, "7.2", of_cluster(cluster(), Step::CheckPods, None))
 }
 
 fn scale_with(token: &str, replicas: u32, named: &[(&str, u32)]) -> Job {
     let deployments: BTreeMap<_, _> = named.iter().map(|(name, replicas)| ((*name).to_owned(), *replicas)).collect();
-    let action = of_cluster(EksCluster { replicas, deployments, ..cluster() }, Does::ScalePods, Some(LOOK));
+    let action = of_cluster(EksCluster { replicas, deployments, ..cluster() }, Step::ScalePods, Some(LOOK));
     job("kubernetes-scale-platform", token, action)
 }
 
@@ -33,7 +33,7 @@ fn scale(replicas: u32) -> Job {
 }
 
 fn restore(looked: &Value) -> Job {
-    undo(&scale(4), of_cluster(cluster(), Does::RestorePods, Some(LOOK)), &[(LOOK, looked)])
+    undo(&scale(4), of_cluster(cluster(), Step::RestorePods, Some(LOOK)), &[(LOOK, looked)])
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn pods_without_room_are_pending_with_the_schedulers_words_until_there_are
     };
     rig.until(&scale(4), told).await;
     let nodes = Some(Nodes { min: 4, max: 20, desired: 4 });
-    let nodes = of_cluster(EksCluster { nodes, ..cluster() }, Does::ScaleNodes, None);
+    let nodes = of_cluster(EksCluster { nodes, ..cluster() }, Step::ScaleNodes, None);
     rig.carry_out(&job("eks-scale-nodegroup-platform", "7.5", nodes)).await;
     let (_, sent) = rig.carry_out(&scale(4)).await;
     assert!(sent.is_empty(), "the pods were asked for already");
@@ -186,7 +186,7 @@ async fn what_is_not_there_blocks() {
         "{seen:?}"
     );
     let mut elsewhere = look();
-    elsewhere.action = of_cluster(EksCluster { namespace: "empty".to_owned(), ..cluster() }, Does::CheckPods, None);
+    elsewhere.action = of_cluster(EksCluster { namespace: "empty".to_owned(), ..cluster() }, Step::CheckPods, None);
     let seen = rig.observe(&elsewhere).await;
     assert!(
         matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains("no deployments")),

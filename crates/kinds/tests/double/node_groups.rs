@@ -1,4 +1,4 @@
-use mesh_core::kinds::eks::{Does, EksCluster, Nodes};
+use mesh_core::kinds::eks::{EksCluster, Nodes, Step};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_provider_api::Provider;
 use serde_json::{Value, json};
@@ -8,16 +8,16 @@ use super::rig::{CLUSTER, NODE_GROUP, Rig, cluster, job, of_cluster, undo};
 const LOOK: &str = "eks-check-nodegroup-platform";
 
 fn look() -> Job {
-    job(LOOK, "7.1", of_cluster(cluster(), Does::CheckNodes, None))
+    job(LOOK, "7.1", of_cluster(cluster(), Step::CheckNodes, None))
 }
 
 fn scale(min: u32, max: u32, desired: u32) -> Job {
     let cluster = EksCluster { nodes: Some(Nodes { min, max, desired }), ..cluster() };
-    job("eks-scale-nodegroup-platform", "7.5", of_cluster(cluster, Does::ScaleNodes, Some(LOOK)))
+    job("eks-scale-nodegroup-platform", "7.5", of_cluster(cluster, Step::ScaleNodes, Some(LOOK)))
 }
 
 fn restore(looked: &Value, left: Option<&Value>) -> Job {
-    let action = of_cluster(cluster(), Does::RestoreNodes, Some(LOOK));
+    let action = of_cluster(cluster(), Step::RestoreNodes, Some(LOOK));
     let mut evidence = vec![(LOOK, looked)];
     evidence.extend(left.map(|left| ("eks-scale-nodegroup-platform", left)));
     undo(&scale(4, 20, 8), action, &evidence)
@@ -89,7 +89,7 @@ async fn what_is_not_there_blocks() {
     let rig = Rig::start(|_| {}).await;
     let mut missing = look();
     missing.action =
-        of_cluster(EksCluster { node_group: Some("gone".to_owned()), ..cluster() }, Does::CheckNodes, None);
+        of_cluster(EksCluster { node_group: Some("gone".to_owned()), ..cluster() }, Step::CheckNodes, None);
     let Observation::Blocked { reason } = rig.observe(&missing).await else { panic!("there is none") };
     assert!(
         reason.to_string().contains("ResourceNotFoundException") && reason.to_string().contains("manifest"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh_core::kinds::eks::{self, Eks, EksCluster, Nodes};
-use mesh_core::kinds::{Deed, ResourceStep};
+use mesh_core::kinds::{ResourceStep, StepParams};
 use mesh_core::model::ids::{RegionId, RunId, ServiceId, StepId};
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use mesh_core::plan::{Action, Direction, Retry};
@@ -145,8 +145,11 @@ pub fn step(name: &str) -> StepId {
 }
 
 /// Of a move to the rig's region. `as_of`: the look that recorded what was there.
-pub fn deed<R, D>(resource: R, does: D, as_of: Option<&str>) -> Deed<R, D> {
-    Deed { as_of: as_of.map(step), ..Deed::new(resource, does, &region("us-east-1"), &region("us-west-2")) }
+pub fn params<R, D>(resource: R, step: D, as_of: Option<&str>) -> StepParams<R, D> {
+    StepParams {
+        as_of: as_of.map(self::step),
+        ..StepParams::new(resource, step, &region("us-east-1"), &region("us-west-2"))
+    }
 }
 
 pub fn cluster() -> EksCluster {
@@ -160,8 +163,8 @@ pub fn cluster() -> EksCluster {
     }
 }
 
-pub fn of_cluster(cluster: EksCluster, does: eks::Does, as_of: Option<&str>) -> Action {
-    Action::Resource(ResourceStep::Eks(deed(Eks { clusters: [(region("us-west-2"), cluster)].into() }, does, as_of)))
+pub fn of_cluster(cluster: EksCluster, step: eks::Step, as_of: Option<&str>) -> Action {
+    Action::Resource(ResourceStep::Eks(params(Eks { clusters: [(region("us-west-2"), cluster)].into() }, step, as_of)))
 }
 
 pub fn job(step_name: &str, token: &str, action: Action) -> Job {

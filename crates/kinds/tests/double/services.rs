@@ -1,31 +1,31 @@
 use mesh_core::kinds::ResourceStep;
-use mesh_core::kinds::ecs::{Does, Ecs, EcsService};
+use mesh_core::kinds::ecs::{Ecs, EcsService, Step};
 use mesh_core::kinds::msk::{self, Msk};
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{CallResult, Job, Observation};
 use serde_json::{Value, json};
 
-use super::rig::{Rig, deed, job, region, undo};
+use super::rig::{Rig, job, params, region, undo};
 
 const CLUSTER: &str = "maip-prod-dr-ecs";
 const SERVICE: &str = "maip-reports";
 
-fn action(does: Does, cluster: &str, service: &str, tasks: u32) -> Action {
+fn action(step: Step, cluster: &str, service: &str, tasks: u32) -> Action {
     let service = EcsService { cluster: cluster.to_owned(), service: service.to_owned(), tasks };
     let resource = Ecs { services: [(region("us-west-2"), service)].into() };
-    Action::Resource(ResourceStep::Ecs(deed(resource, does, Some("ecs-check-reports"))))
+    Action::Resource(ResourceStep::Ecs(params(resource, step, Some("ecs-check-reports"))))
 }
 
 fn look() -> Job {
-    job("ecs-check-reports", "7.3", action(Does::Check, CLUSTER, SERVICE, 4))
+    job("ecs-check-reports", "7.3", action(Step::Check, CLUSTER, SERVICE, 4))
 }
 
 fn scale(tasks: u32) -> Job {
-    job("ecs-scale-reports", "7.8", action(Does::Scale, CLUSTER, SERVICE, tasks))
+    job("ecs-scale-reports", "7.8", action(Step::Scale, CLUSTER, SERVICE, tasks))
 }
 
 fn restore(looked: &Value, left: &Value) -> Job {
-    let action = action(Does::Restore, CLUSTER, SERVICE, 4);
+    let action = action(Step::Restore, CLUSTER, SERVICE, 4);
     undo(&scale(4), action, &[("ecs-check-reports", looked), ("ecs-scale-reports", left)])
 }
 
@@ -66,7 +66,7 @@ async fn what_is_not_there_blocks() {
     let rig = Rig::start(|_| {}).await;
     for (cluster, service, words) in [(CLUSTER, "gone", "MISSING"), ("gone", SERVICE, "ClusterNotFoundException")] {
         let mut missing = look();
-        missing.action = action(Does::Check, cluster, service, 4);
+        missing.action = action(Step::Check, cluster, service, 4);
         let seen = rig.observe(&missing).await;
         assert!(matches!(&seen, Observation::Blocked { reason } if reason.to_string().contains(words)), "{seen:?}");
     }
@@ -90,7 +90,7 @@ async fn a_broker_cluster_is_found_by_its_whole_name() {
     let rig = Rig::start(|_| {}).await;
     let check = |cluster: &str| {
         let resource = Msk { clusters: [(region("us-west-2"), cluster.to_owned())].into() };
-        job("msk-check-events", "7.4", Action::Resource(ResourceStep::Msk(deed(resource, msk::Does::Check, None))))
+        job("msk-check-events", "7.4", Action::Resource(ResourceStep::Msk(params(resource, msk::Step::Check, None))))
     };
     let (seen, _) = rig.carry_out(&check("maip-prod-dr-kafka")).await;
     assert_eq!(seen["state"], "ACTIVE");

@@ -1,14 +1,14 @@
 use std::time::Duration;
 
-use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
-use mesh_core::kinds::{Deed, ResourceSpec, ResourceStep};
+use mesh_core::kinds::dynamodb::{DynamodbGlobalTable, Step};
+use mesh_core::kinds::{ResourceSpec, ResourceStep, StepParams};
 use mesh_core::plan::Action;
 use mesh_core::plan::job::{Job, Observation};
 use mesh_double::world::RegionState;
 use mesh_provider_api::{Lag, Probes, Replica};
 use serde_json::json;
 
-use super::rig::{Rig, deed, job, region};
+use super::rig::{Rig, job, params, region};
 
 const TABLE: &str = "maip-prod-merchant-analytics";
 
@@ -17,12 +17,12 @@ fn global(table: &str) -> DynamodbGlobalTable {
 }
 
 fn look(table: &str) -> Job {
-    let act = ResourceStep::DynamodbGlobalTable(deed(global(table), Does::Check, None));
+    let act = ResourceStep::DynamodbGlobalTable(params(global(table), Step::Check, None));
     job("dynamodb-check-analytics", "7.9", Action::Resource(act))
 }
 
 fn gate(lag_max: Duration) -> Job {
-    let act = ResourceStep::DynamodbGlobalTable(Deed { lag_max, ..deed(global(TABLE), Does::AwaitLag, None) });
+    let act = ResourceStep::DynamodbGlobalTable(StepParams { lag_max, ..params(global(TABLE), Step::AwaitLag, None) });
     job("dynamodb-await-lag-analytics", "7.10", Action::Resource(act))
 }
 

@@ -1,7 +1,7 @@
 //! DynamoDB as it answers.
 
-use mesh_core::kinds::dynamodb::{Does, DynamodbGlobalTable};
-use mesh_core::kinds::{Deed, ResourceStep};
+use mesh_core::kinds::dynamodb::{DynamodbGlobalTable, Step};
+use mesh_core::kinds::{ResourceStep, StepParams};
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::Action;
 use mesh_core::plan::job::Observation;
@@ -28,7 +28,7 @@ async fn the_replicas_of_a_global_table_of_the_first_version_are_asked_for_and_n
         let from = RegionId::new(from).expect("a region");
         let here = RegionId::new("us-west-2").expect("a region");
         let table = DynamodbGlobalTable { table: "orders".to_owned(), regions: [from.clone(), here.clone()].into() };
-        let act = ResourceStep::DynamodbGlobalTable(Deed::new(table, Does::Check, &from, &here));
+        let act = ResourceStep::DynamodbGlobalTable(StepParams::new(table, Step::Check, &from, &here));
         let look = job("dynamodb-check-orders", Action::Resource(act));
         let seen = providers.observe(&look, None).await;
         assert_eq!(matches!(seen, Observation::Satisfied { .. }), is_replica, "{seen:?}");

@@ -171,10 +171,10 @@ impl World {
             Action::Resource(ResourceStep::Rds(RdsStep::SetSecurityGroups { .. })) => "rds-change",
             Action::Resource(ResourceStep::Rds(RdsStep::Reboot { .. })) => "rds-reboot",
             Action::Resource(ResourceStep::Rds(RdsStep::AwaitCaughtUp { .. })) => "rds-caught-up",
-            Action::Resource(ResourceStep::Eks(deed)) => match deed.does {
-                eks::Does::ScaleNodes | eks::Does::RestoreNodes => "eks-nodes",
-                eks::Does::ScalePods | eks::Does::RestorePods => "kubernetes-pods",
-                eks::Does::CheckNodes | eks::Does::CheckPods => "provider-call",
+            Action::Resource(ResourceStep::Eks(params)) => match params.step {
+                eks::Step::ScaleNodes | eks::Step::RestoreNodes => "eks-nodes",
+                eks::Step::ScalePods | eks::Step::RestorePods => "kubernetes-pods",
+                eks::Step::CheckNodes | eks::Step::CheckPods => "provider-call",
             },
             Action::Resource(ResourceStep::Dns(
                 DnsStep::Route53Replace { .. } | DnsStep::Route53CreateToken { .. },

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::agent::execute::repeat;
 use mesh_core::kinds::dns::DnsStep;
-use mesh_core::kinds::eks::{Does, Nodes};
+use mesh_core::kinds::eks::{Nodes, Step};
 use mesh_core::kinds::rds::RdsStep;
-use mesh_core::kinds::{Deed, ResourceStep};
+use mesh_core::kinds::{ResourceStep, StepParams};
 use mesh_core::model::ids::{StepId, Token};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::Action;
@@ -114,10 +114,10 @@ impl Cloud {
             {
                 Observation::Pending { note: "the replica is behind".to_owned() }
             }
-            Action::Resource(ResourceStep::Eks(Deed { does: Does::CheckNodes, .. })) => {
+            Action::Resource(ResourceStep::Eks(StepParams { step: Step::CheckNodes, .. })) => {
                 satisfied(&value(thing, "nodes"))
             }
-            Action::Resource(ResourceStep::Eks(Deed { does: Does::CheckPods, .. })) => {
+            Action::Resource(ResourceStep::Eks(StepParams { step: Step::CheckPods, .. })) => {
                 satisfied(&value(thing, "replicas"))
             }
             Action::HttpVerify { .. } => {
@@ -251,16 +251,16 @@ pub fn wanted(job: &Job) -> Option<(&'static str, String)> {
         Action::HookUnfence { .. } => ("gate", "open".to_owned()),
         Action::RunProgram { .. } => ("ran", job.key.clone()),
         Action::Resource(ResourceStep::Dns(DnsStep::Route53Replace { sets, .. })) => ("sets", format!("{sets:?}")),
-        Action::Resource(ResourceStep::Eks(deed)) => {
-            let own = deed.resource.clusters.get(&deed.to)?;
-            match deed.does {
-                Does::ScaleNodes => {
+        Action::Resource(ResourceStep::Eks(params)) => {
+            let own = params.resource.clusters.get(&params.to)?;
+            match params.step {
+                Step::ScaleNodes => {
                     own.group().map(|(_, Nodes { min, max, desired })| ("nodes", format!("{min}/{max}/{desired}")))?
                 }
-                Does::ScalePods => ("replicas", own.replicas.to_string()),
-                Does::RestoreNodes => ("nodes", recorded(deed.as_of.as_ref()?)),
-                Does::RestorePods => ("replicas", recorded(deed.as_of.as_ref()?)),
-                Does::CheckNodes | Does::CheckPods => return None,
+                Step::ScalePods => ("replicas", own.replicas.to_string()),
+                Step::RestoreNodes => ("nodes", recorded(params.as_of.as_ref()?)),
+                Step::RestorePods => ("replicas", recorded(params.as_of.as_ref()?)),
+                Step::CheckNodes | Step::CheckPods => return None,
             }
         }
         _ => return None,

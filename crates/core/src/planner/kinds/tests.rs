@@ -101,19 +101,18 @@ fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() 
         let templates = declared.templates(&from, &to);
         assert_eq!(templates.is_empty(), declared.database().is_some(), "{} has steps in one way", declared.key());
         for template in &templates {
-            let (facts, Draft { title, action, undo }) = (template.facts(), template.draft(None, Duration::ZERO));
-            assert!(names.insert(facts.name), "{} names two steps", facts.name);
+            let (info, Draft { title, action, undo }) = (template.info(), template.draft(None, Duration::ZERO));
+            assert!(names.insert(info.name), "{} names two steps", info.name);
             assert_eq!(ResourceStep::read(declared.key(), action.write()).as_ref(), Some(&action));
             let json = serde_json::to_value(Action::from(action.clone())).expect("JSON");
-            assert_eq!(json["type"], facts.name);
+            assert_eq!(json["type"], info.name);
             assert_eq!(serde_json::from_value::<Action>(json).ok(), Some(action.clone().into()));
-            let is_undo =
-                |name| templates.iter().any(|it| it.facts().name == name && it.facts().part_of == PartOf::Undo);
-            assert!(undo.is_none_or(|undo| is_undo(undo.name())), "{}", facts.name);
+            let is_undo = |name| templates.iter().any(|it| it.info().name == name && it.info().part_of == PartOf::Undo);
+            assert!(undo.is_none_or(|undo| is_undo(undo.name())), "{}", info.name);
             let words = format!("{title} {}", action.details(|lag| format!("{lag:?}")));
-            assert!(!words.contains(['{', '}']), "{}: {words}", facts.name);
+            assert!(!words.contains(['{', '}']), "{}: {words}", info.name);
             // With the longest name of a resource behind it.
-            assert!(facts.name.len() + 1 + 32 <= 63 - "second-".len(), "{} is too long", facts.name);
+            assert!(info.name.len() + 1 + 32 <= 63 - "second-".len(), "{} is too long", info.name);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{ITEMS_MAX, Problems};
-use crate::kinds::Declares;
+use crate::kinds::ResourceKind;
 use crate::kinds::api_gateway::ApiGateway;
 use crate::lease::{DRIFT_PERCENT, LEASE_MAX};
 use crate::manifest::problems::FENCE_NAME_MAX;

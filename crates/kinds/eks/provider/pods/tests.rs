@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
-use mesh_core::kinds::eks::Does;
+use mesh_core::kinds::eks::Step;
 use mesh_core::model::ids::RegionId;
 use mesh_core::plan::job::{Job, Observation};
 
@@ -286,7 +286,7 @@ fn pods_that_are_not_scheduled_are_named_with_what_the_scheduler_says() {
 }
 
 fn undo() -> Job {
-    let mut job = test_jobs::job("kubernetes-scale-platform", test_jobs::of_cluster(Does::RestorePods));
+    let mut job = test_jobs::job("kubernetes-scale-platform", test_jobs::of_cluster(Step::RestorePods));
     job.token = "8.2".parse().expect("a token");
     job
 }
