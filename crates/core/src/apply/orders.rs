@@ -51,6 +51,12 @@ impl Fleet {
         Ok(changed(id, children, format!("run {id} resumed")))
     }
 
+    /// Resumes the runs that were paused together with this procedure.
+    pub(super) fn resume_children(&mut self, id: &RunId, by: &str) -> Vec<Entity> {
+        let pause = self.runs.get(id).and_then(|run| run.paused.clone());
+        self.order_children(id, |child| child.paused == pause, |fleet, child| fleet.resume(child, by))
+    }
+
     /// Passes an order for a procedure on to the runs that it waits for. Returns the changes of those that accept it.
     fn order_children(
         &mut self,
@@ -146,8 +152,7 @@ impl Fleet {
             reopened = self.reopen(id, generation);
         }
         // The undo waits for the runs that were paused with this one.
-        let pause = self.live_run(id)?.paused.clone();
-        let resumed = self.order_children(id, |child| child.paused == pause, |fleet, child| fleet.resume(child, by));
+        let resumed = self.resume_children(id, by);
         let run = self.live_run(id)?;
         run.unwind = Some(Unwind { generation, by: by.to_owned(), reason: reason.to_owned(), at: now });
         run.state = RunState::Unwinding;

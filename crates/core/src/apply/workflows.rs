@@ -11,8 +11,8 @@ use super::runs::{check_armed, check_current, note};
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
 use crate::model::ids::{Hash32, IntentSeq, RunId, ServiceId};
 use crate::model::text::quoted;
-use crate::plan::Plan;
 use crate::plan::workflow::Workflow;
+use crate::plan::{Plan, PlanKind};
 use crate::state::run::{BY_MESH, Cause, Run, RunState, Unwind, WorkState};
 use crate::state::{Entity, Fleet, Refusal, Reply, Service};
 
@@ -94,8 +94,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// A rollout is rolled back. A planned move aborts its switchover, or refuses if that can only go forward. Any other
-    /// run in progress continues.
+    /// A rollout is rolled back. A planned move aborts its switchover, or refuses if that can only go forward. A failback
+    /// also aborts its own `protect`, if that is still possible. Any other run in progress continues.
     pub(super) fn abort_workflow(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
         let own_move = self.own_move(id).filter(|child| self.runs.get(child).is_some_and(|it| it.unwind.is_none()));
         let run = self.live_run(id)?;
@@ -109,14 +109,24 @@ impl Fleet {
             return self.undo_workflow(id, by, reason);
         }
         let own_move = own_move.filter(|_| !run.plan.is_drill());
-        let left = run.children().find(|_| own_move.is_none()).map(|child| format!("; run {child} is not aborted"));
-        let mut touched = match own_move {
-            Some(child) => self.abort(&child, by, reason)?.touched,
-            None => Vec::new(),
+        let child = run.children().next().cloned();
+        let aborted = match own_move {
+            Some(child) => Some(self.abort(&child, by, reason)?),
+            None => self.own_protect(id).and_then(|child| self.abort(&child, by, reason).ok()),
         };
+        let left = child.filter(|_| aborted.is_none()).map(|child| format!("; run {child} is not aborted"));
+        let mut touched = aborted.map(|change| change.touched).unwrap_or_default();
         let text = format!("aborted by {by}: {reason}{}", left.unwrap_or_default());
         touched.extend(self.end_workflow(id, &text));
         Ok(Change { reply: Reply::Ok, touched, text })
+    }
+
+    /// The `protect` that a failback waits for, unless it is older or somebody else has requested it.
+    fn own_protect(&self, id: &RunId) -> Option<RunId> {
+        let run = self.runs.get(id).filter(|run| matches!(run.plan.workflow, Some(Workflow::Failback { .. })))?;
+        let child = self.runs.get(run.children().next()?)?;
+        let is_own = child.requested_by == run.requested_by && child.started_at >= run.started_at;
+        (is_own && child.plan.kind == PlanKind::Protect && child.unwind.is_none()).then(|| child.id.clone())
     }
 
     fn undo_workflow(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
@@ -157,17 +167,19 @@ impl Fleet {
         self.workflow_ids(service, ends).iter().flat_map(|id| self.end_workflow(id, reason)).collect()
     }
 
-    /// Ends the workflow without an undo.
+    /// Ends the workflow without an undo. Its pause ends with it: a paused switchover may have fenced the only writer.
     pub(super) fn end_workflow(&mut self, id: &RunId, reason: &str) -> Vec<Entity> {
         let now = self.now;
-        let Ok(run) = self.live_run(id) else { return Vec::new() };
+        let mut touched = self.resume_children(id, BY_MESH);
+        let Ok(run) = self.live_run(id) else { return touched };
         let works = run.steps.values_mut().flat_map(|step| std::iter::once(&mut step.forward).chain(&mut step.undo));
         for work in works.filter(|work| work.state == WorkState::Open) {
             (work.state, work.ended_at) = (WorkState::Skipped { reason: reason.to_owned() }, Some(now));
         }
         (run.state, run.paused) = (RunState::Refused { reason: reason.to_owned() }, None);
         note(run, now, None, reason.to_owned());
-        vec![Entity::Run(id.clone()), self.end_run(id, None)]
+        touched.extend([Entity::Run(id.clone()), self.end_run(id, None)]);
+        touched
     }
 
     fn workflow_ids(&self, service: &ServiceId, is_wanted: impl Fn(&Run) -> bool) -> Vec<RunId> {

@@ -205,6 +205,39 @@ fn a_scheduled_failback_makes_the_standby_now_and_is_missed_without_it() {
     assert_eq!(maip(&fleet).active.as_str(), EAST);
 }
 
+#[test]
+fn a_workflow_that_ends_leaves_no_run_paused() {
+    for mut fleet in all() {
+        lead(&mut fleet, DUE);
+        order(&mut fleet, DUE, Order::Pause);
+        order(&mut fleet, DUE, Order::Abort("a release"));
+        finish(&mut fleet, DUE);
+        assert_eq!(maip(&fleet).current_run, None, "{:?}", newest(&fleet));
+    }
+    let mut fleet = started(failback(None));
+    lead(&mut fleet, DUE);
+    order(&mut fleet, DUE, Order::Pause);
+    start(&mut fleet, DUE + 1, failback(Some(at(50_000))), EAST).expect("it replaces the first");
+    assert_eq!(child(&fleet).paused, None);
+}
+
+#[test]
+fn an_abort_of_a_failback_aborts_only_its_own_protect() {
+    for is_own in [true, false] {
+        let mut fleet = away();
+        if !is_own {
+            let protect = start_run(plan_protect(maip(&fleet), Some(&region(EAST))).expect("a plan"));
+            accepted(&mut fleet, at(DUE - 1), &protect);
+        }
+        start(&mut fleet, DUE, failback(None), EAST).expect("it starts");
+        lead(&mut fleet, DUE);
+        let protect = child(&fleet).id.clone();
+        order(&mut fleet, DUE, Order::Abort("its data is needed"));
+        finish(&mut fleet, DUE);
+        assert_eq!(fleet.runs[&protect].state, if is_own { RunState::Compensated } else { RunState::Done });
+    }
+}
+
 /// A person's order to the newest workflow.
 #[derive(Clone, Copy)]
 pub(super) enum Order {
