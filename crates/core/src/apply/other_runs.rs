@@ -29,9 +29,11 @@ enum News {
 }
 
 /// Whether the run would have nothing to do: the active region needs neither a switchover nor to become a replica.
-fn is_there(service: &Service, wanted: &Wanted<'_>) -> bool {
+fn is_there(service: &Service, procedure: &Run, wanted: &Wanted<'_>) -> bool {
+    // Shares are stored when a shift is done. One that ended earlier may still have written the records.
+    let may_differ = wanted.direction == Direction::Undo && procedure.started_runs().next().is_some();
     matches!(wanted.kind, PlanKind::Switchover | PlanKind::Protect) && service.active == *wanted.to
-        || wanted.kind == PlanKind::Shift && service.shares_now() == *wanted.shares
+        || wanted.kind == PlanKind::Shift && !may_differ && service.shares_now() == *wanted.shares
 }
 
 /// Whether a step of the procedure would adopt a run of this plan.
@@ -110,7 +112,7 @@ impl Fleet {
             return match self.changing(service) {
                 _ if timing::is_early(procedure, wanted.step, self.now) => None,
                 Some(run) => (wanted.matches(&run.plan) && run.unwind.is_none()).then(|| News::Begins(run.id.clone())),
-                None => (!is_drill && is_there(service, wanted)).then_some(News::Needless),
+                None => (!is_drill && is_there(service, procedure, wanted)).then_some(News::Needless),
             };
         }
         let Some(run) = wanted.run.and_then(|run| self.runs.get(run)) else {

@@ -18,8 +18,8 @@ pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError>
         return Err(PlanError::NoTraffic { service: manifest.service.clone() });
     }
     shift::check(manifest, active, shares).map_err(unfit)?;
-    // During a shift, the real shares may be anywhere between the old and the new ones.
-    if *shares == service.shares_now() && service.current_run.is_none() {
+    // During a shift or a rollback, the real shares may be anywhere between the old and the new ones.
+    if *shares == service.shares_now() && service.current_run.is_none() && !service.is_rolling_back() {
         return Err(unfit(format!("the traffic of {} goes to {shares} already: nothing to do", manifest.service)));
     }
     let gaining = shares::gaining(service, shares);

@@ -121,7 +121,10 @@ pub(crate) fn share_of(before: &Shares, to: &str, percent: u32) -> Shares {
 impl Service {
     /// Whether a rollback ends `run`. It does not wait for the shift that it reverses.
     pub(crate) fn rolls_back_over(&self, run: &Run) -> bool {
-        let back = self.rolling().is_some_and(|(rollout, _)| rollout.phase == Phase::RollingBack);
-        back && run.plan.kind == PlanKind::Shift
+        self.is_rolling_back() && run.plan.kind == PlanKind::Shift
+    }
+
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        self.rolling().is_some_and(|(rollout, _)| rollout.phase == Phase::RollingBack)
     }
 }

@@ -238,6 +238,22 @@ fn an_abort_of_a_failback_aborts_only_its_own_protect() {
     }
 }
 
+#[test]
+fn a_rollback_writes_the_records_even_if_no_shift_was_done() {
+    let mut fleet = started(rollout("green"));
+    lead(&mut fleet, DUE);
+    order(&mut fleet, DUE, Order::Abort("errors"));
+    lead(&mut fleet, DUE);
+    let abort = Command::Abort { run: child(&fleet).id.clone(), by: "bob".to_owned(), reason: "stuck".to_owned() };
+    accepted(&mut fleet, at(DUE), &abort);
+    order(&mut fleet, DUE, Order::Retry);
+    assert_eq!(newest(&fleet).state, RunState::Unwinding);
+    lead(&mut fleet, DUE);
+    let shift = child(&fleet).id.clone();
+    finish(&mut fleet, DUE);
+    assert_eq!((&fleet.runs[&shift].state, &newest(&fleet).state), (&RunState::Done, &RunState::Compensated));
+}
+
 /// A person's order to the newest workflow.
 #[derive(Clone, Copy)]
 pub(super) enum Order {
