@@ -145,7 +145,20 @@ async fn follow_failback(context: &Context, mesh: &Mesh, id: &RunId) -> Outcome 
     let values: Vec<_> = runs.iter().map(crate::render::json::run).collect();
     let value = json!({ "ok": exit == Exit::Ok, "runs": values, "not_started": [], "skipped": [] });
     context.output.either(&value, || shown.map(crate::render::report::summary).collect::<Vec<_>>().join("\n"))?;
+    if let Some(Run { plan, .. }) = runs.last().filter(|run| run.state == RunState::Running && is_before_move(run)) {
+        context.output.note(&format!(
+            "failback {id} is still pending: {} can switch over once {} is a standby. `meshctl abort {id}` cancels it",
+            plan.service, plan.to
+        ));
+    }
     Ok(exit)
+}
+
+/// Whether the run is a planned move whose switchover is neither in progress nor done.
+fn is_before_move(run: &Run) -> bool {
+    let mut moves = run.steps.iter().filter(|(id, _)| id.as_str() == MOVE);
+    run.plan.workflow.as_ref().is_some_and(Workflow::is_planned_move)
+        && moves.any(|(_, step)| matches!(step.forward.state, WorkState::Waiting | WorkState::Failed { .. }))
 }
 
 /// The time of the switchover, if the failback waits for nothing else.
@@ -204,17 +217,21 @@ fn in_one_wave(later: &[ServiceId]) -> Result<(), Failure> {
         .hint("schedule each wave at its own time: run the command with only its services"))
 }
 
-/// Cancels scheduled switchovers to `to`; all of them if `services` is empty.
+/// Cancels scheduled switchovers and pending failbacks to `to`; all of them if `services` is empty.
 async fn cancel(context: &Context, mesh: &Mesh, services: &[ServiceId], to: &RegionId) -> Outcome {
     let view = View::of(mesh.status(false).await?)?;
-    let goes = |service: &Service| service.scheduled.as_ref().is_some_and(|scheduled| scheduled.to == *to);
-    let due = view.services.iter().filter(|(_, service)| goes(service)).map(|(id, _)| id);
-    let due: Vec<&ServiceId> = due.filter(|id| services.is_empty() || services.contains(id)).collect();
+    let mut due: Vec<&ServiceId> = Vec::new();
+    for (id, service) in view.services.iter().filter(|(id, _)| services.is_empty() || services.contains(id)) {
+        for run in &service.workflows {
+            let run = mesh.run(run).await?;
+            if run.plan.to == *to && is_before_move(&run) {
+                mesh.control(&run.id, Order::Abort("cancelled with `--at never`".to_owned())).await?;
+                due.push(id);
+            }
+        }
+    }
     if due.is_empty() {
         return Err(Failure::failed(format!("no switchover to {to} is scheduled: see `meshctl status`")));
-    }
-    for scheduled in due.iter().filter_map(|id| view.services.get(*id)?.scheduled.as_ref()) {
-        mesh.control(&scheduled.run, Order::Abort("cancelled with `--at never`".to_owned())).await?;
     }
     let lines =
         || due.iter().map(|id| format!("{id}: the switchover to {to} is cancelled")).collect::<Vec<_>>().join("\n");

@@ -252,6 +252,7 @@ pub fn service_json(service: &Service, signals: &[&Signal]) -> Value {
         "rollout": service.rollout,
         "scheduled": service.scheduled,
         "drills": service.drills,
+        "workflows": service.workflows,
         "episodes": service.episodes,
         "signals": signals.iter().map(|signal| signal_json(signal)).collect::<Vec<_>>(),
     })

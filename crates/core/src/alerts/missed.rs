@@ -9,6 +9,12 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
     let scheduled = service.scheduled.as_ref()?;
     let reason = scheduled.missed.as_ref()?;
     let (id, to) = (&service.manifest.service, &scheduled.to);
+    // A failback can fail to make its standby long before its time.
+    let (verb, remedy) = if now < scheduled.at {
+        ("will", Remedy::new("Fix the cause, then retry it", format!("meshctl retry {}", scheduled.run)))
+    } else {
+        ("did", Remedy::new("Start it now", format!("meshctl switchover {id} --to {to}")))
+    };
     Some(Item {
         kind: Kind::Missed,
         service: id.clone(),
@@ -16,14 +22,11 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
         to: to.clone(),
         since: now,
         text: format!(
-            "The switchover of {id} to {to}, scheduled for {}, did not start: {}. The service runs in {}, as before.",
+            "The switchover of {id} to {to}, scheduled for {}, {verb} not start: {}. The service runs in {}, as before.",
             scheduled.at,
             quoted(reason),
             service.active
         ),
-        remedies: vec![
-            Remedy::new("Start it now", format!("meshctl switchover {id} --to {to}")),
-            Remedy::new("Forget it", format!("meshctl switchover {id} --to {to} --at never")),
-        ],
+        remedies: vec![remedy, Remedy::new("Forget it", format!("meshctl switchover {id} --to {to} --at never"))],
     })
 }

@@ -32,7 +32,17 @@ pub struct Ttls {
 }
 
 impl Service {
-    /// Whether this workflow is held because its switchover did not start in time.
+    /// The workflow that no summary shows: a failback without a time, or a scheduled move that has started.
+    pub fn pending_move(&self) -> Option<&RunId> {
+        let summarized = [
+            self.rollout.as_ref().map(|rollout| &rollout.run),
+            self.drills.last().map(|drill| &drill.run),
+            self.scheduled.as_ref().map(|scheduled| &scheduled.run),
+        ];
+        self.workflows.iter().find(|run| !summarized.contains(&Some(*run)))
+    }
+
+    /// Whether this workflow is held before its scheduled switchover has started.
     pub(crate) fn has_missed(&self, run: &RunId) -> bool {
         self.scheduled.as_ref().is_some_and(|scheduled| scheduled.run == *run && scheduled.missed.is_some())
     }

@@ -90,13 +90,17 @@ impl<'a> ServiceView<'a> {
         Some((problem, (!service.armed).then_some(arm).into_iter().chain([go]).collect()))
     }
 
-    /// Lost writes, conditions that block a move, drift, and AWS Health events.
+    /// Lost writes, a pending move, conditions that block a move, drift, and AWS Health events.
     pub fn notes(self) -> Vec<Line> {
         let Self { view, id, service, .. } = self;
         let mut notes = Vec::new();
         for left in service.unreconciled() {
             let command = Code(format!("meshctl reconcile {}", left.run));
             notes.push(spans![format!("writes that {} accepted may be missing: ", left.region), command]);
+        }
+        if let Some(run) = service.pending_move() {
+            let command = Code(format!("meshctl abort {run}"));
+            notes.push(spans![format!("a failback or switchover is pending as run {run} ("), command, " cancels it)"]);
         }
         if service.unconfirmed {
             let because = match &service.newer {

@@ -136,7 +136,7 @@ fn forget_oldest(service: &mut Service) {
 fn scheduled(run: &Run) -> Option<Scheduled> {
     let at = run.plan.workflow.as_ref()?.scheduled_at()?;
     let (_, step) = run.steps.iter().find(|(id, _)| id.as_str() == MOVE)?;
-    let missed = run.failed_step().filter(|(id, _)| id.as_str() == MOVE).map(|(_, reason)| reason.to_owned());
+    let missed = run.failed_step().map(|(_, reason)| reason.to_owned());
     let is_pending = !run.state.is_terminal() && step.forward.runs.is_empty();
     is_pending.then(|| Scheduled {
         run: run.id.clone(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::ready_at;
 use crate::model::ids::{RegionId, RunId, ServiceId, StepId};
-use crate::model::text::quoted;
+use crate::model::text::{quoted, words};
 use crate::model::time::Timestamp;
 use crate::plan::workflow::{MOVE, PROTECT_TARGET, RETURN, Workflow};
 use crate::plan::{Action, Direction, PlanKind, Step};
@@ -96,7 +96,9 @@ impl Starter {
 
     fn failure(&self, fleet: &Fleet, service: &Service, run: &Run, step: &Step, now: Timestamp) -> Option<String> {
         run.work(&step.id, run.direction()).filter(|work| work.state == WorkState::Waiting)?;
-        if let Some(reason) = unconfirmed_loss(service, run, &step.id) {
+        if let Some(reason) =
+            unconfirmed_loss(service, run, &step.id).or_else(|| stalled_protect(fleet, run, step, now))
+        {
             return Some(reason);
         }
         let refused = self.refused.get(&(run.id.clone(), step.id.clone()));
@@ -181,7 +183,8 @@ fn deadline(run: &Run, step: &Step) -> Option<Timestamp> {
     }
     match run.plan.workflow.as_ref()? {
         Workflow::Drill { until, .. } if step.after.is_empty() => Some(*until),
-        Workflow::Drill { .. } | Workflow::Failback { .. } => {
+        Workflow::Failback { at: Some(_), .. } => timing::move_window(run).map(|(_, closes)| closes),
+        Workflow::Drill { .. } | Workflow::Failback { at: None, .. } => {
             let is_due =
                 matches!(step.action, Action::OtherRun { .. }) && predecessors_settled(run, step, Direction::Forward);
             let work = run.work(&step.id, Direction::Forward).filter(|_| is_due && run.paused.is_none())?;
@@ -189,6 +192,21 @@ fn deadline(run: &Run, step: &Step) -> Option<Timestamp> {
         }
         Workflow::Rollout { .. } | Workflow::ScheduledSwitchover { .. } => None,
     }
+}
+
+/// Why the switchover of a failback needs a new decision: whoever continues its `protect` much later expects no move.
+/// A scheduled failback has its window instead.
+fn stalled_protect(fleet: &Fleet, run: &Run, step: &Step, now: Timestamp) -> Option<String> {
+    if !matches!(run.plan.workflow, Some(Workflow::Failback { at: None, .. })) || run.paused.is_some() {
+        return None;
+    }
+    let work = run.work(step.after.first()?, Direction::Forward).filter(|work| work.state == WorkState::Open)?;
+    let protect = fleet.runs.get(work.runs.last()?)?;
+    let is_stopped = matches!(protect.state, RunState::Held { .. }) || fleet.halted(protect, now).is_some();
+    let since = protect.timeline.last().map(|event| event.at).max(work.started_at)?;
+    (is_stopped && now.since(since) > BLOCKED_MAX).then(|| {
+        format!("run {} has made no progress for {}, so no switchover follows it", protect.id, words(BLOCKED_MAX))
+    })
 }
 
 /// Describes lost writes that the step would rewind, and that the requester of the failback has not confirmed.

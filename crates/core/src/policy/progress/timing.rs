@@ -9,7 +9,7 @@ use crate::manifest::steps::Soak;
 use crate::model::ids::{RegionId, StepId};
 use crate::model::time::Timestamp;
 use crate::plan::workflow::{LATE_MAX, MOVE, Workflow};
-use crate::plan::{Action, Direction, Step, clients};
+use crate::plan::{Action, Step, clients};
 use crate::state::run::Run;
 
 /// The time and the gates of a step that waits. A workflow takes them from the current manifest, so that people can
@@ -51,10 +51,15 @@ pub fn stay_time(manifest: &Manifest) -> Duration {
     clients::ttl(manifest).saturating_add(stay.unwrap_or(STAY_DEFAULT))
 }
 
-/// The earliest and the latest start of a scheduled step. A retry opens the window again.
+/// The earliest and the latest start of a scheduled step.
 pub(crate) fn window(run: &Run, step: &StepId) -> Option<(Timestamp, Timestamp)> {
-    let at = run.plan.workflow.as_ref()?.scheduled_at().filter(|_| step.as_str() == MOVE)?;
-    let retried_at = run.work(step, Direction::Forward)?.retried_at.unwrap_or_default();
+    move_window(run).filter(|_| step.as_str() == MOVE)
+}
+
+/// The window of the run's scheduled switchover. A retry of any step opens it again.
+pub(crate) fn move_window(run: &Run) -> Option<(Timestamp, Timestamp)> {
+    let at = run.plan.workflow.as_ref()?.scheduled_at()?;
+    let retried_at = run.steps.values().filter_map(|step| step.forward.retried_at).max().unwrap_or_default();
     Some((at, at.max(retried_at).plus(LATE_MAX)))
 }
 

@@ -254,6 +254,39 @@ fn a_rollback_writes_the_records_even_if_no_shift_was_done() {
     assert_eq!((&fleet.runs[&shift].state, &newest(&fleet).state), (&RunState::Done, &RunState::Compensated));
 }
 
+#[test]
+fn a_failback_is_held_when_its_protect_has_been_held_for_long() {
+    let mut fleet = started(failback(None));
+    lead(&mut fleet, DUE);
+    let second = fail(&mut fleet, DUE, &[Role::Rebuild]);
+    assert_eq!(late(&fleet, at(second + 60)), []);
+    let second = second + BLOCKED_MAX.as_secs() + 1;
+    lead(&mut fleet, second);
+    let retry = Command::Retry { run: child(&fleet).id.clone(), by: "bob".to_owned() };
+    for (retry, active) in [(retry, WEST), (Order::Retry.command(&fleet), EAST)] {
+        let mut fleet = fleet.clone();
+        accepted(&mut fleet, at(second), &retry);
+        finish(&mut fleet, second);
+        assert_eq!((maip(&fleet).active.as_str(), &maip(&fleet).current_run), (active, &None));
+    }
+}
+
+#[test]
+fn a_workflow_without_a_summary_is_a_pending_move() {
+    assert_eq!(all().map(|fleet| maip(&fleet).pending_move().is_some()), [false, false, false, true]);
+}
+
+#[test]
+fn the_protect_of_a_scheduled_failback_can_start_until_the_move_is_missed() {
+    let mut fleet = started(failback(Some(at(50_000))));
+    assert!(late(&fleet, at(49_000)).is_empty() && next(&fleet, 49_000).is_some());
+    lead(&mut fleet, 51_000);
+    assert!(maip(&fleet).has_missed(&newest(&fleet).id));
+    order(&mut fleet, 51_000, Order::Retry);
+    finish(&mut fleet, 51_000);
+    assert_eq!(maip(&fleet).active.as_str(), EAST);
+}
+
 /// A person's order to the newest workflow.
 #[derive(Clone, Copy)]
 pub(super) enum Order {
