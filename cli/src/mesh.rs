@@ -354,6 +354,19 @@ impl Mesh {
         answer.await?.runs.into_iter().map(|run| Ok(RunLine::of(run)?)).collect()
     }
 
+    /// The newest `limit` runs that are not workflows, so that daily rehearsals do not hide the last move.
+    pub async fn runs_without_workflows(&self, service: &ServiceId, limit: u32) -> Result<Vec<RunLine>, Failure> {
+        /// The most that a coordinator lists.
+        const LISTED_MAX: u32 = 1000;
+        let is_workflow = |line: &RunLine| mesh_core::state::run::is_workflow_id(service, &line.run);
+        let wanted = usize::try_from(limit).unwrap_or(usize::MAX);
+        let mut runs = self.runs(Some(service), limit).await?;
+        if runs.len() == wanted && runs.iter().any(is_workflow) {
+            runs = self.runs(Some(service), LISTED_MAX).await?;
+        }
+        Ok(runs.into_iter().filter(|line| !is_workflow(line)).take(wanted).collect())
+    }
+
     pub async fn approve(&self, run: &RunId, approval: &Approval) -> Result<(Run, u32), Failure> {
         let request = v1::ApproveRequest { run: run.to_string(), approval: Some(approval.into()) };
         let answer = self.call(|mut client| {

@@ -161,7 +161,7 @@ async fn learn(mesh: &Mesh, screen: &Screen<'_>, runs: &[RunId]) {
 
 pub async fn pace_of(mesh: &Mesh, run: &RunId) -> Result<Pace, Failure> {
     let plan = mesh.run(run).await?.plan;
-    let known = mesh.runs(Some(&plan.service), RUNS_LOOKED_AT).await?;
+    let known = mesh.runs_without_workflows(&plan.service, RUNS_LOOKED_AT).await?;
     let kinds: Vec<String> = drilled_as(plan.kind).iter().map(ToString::to_string).chain([plan.what()]).collect();
     let done = known.iter().filter(|known| {
         known.state == RunState::Done.name() && kinds.contains(&known.kind) && known.to == plan.to.as_str()

@@ -82,7 +82,7 @@ async fn find(mesh: &Mesh, id: &ServiceId) -> Result<(Service, Seen), Failure> {
         }
     }
     let what = format!("{} {MIGRATION}", PlanKind::Procedure);
-    let known = mesh.runs(Some(id), RUNS_LOOKED_AT).await?;
+    let known = mesh.runs_without_workflows(id, RUNS_LOOKED_AT).await?;
     let Some(last) = known.iter().find(|run| run.kind == what) else {
         return Err(Failure::refused(format!("{id} has had no migration"))
             .hint(format!("`meshctl migrate plan {id}` shows what one would do")));

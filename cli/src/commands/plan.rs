@@ -90,7 +90,7 @@ async fn expectations(mesh: &Mesh, plans: &Plans) -> Vec<Expected> {
 
 /// The last completed run of the same kind. Errors are ignored, because the time limits can be shown instead.
 async fn former(mesh: &Mesh, plan: &Plan) -> Option<mesh_core::state::run::Run> {
-    let runs = mesh.runs(Some(&plan.service), RUNS_LOOKED_AT).await.ok()?;
+    let runs = mesh.runs_without_workflows(&plan.service, RUNS_LOOKED_AT).await.ok()?;
     let done = runs.iter().find(|run| run.state == RunState::Done.name() && run.kind == plan.what())?;
     mesh.run(&done.run.parse().ok()?).await.ok()
 }

@@ -49,7 +49,7 @@ async fn gather(mesh: &Mesh, args: &Asked) -> Result<Report, Failure> {
     let service = view.services.get(&run.plan.service);
     let left_behind = |service: &Service| service.left_behind.iter().find(|left| left.run == run.id).cloned();
     // The service's later runs.
-    let runs = mesh.runs(Some(&run.plan.service), LATER_RUNS).await.unwrap_or_default();
+    let runs = mesh.runs_without_workflows(&run.plan.service, LATER_RUNS).await.unwrap_or_default();
     Ok(Report {
         objectives: service.map(|service| service.manifest.objectives.clone()),
         standby: service.and_then(|service| standby(&run, service, &runs)),

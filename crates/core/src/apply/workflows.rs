@@ -13,7 +13,7 @@ use crate::model::ids::{Hash32, IntentSeq, RunId, ServiceId};
 use crate::model::text::quoted;
 use crate::plan::workflow::Workflow;
 use crate::plan::{Plan, PlanKind};
-use crate::state::run::{BY_MESH, Cause, Run, RunState, Unwind, WorkState};
+use crate::state::run::{BY_MESH, Cause, Run, RunState, Unwind, WorkState, workflow_id};
 use crate::state::{Entity, Fleet, Refusal, Reply, Service};
 
 mod summary;
@@ -39,7 +39,7 @@ impl Fleet {
         self.check_conflicts(service, workflow, plan)?;
         // The numbers of intents are never reused, not even after a restore or a removal.
         let number = IntentSeq(service.intent.0.saturating_add(1));
-        let id = RunId::new(format!("{name}-w{}", number.0)).map_err(|error| invalid(error.to_string()))?;
+        let id = workflow_id(name, number).map_err(|error| invalid(error.to_string()))?;
         let is_replaced =
             |run: &Run| workflow.is_planned_move() && run.plan.workflow.as_ref().is_some_and(Workflow::is_planned_move);
         let mut touched = self.end_workflows(name, &format!("run {id} replaced it"), is_replaced);

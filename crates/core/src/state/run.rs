@@ -578,3 +578,13 @@ impl Run {
 pub fn run_id(service: &ServiceId, generation: Generation) -> Result<RunId, crate::model::ids::NameError> {
     RunId::new(format!("{service}-g{generation}"))
 }
+
+/// `<service>-w<number>`.
+pub(crate) fn workflow_id(service: &ServiceId, number: IntentSeq) -> Result<RunId, crate::model::ids::NameError> {
+    RunId::new(format!("{service}-w{}", number.0))
+}
+
+/// Whether a run of the history is a workflow. Its procedure name does not tell: a manifest may use the same one.
+pub fn is_workflow_id(service: &ServiceId, run: &str) -> bool {
+    run.strip_prefix(service.as_str()).is_some_and(|rest| rest.starts_with("-w"))
+}

@@ -23,7 +23,6 @@ impl Testbed {
     pub(super) async fn record_runs(&self, runs: &[Value]) -> Result<(), String> {
         let log = &self.observers.log;
         // Only the runs that a drill or a failback starts change the service, and so excuse an outage.
-        let is_procedure = |run: &Value| run["kind"].as_str().is_some_and(|kind| kind.starts_with("procedure"));
         for run in runs.iter().filter(|run| run["kind"] != "fence" && !is_procedure(run)) {
             let name = run["run"].as_str().unwrap_or_default();
             let time = |key: &str| Some(Duration::from_millis(run[key].as_u64()?).saturating_sub(self.epoch));
@@ -100,4 +99,8 @@ fn data_directories(directory: &Path, depth: usize) -> Vec<PathBuf> {
     }
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().filter(|_| depth > 0);
     entries.flat_map(|entry| data_directories(&entry.path(), depth - 1)).collect()
+}
+
+pub(super) fn is_procedure(run: &Value) -> bool {
+    run["kind"].as_str().is_some_and(|kind| kind.starts_with("procedure"))
 }

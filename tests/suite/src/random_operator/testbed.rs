@@ -185,6 +185,7 @@ impl Testbed {
                 (run["state"] == "running" || run["state"] == "unwinding")
                     && run["paused"] == false
                     && run["kind"] != "fence"
+                    && !super::data::is_procedure(run)
             };
             let waits_for_run = runs.iter().any(is_running) && began.elapsed() < RUN_WAIT_MAX;
             if !waits_for_run && !judge(&self.history(), self.bound).is_pending {

@@ -18,7 +18,7 @@ use crate::plan::workflow::Workflow;
 use crate::plan::{Plan, PlanKind, Role};
 use crate::planner::{is_genuine, plan_protect, plan_switchover, plan_workflow};
 use crate::policy::progress::can_be_skipped;
-use crate::state::run::{Cause, OutcomeResult, Run, RunState};
+use crate::state::run::{Cause, OutcomeResult, Run, RunState, is_workflow_id};
 use crate::state::{Command, Fleet, LeftBehind, RefusalCode, Reply, Service};
 
 /// When the first run of each of [`all`] is due.
@@ -285,6 +285,14 @@ fn the_protect_of_a_scheduled_failback_can_start_until_the_move_is_missed() {
     order(&mut fleet, 51_000, Order::Retry);
     finish(&mut fleet, 51_000);
     assert_eq!(maip(&fleet).active.as_str(), EAST);
+}
+
+#[test]
+fn the_id_of_a_run_shows_whether_it_is_a_workflow() {
+    for run in started(failback(None)).runs.values() {
+        assert_eq!(is_workflow_id(&run.plan.service, run.id.as_str()), run.plan.workflow.is_some());
+    }
+    assert!(!is_workflow_id(&service("shop-w1"), "shop-w1-g2"));
 }
 
 /// A person's order to the newest workflow.
