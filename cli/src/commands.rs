@@ -47,8 +47,10 @@ use std::time::Duration;
 
 use mesh_runtime::client::CallLimits;
 
-use crate::args::admin::AgentsCommand;
-use crate::args::{Command, EventsCommand, NoticesCommand, PlanCommand, TrafficCommand, habits};
+use crate::args::admin::AdminCommand;
+use crate::args::generate::GenerateCommand;
+use crate::args::run::RunCommand;
+use crate::args::{AlertCommand, Command, ServiceCommand, SimulateCommand, ToolsCommand, TrafficCommand, habits};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::mesh::Mesh;
@@ -80,92 +82,99 @@ fn state_dir(command: &str, place: &str) -> Result<PathBuf, Failure> {
 
 pub async fn dispatch(context: &Context, command: Command) -> Outcome {
     match command {
-        Command::Doctor(args) => doctor::doctor(context, &args).await,
-        Command::Import(args) => import::import(context, &args).await,
-        Command::Arm(args) => arm::arm(context, &args).await,
-        Command::Disarm(args) => arm::disarm(context, &args).await,
-        Command::Remove(args) => remove::remove(context, &args).await,
-        Command::Validate(file) => manifest::validate(context, file.path()),
-        Command::LintRunbook(args) => runbook::lint(context, &args),
-        Command::Schema => manifest::schema(context),
-        Command::Explain { key } => explain::explain(context, key.as_deref()),
-        Command::Apply(args) => manifest::apply(context, &args).await,
-        Command::Top { once } => top::top(context, once).await,
         Command::Status(args) if args.watch => watch::watch(context, args.service.as_ref()).await,
         Command::Status(args) => match &args.service {
+            Some(service) if args.rollout => rollout::status(context, service, true).await,
+            Some(service) if args.migration => migrate::status(context, service).await,
             Some(service) => status::service(context, service, args.stale).await,
             None => status::status(context, args.stale).await,
         },
-        Command::Service { service } => status::service(context, &service, false).await,
-        Command::Plan { plan: PlanCommand::Failover { target, verbose, save } } => {
-            plan::failover(context, &target, verbose, save.as_deref()).await
+        Command::Failover(args) if args.show_plan || args.save_plan.is_some() => {
+            plan::failover(context, &args.target, args.verbose, args.save_plan.as_deref()).await
         }
         Command::Failover(args) if args.dry_run => plan::dry_run(context, &args.target, args.verbose).await,
         Command::Failover(args) => failover::failover(context, &args).await,
         Command::Switchover(args) => home::switchover(context, &args).await,
-        Command::Protect(args) => home::protect(context, &args).await,
         Command::Failback(args) => home::failback(context, &args).await,
-        Command::Drill(args) => drill::drill(context, &args).await,
-        Command::Drills { service } => drill::drills(context, service.as_ref()).await,
-        Command::Shift(args) => shift::shift(context, &args).await,
-        Command::Rollout(args) => rollout::rollout(context, &args).await,
-        Command::Migrate { migrate: command } => migrate::migrate(context, &command).await,
-        Command::Run(args) if args.dry_run => plan::dry_run_procedure(context, &args).await,
-        Command::Run(args) => failover::procedure(context, &args).await,
-        Command::Check(args) => check::check(context, &args).await,
-        Command::Copy { copy } => copy::copy(context, copy).await,
-        Command::Terraform { terraform } => terraform::terraform(context, terraform).await,
-        Command::Traffic { traffic: TrafficCommand::Setup { services, yes } } => {
-            failover::traffic_setup(context, &services.all(), yes).await
-        }
-        Command::Traffic { traffic: TrafficCommand::PrivateChecks(file) } => {
-            private_checks::print(context, file.path())
-        }
-        Command::Traffic { traffic: TrafficCommand::Repair { services, yes } } => {
-            failover::traffic_repair(context, &services, yes).await
-        }
-        Command::Rejoin { region, services, yes } => failover::rejoin(context, &region, &services.all(), yes).await,
-        Command::Watch { run: Some(run) } => run::watch(context, &run).await,
-        Command::Watch { run: None } => watch::watch(context, None).await,
-        Command::Why { run } => why::why(context, &run).await,
-        Command::WhyNot { service, to } => why::why_not(context, &service, to.as_ref()).await,
+        Command::Why { name, to } => why::service_or_run(context, &name, to.as_ref()).await,
+        Command::Run(command) => dispatch_run(context, command).await,
         Command::Freeze { service, lasting, reason, .. } => {
             freeze::freeze(context, service.as_ref(), lasting, &reason).await
         }
         Command::Unfreeze { service, .. } => freeze::unfreeze(context, service.as_ref()).await,
-        Command::Ack { service, .. } => freeze::acknowledge(context, &service).await,
-        Command::Events { events: EventsCommand::Setup(args) } => events::setup(context, &args),
-        Command::Notices { command: Some(NoticesCommand::Test { service }), .. } => {
-            notices::test(context, &service).await
-        }
-        Command::Notices { command: Some(NoticesCommand::Ack { service }), .. } => {
-            notices::acknowledge(context, &service).await
-        }
-        Command::Notices { command: None, service } => notices::list(context, service.as_ref()).await,
-        Command::Reconcile { run, note } => reconcile::reconcile(context, run.as_ref(), note.as_deref()).await,
-        Command::Pause { run, .. } => run::pause(context, &run).await,
-        Command::Resume { run, .. } => run::resume(context, &run).await,
-        Command::Retry { run, .. } => run::retry(context, &run).await,
-        Command::Abort { run, reason, yes } => run::abort(context, &run, &reason, yes).await,
-        Command::Approve(args) => keys::approve(context, &args).await,
-        Command::Emergency { emergency } => emergency::emergency(context, emergency).await,
-        Command::History { service, of, limit } => run::history(context, service.or(of).as_ref(), limit).await,
-        Command::Report(args) => report::report(context, &args).await,
-        Command::Keys { keys } => keys::keys(context, keys).await,
-        Command::Approval { approval } => keys::approval(context, approval),
-        Command::Audit { audit } => audit::audit(context, audit).await,
-        Command::Agents { agents: AgentsCommand::Retire { agent, yes } } => agents::retire(context, &agent, yes).await,
-        Command::Agents { agents: AgentsCommand::Replace { agent, yes } } => {
-            agents::replace(context, &agent, yes).await
-        }
-        Command::Coordinator { coordinator } => coordinator::coordinator(context, coordinator).await,
-        Command::Pki { pki } => pki::pki(context, pki).await,
-        Command::Record(args) => record::record(context, &args).await,
-        Command::Replay(args) => replay::replay(context, &args),
-        Command::Iam(args) => iam::iam(context, &args),
-        Command::Simulate(args) => simulate::simulate(context, &args),
+        Command::Doctor(args) => doctor::doctor(context, &args).await,
+        Command::Top { once } => top::top(context, once).await,
         Command::Ui { qr, act } => ui::ui(context, qr, act).await,
-        Command::Completions { shell } => {
+        Command::Emergency(command) => emergency::emergency(context, command).await,
+        Command::Import(args) => import::import(context, &args).await,
+        Command::Validate(file) => manifest::validate(context, file.path()),
+        Command::Explain { key } => explain::explain(context, key.as_deref()),
+        Command::Apply(args) => manifest::apply(context, &args).await,
+        Command::Service(command) => match command {
+            ServiceCommand::Enable(args) => arm::arm(context, &args).await,
+            ServiceCommand::Disable(args) => arm::disarm(context, &args).await,
+            ServiceCommand::Delete(args) => remove::remove(context, &args).await,
+            ServiceCommand::Reprotect(args) => home::protect(context, &args).await,
+            ServiceCommand::ResetCooldown { service, .. } => freeze::acknowledge(context, &service).await,
+        },
+        Command::Traffic(command) => match command {
+            TrafficCommand::Init { services, yes } => failover::traffic_setup(context, &services.all(), yes).await,
+            TrafficCommand::Repair { services, yes } => failover::traffic_repair(context, &services, yes).await,
+            TrafficCommand::Shift(args) => shift::shift(context, &args).await,
+            TrafficCommand::Rollout(args) => rollout::rollout(context, &args).await,
+        },
+        Command::Migrate(command) => migrate::migrate(context, &command).await,
+        Command::Alert(command) => match command {
+            AlertCommand::List { service } => notices::list(context, service.as_ref()).await,
+            AlertCommand::Test { service } => notices::test(context, &service).await,
+            AlertCommand::Ack { service } => notices::acknowledge(context, &service).await,
+        },
+        Command::Generate(command) => dispatch_generate(context, command),
+        Command::Drill(args) => drill::drill(context, &args).await,
+        Command::Simulate(command) => match command {
+            SimulateCommand::Scenario(args) => simulate::simulate(context, &args),
+            SimulateCommand::Record(args) => record::record(context, &args).await,
+            SimulateCommand::Replay(args) => replay::replay(context, &args),
+        },
+        Command::Admin(command) => match command {
+            AdminCommand::Cluster(command) => coordinator::cluster(context, command).await,
+            AdminCommand::Key(command) => keys::keys(context, command).await,
+            AdminCommand::Pki(command) => pki::pki(context, command).await,
+            AdminCommand::Audit(command) => audit::audit(context, command).await,
+        },
+        Command::Tools(command) => match command {
+            ToolsCommand::Copy(command) => copy::copy(context, command).await,
+            ToolsCommand::Check(args) => check::check(context, &args).await,
+            ToolsCommand::Terraform(command) => terraform::terraform(context, command).await,
+            ToolsCommand::LintRunbook(args) => runbook::lint(context, &args),
+        },
+    }
+}
+
+async fn dispatch_run(context: &Context, command: RunCommand) -> Outcome {
+    match command {
+        RunCommand::List { service, of, drills: true, .. } => drill::drills(context, service.or(of).as_ref()).await,
+        RunCommand::List { service, of, limit, .. } => run::history(context, service.or(of).as_ref(), limit).await,
+        RunCommand::Show(args) => report::report(context, &args).await,
+        RunCommand::Watch { run } => run::watch(context, &run).await,
+        RunCommand::Start(args) if args.dry_run => plan::dry_run_procedure(context, &args).await,
+        RunCommand::Start(args) => failover::procedure(context, &args).await,
+        RunCommand::Pause(args) => run::pause(context, &args.run).await,
+        RunCommand::Resume(args) => run::resume(context, &args.run).await,
+        RunCommand::Retry(args) => run::retry(context, &args.run).await,
+        RunCommand::Abort { run, reason, yes } => run::abort(context, &run, &reason, yes).await,
+        RunCommand::Approve(args) => keys::approve(context, &args).await,
+        RunCommand::Resolve { run, note } => reconcile::reconcile(context, run.as_ref(), note.as_deref()).await,
+    }
+}
+
+fn dispatch_generate(context: &Context, command: GenerateCommand) -> Outcome {
+    match command {
+        GenerateCommand::Iam(args) => iam::iam(context, &args),
+        GenerateCommand::HealthChecks(file) => private_checks::print(context, file.path()),
+        GenerateCommand::AwsHealth(args) => events::setup(context, &args),
+        GenerateCommand::Schema => manifest::schema(context),
+        GenerateCommand::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut habits::command(), "meshctl", &mut script);
             context.output.data(&String::from_utf8_lossy(&script));

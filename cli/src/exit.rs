@@ -1,4 +1,4 @@
-//! Exit codes: what a script may branch on. They are documented in `meshctl --help` and docs/cli.md.
+//! Exit codes: what a script may branch on. They are documented in `meshctl COMMAND --help` and docs/cli.md.
 
 use std::process::ExitCode;
 
@@ -53,7 +53,7 @@ impl Exit {
             Self::Refused => "refused by a rule or by the present state; nothing changed",
             Self::NotAllowed => "not allowed: certificate, role or signature",
             Self::Unreachable => "the mesh is not reachable, or has no quorum",
-            Self::Held => "held: a human decision is needed",
+            Self::Held => "blocked: a human decision is needed",
             Self::Interrupted => "interrupted while watching; the run continues",
         }
     }

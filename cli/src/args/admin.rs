@@ -6,6 +6,22 @@ use clap::{Args, Subcommand};
 use mesh_core::auth::Role;
 use mesh_core::model::ids::{AgentId, Hash32, HolderName, KeyId, RegionId, ServiceId};
 
+#[derive(Debug, Subcommand)]
+pub enum AdminCommand {
+    /// Bootstrap and back up the cluster, and change its coordinators and agents.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Manage approval keys, and sign approvals.
+    #[command(subcommand)]
+    Key(KeysCommand),
+    /// Create the certificate authority (CA), and issue or revoke certificates.
+    #[command(subcommand)]
+    Pki(PkiCommand),
+    /// Export or verify the audit log, or erase a secret from it.
+    #[command(subcommand)]
+    Audit(AuditCommand),
+}
+
 #[derive(Debug, Args)]
 pub struct Approvals {
     /// An approval from `meshctl approval sign`; once two keys are enrolled, two of different people are needed.
@@ -17,7 +33,7 @@ pub struct Approvals {
 pub enum KeysCommand {
     /// List the enrolled keys.
     List,
-    /// Make a key pair: FILE (private, keep it) and FILE.pub (to be enrolled).
+    /// Generate a key pair: FILE (private, keep it) and FILE.pub (to be enrolled).
     Generate {
         /// Name of the key, unique in the mesh.
         #[arg(long)]
@@ -25,7 +41,8 @@ pub enum KeysCommand {
         /// The person it belongs to, as in their certificate.
         #[arg(long)]
         owner: String,
-        #[arg(short, long, value_name = "FILE")]
+        /// The file to write.
+        #[arg(short = 'f', long = "file", value_name = "FILE")]
         output: PathBuf,
     },
     /// Enroll a public key, so that its signatures are valid. The first two keys need no approval, every further key
@@ -36,7 +53,7 @@ pub enum KeysCommand {
         public: PathBuf,
         #[command(flatten)]
         approvals: Approvals,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -45,44 +62,45 @@ pub enum KeysCommand {
         key: KeyId,
         #[command(flatten)]
         approvals: Approvals,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
+    /// Sign an approval for a command that needs two people. The refused command prints the subject.
+    Sign(Sign),
 }
 
-#[derive(Debug, Subcommand)]
-pub enum ApprovalCommand {
-    /// Sign a subject, as the refused command printed it.
-    Sign {
-        /// The exact text, for instance "membership remove 3".
-        #[arg(long)]
-        subject: String,
-        /// Your private key.
-        #[arg(long, value_name = "FILE")]
-        key: PathBuf,
-        /// How long the signature is valid.
-        #[arg(long, value_name = "MINUTES", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=1440))]
-        minutes: u64,
-        #[arg(short, long, value_name = "FILE")]
-        output: PathBuf,
-        /// Do not ask.
-        #[arg(long)]
-        yes: bool,
-    },
+#[derive(Debug, Args)]
+pub struct Sign {
+    /// The exact text, for instance "membership remove 3".
+    #[arg(long)]
+    pub subject: String,
+    /// Your private key.
+    #[arg(long, value_name = "FILE")]
+    pub key: PathBuf,
+    /// How long the signature is valid.
+    #[arg(long, value_name = "MINUTES", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=1440))]
+    pub minutes: u64,
+    /// The file to write.
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
+    pub output: PathBuf,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum AuditCommand {
-    /// Write the audit to a file that can be checked without the mesh.
+    /// Write the audit log to a file that can be checked without the mesh.
     Export {
-        #[arg(short, long, value_name = "FILE")]
+        /// The file to write.
+        #[arg(short = 'f', long = "file", value_name = "FILE")]
         output: PathBuf,
         /// The first index to export.
         #[arg(long, default_value_t = 0)]
         from: u64,
     },
-    /// The records of an exported file, with their indexes.
+    /// List the records of an exported file, with their indexes.
     List {
         #[arg(value_name = "FILE")]
         file: PathBuf,
@@ -93,12 +111,14 @@ pub enum AuditCommand {
     /// Copy an exported file without the content of some records, such as a secret in a manifest. The hash chain stays
     /// valid.
     Redact {
-        #[arg(value_name = "FILE")]
+        /// The exported file.
+        #[arg(value_name = "EXPORT")]
         file: PathBuf,
         /// Index of a record whose content is removed; can be given more than once.
         #[arg(long, value_name = "N", required = true)]
         index: Vec<u64>,
-        #[arg(short, long, value_name = "FILE")]
+        /// The file to write.
+        #[arg(short = 'f', long = "file", value_name = "FILE")]
         output: PathBuf,
     },
     /// Erase the content of records from the history of every coordinator, such as a secret in a manifest. Needs two
@@ -109,7 +129,7 @@ pub enum AuditCommand {
         index: Vec<u64>,
         #[command(flatten)]
         approvals: Approvals,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -124,32 +144,12 @@ pub enum AuditCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub enum AgentsCommand {
-    /// Remove an agent that is gone for good, for instance because its host was replaced. The mesh no longer waits for
-    /// it, and refuses its name.
-    Retire {
-        agent: AgentId,
-        /// Do not ask.
-        #[arg(long)]
-        yes: bool,
-    },
-    /// Let an agent that lost its data directory come back under its old name. Refused while promises of the old agent
-    /// may still be valid: then give the new agent another name.
-    Replace {
-        agent: AgentId,
-        /// Do not ask.
-        #[arg(long)]
-        yes: bool,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub enum CoordinatorCommand {
+pub enum ClusterCommand {
     /// Show the coordinators, their leader, and how far each has replicated.
-    Status,
-    /// Found a new mesh, once. All coordinators that `[[bootstrap]]` lists must run, with empty data directories.
-    Found,
-    /// Add a coordinator that receives the log, but has no vote yet.
+    Members,
+    /// Bootstrap a new mesh, once. All coordinators that `[[bootstrap]]` lists must run, with empty data directories.
+    Init,
+    /// Add a coordinator as a learner: it receives the log, but has no vote yet.
     Add {
         /// Its `node_id`. Never one that was used before.
         id: u64,
@@ -159,25 +159,43 @@ pub enum CoordinatorCommand {
         region: RegionId,
         #[command(flatten)]
         approvals: Approvals,
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Give an added coordinator its vote, when it has caught up.
+    /// Make a learner a voter, once it has caught up.
     Promote(NodeChange),
     /// Remove a coordinator.
     Remove(NodeChange),
     /// Make another coordinator the leader.
-    Transfer(NodeChange),
-    /// Write the whole state, history and audit of the mesh to a file, and verify it. `mesh-coordinator restore` founds
-    /// a new group from it, when the old one is lost.
+    TransferLeader(NodeChange),
+    /// Write the whole state, history and audit log of the mesh to a file, and verify it. `mesh-coordinator restore` bootstraps
+    /// a new cluster from it, when the old one is lost.
     Backup {
-        #[arg(short, long, value_name = "FILE")]
+        /// The file to write.
+        #[arg(short = 'f', long = "file", value_name = "FILE")]
         output: PathBuf,
     },
     /// Check a backup without the mesh: its checksum, its records, its audit chain. Exit code 1 if it is incomplete or damaged.
     VerifyBackup {
         #[arg(value_name = "FILE")]
         file: PathBuf,
+    },
+    /// Remove an agent that is permanently gone, for instance because its host was replaced. The mesh no longer waits for
+    /// it, and refuses its name.
+    RetireAgent {
+        agent: AgentId,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Let an agent that lost its data directory come back under its old name. Refused while leases of the old agent
+    /// may still be valid: then give the new agent another name.
+    ReplaceAgent {
+        agent: AgentId,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -187,14 +205,14 @@ pub struct NodeChange {
     pub id: u64,
     #[command(flatten)]
     pub approvals: Approvals,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum PkiCommand {
-    /// Create the root and the issuing authority of a mesh. Keep DIR/ca.key offline afterwards.
+    /// Create the root CA and the issuing CA of a mesh. Keep DIR/ca.key offline afterwards.
     Init {
         #[arg(long)]
         dir: PathBuf,
@@ -202,7 +220,7 @@ pub enum PkiCommand {
         #[arg(long)]
         mesh: RegionId,
     },
-    /// Replace the issuing authority, which is valid for a year, with a new one below the same root. Needs DIR/ca.key.
+    /// Replace the issuing CA, which is valid for a year, with a new one below the same root. Needs DIR/ca.key.
     Renew {
         /// Directory of `meshctl pki init`.
         #[arg(long)]
@@ -223,19 +241,19 @@ pub enum PkiCommand {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Refuse every certificate of a name from now on, for instance after a laptop was stolen. This cannot be undone:
+    /// Revoke every certificate of a name, for instance after a laptop was stolen. This cannot be undone:
     /// issue a new certificate with another name.
-    Deny {
+    Revoke {
         /// The name of the person or agent, as in the certificate.
         #[arg(value_name = "NAME")]
         name: HolderName,
         /// Only the certificates of this role. Default: all of that name.
         #[arg(long)]
         role: Option<Role>,
-        /// Why. It is kept in the audit, and shown to the holder when a call is refused.
+        /// Why. It is kept in the audit log, and shown to the holder when a call is refused.
         #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },

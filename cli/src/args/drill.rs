@@ -11,7 +11,7 @@ pub struct Drill {
     /// The region to test; only needed if there are several.
     #[arg(long, value_name = "REGION")]
     pub to: Option<RegionId>,
-    /// Change nothing: agents only check whether each step of a failover could run.
+    /// Change nothing: only run the preflight checks of a failover.
     #[arg(long)]
     pub rehearse: bool,
     /// How long the drill may wait until the service can move back safely. After that the service stays where it is.
@@ -20,7 +20,7 @@ pub struct Drill {
     /// End the running drill, with a reason. The service stays where it is, and a run that has started continues.
     #[arg(long, value_name = "REASON", conflicts_with_all = ["to", "rehearse", "within"])]
     pub end: Option<String>,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
     /// Start the drill and return; the same command shows it again.

@@ -19,7 +19,8 @@ pub enum EmergencyCommand {
         give_up: Vec<RegionId>,
         #[command(flatten)]
         agent: Agent,
-        #[arg(short, long, value_name = "FILE")]
+        /// The file to write.
+        #[arg(short = 'f', long = "file", value_name = "FILE")]
         output: PathBuf,
     },
     /// Show the plan and add your signature to the file. Needs no mesh.
@@ -32,11 +33,11 @@ pub enum EmergencyCommand {
         /// How long the signature is valid.
         #[arg(long, value_name = "MINUTES", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=1440))]
         minutes: u64,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Let an agent of the target region carry out the signed plan, with live progress.
+    /// Let an agent of the target region run the signed plan, with live progress.
     ///
     /// The same command again shows the run, and retries what failed. Ctrl-C stops watching, not the run.
     Run {
@@ -45,7 +46,7 @@ pub enum EmergencyCommand {
         files: Vec<PathBuf>,
         #[command(flatten)]
         agent: Agent,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },

@@ -22,7 +22,7 @@ pub struct Import {
     /// Name of the service. The draft has all resources with this name or tag, and lists the others in comments.
     #[arg(long)]
     pub service: ServiceId,
-    /// The region that serves now.
+    /// The region that is active now.
     #[arg(long, value_name = "REGION", requires = "standby")]
     pub primary: Option<RegionId>,
     /// The region to fail over to.
@@ -32,7 +32,7 @@ pub struct Import {
     #[arg(long, value_name = "NAME")]
     pub resource: Vec<String>,
     /// Where to write the draft; without it, standard output.
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
 
@@ -42,13 +42,13 @@ pub struct Arm {
     /// The region whose database accepts writes now. Only needed after a restore, or if `status` asks for it.
     #[arg(long, value_name = "REGION")]
     pub writer: Option<RegionId>,
-    /// Arm the service although `doctor` finds problems that would stop a failover. With --writer: name it although
+    /// Enable the service although `doctor` finds problems that would block a failover. With --writer: name it although
     /// another region may accept writes, which needs two approvals.
     #[arg(long)]
-    pub despite_problems: bool,
+    pub force: bool,
     #[command(flatten)]
     pub approvals: super::admin::Approvals,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
 }
@@ -57,7 +57,7 @@ pub struct Arm {
 #[derive(Debug, Args)]
 pub struct Disarm {
     pub service: ServiceId,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
 }

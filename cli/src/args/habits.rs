@@ -7,7 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches};
 use mesh_core::model::ids::ServiceId;
 
-use super::Cli;
+use super::{Cli, help, suggest};
 
 #[derive(Debug, Args)]
 pub struct Services {
@@ -47,15 +47,17 @@ impl ManifestFile {
 
 /// Reads the command line. The error is clap's: a mistake, or the help that was asked for.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    let matches = command().try_get_matches_from(words).map_err(point_to_the_demo)?;
+    let words: Vec<OsString> = words.into_iter().collect();
+    let matches = command().try_get_matches_from(&words).map_err(|error| with_hint(error, &words))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
-    cli.json |= has_format(&matches);
+    cli.json |= is_json(&matches);
     Ok(cli)
 }
 
-fn point_to_the_demo(error: clap::Error) -> clap::Error {
+fn with_hint(error: clap::Error, words: &[OsString]) -> clap::Error {
     if error.get(ContextKind::InvalidSubcommand) != Some(&ContextValue::String("demo".to_owned())) {
-        return error;
+        let arguments: Vec<&str> = words.iter().skip(1).filter_map(|word| word.to_str()).collect();
+        return suggest::add_to(error, &command(), &arguments);
     }
     let message = "the demo is a separate program, `mesh-demo`. In the source tree, run `make demo`, then \
                    `target/demo/mesh-demo up`\n";
@@ -64,30 +66,31 @@ fn point_to_the_demo(error: clap::Error) -> clap::Error {
 
 /// The command line as it is parsed and completed.
 pub fn command() -> clap::Command {
-    with_format(Cli::command())
+    help::grouped(with_format(Cli::command()))
 }
 
 /// Whether an invalid command line asks for JSON.
 pub fn want_json(words: &[OsString]) -> bool {
-    let follows = |pair: &[OsString]| matches!(pair, [option, value] if option == "-o" && value == "json");
-    words.iter().any(|word| word == "--json" || word == "-ojson" || word == "-o=json") || words.windows(2).any(follows)
+    let follows = |pair: &[OsString]| matches!(pair, [option, value] if (option == "-o" || option == "--output") && value == "json");
+    words.iter().any(|word| matches!(word.to_str(), Some("--json" | "-ojson" | "-o=json" | "--output=json")))
+        || words.windows(2).any(follows)
 }
 
 const FORMAT: &str = "format";
 
-/// `-o json` for every command that has no `-o FILE`.
+/// Adds `-o` to every command that does not declare it with further formats.
 fn with_format(command: clap::Command) -> clap::Command {
     let command = command.mut_subcommands(with_format);
     if command.get_arguments().any(|argument| argument.get_short() == Some('o')) {
         return command;
     }
-    let format = Arg::new(FORMAT).short('o').value_name("FORMAT").value_parser(["json"]).hide(true);
-    command.arg(format.help("The same as --json"))
+    let format = Arg::new(FORMAT).short('o').long("output").value_name("FORMAT").value_parser(["text", "json"]);
+    command.arg(format.help("Output format").help_heading(help::GLOBAL))
 }
 
-fn has_format(matches: &ArgMatches) -> bool {
-    matches.try_contains_id(FORMAT).unwrap_or(false)
-        || matches.subcommand().is_some_and(|(_, matches)| has_format(matches))
+fn is_json(matches: &ArgMatches) -> bool {
+    matches.try_get_raw(FORMAT).ok().flatten().is_some_and(|mut values| values.any(|value| value == "json"))
+        || matches.subcommand().is_some_and(|(_, matches)| is_json(matches))
 }
 
 #[cfg(test)]
@@ -140,14 +143,17 @@ mod tests {
     }
 
     #[test]
-    fn o_json_is_json_wherever_o_is_no_file() {
+    fn o_is_always_a_format() {
         for (line, json) in [
             ("meshctl status -o json", true),
             ("meshctl -o json status", true),
             ("meshctl coordinator status -o json", true),
             ("meshctl status --json", true),
             ("meshctl status", false),
-            ("meshctl import --service maip -o json", false),
+            ("meshctl import --service maip -o json", true),
+            ("meshctl run show maip-g2 --output json", true),
+            ("meshctl run show maip-g2 -o md", false),
+            ("meshctl status -o text", false),
         ] {
             assert_eq!(parsed(line).json, json, "{line}");
         }

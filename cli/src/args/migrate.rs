@@ -1,4 +1,4 @@
-//! `migrate`: a move for good to another region.
+//! `migrate`: a permanent move to another region.
 
 use clap::{Args, Subcommand};
 use mesh_core::model::ids::{RegionId, ServiceId};
@@ -7,33 +7,26 @@ use super::Signing;
 
 #[derive(Debug, Subcommand)]
 pub enum Migrate {
-    /// Show every step, and what would stop the migration now. Changes nothing. Exit code 3 if something would.
-    Plan {
-        #[command(flatten)]
-        target: MigrateTo,
-        /// Also show the commands, and for each step what it needs, what proves it, and what undoes it.
-        #[arg(short, long)]
-        verbose: bool,
-    },
-    /// Start the migration: shows the plan and asks. It continues for weeks, even if this command ends.
+    /// Start the migration: shows the plan and asks for confirmation. It continues for weeks, even if this command ends.
     Start {
         #[command(flatten)]
         target: MigrateTo,
-        /// Also show the commands, and for each step what it needs, what proves it, and what undoes it.
+        /// Also show the commands, and the precondition, verification and rollback of each step.
         #[arg(short, long)]
         verbose: bool,
-        /// Do not ask.
+        /// Only show the steps and run their preflight checks. Exit code 3 if one would block the migration.
+        #[arg(long, conflicts_with = "yes")]
+        dry_run: bool,
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Show what is done, what the migration waits for, who must act, and what comes next.
-    Status { service: ServiceId },
     /// Approve the cutover: the service moves now. Shows the progress.
     Cutover {
         service: ServiceId,
         #[command(flatten)]
         signing: Signing,
-        /// Sign and return; `meshctl migrate status` shows the progress.
+        /// Sign and return; `meshctl status SERVICE --migration` shows the progress.
         #[arg(long)]
         no_wait: bool,
     },
@@ -42,17 +35,17 @@ pub enum Migrate {
     /// Possible until two people have run `finish`.
     Rollback {
         service: ServiceId,
-        /// Why; it is kept in the run and in the audit.
+        /// Why; it is kept in the run and in the audit log.
         #[arg(long)]
         reason: String,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
-        /// Start it and return; `meshctl migrate status` shows the progress.
+        /// Start it and return; `meshctl status SERVICE --migration` shows the progress.
         #[arg(long)]
         no_wait: bool,
     },
-    /// Approve the removal of the old region; two people must do so. After that there is no way back.
+    /// Approve the removal of the old region; two people must do so. After that a rollback is impossible.
     Finish {
         service: ServiceId,
         #[command(flatten)]

@@ -10,7 +10,7 @@ use mesh_core::model::ids::ServiceId;
 pub struct Record {
     pub service: ServiceId,
     /// Where to write. A full file is renamed to FILE.1 and replaces the previous one.
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub out: PathBuf,
     /// For how long: `90s`, `30m`, `2h`, `1d`. Without it: until Ctrl-C.
     #[arg(long = "for", value_name = "TIME", value_parser = super::lasting)]
@@ -22,7 +22,7 @@ pub struct Record {
 
 #[derive(Debug, Args)]
 pub struct Replay {
-    /// What `meshctl record` wrote.
+    /// A file from `meshctl simulate record`.
     pub recording: PathBuf,
     /// The manifest with the changed policy. Default: the recorded policy.
     #[arg(short, long, value_name = "FILE")]

@@ -8,11 +8,11 @@ use mesh_core::model::ids::RunId;
 #[derive(Debug, Args)]
 pub struct Report {
     pub run: RunId,
-    /// Default: the format of FILE's ending; without a file, text for this terminal.
-    #[arg(long, value_name = "FORMAT")]
+    /// Output format. Default: by FILE's extension; without a file, text for this terminal.
+    #[arg(short = 'o', long = "output", value_name = "FORMAT")]
     format: Option<Format>,
-    /// Write it to this file, which must not exist yet. `.html`, `.md` and `.json` also choose the format.
-    #[arg(short, long, value_name = "FILE")]
+    /// Write the report to this file, which must not exist yet. `.html`, `.md` and `.json` also choose the format.
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
 
@@ -20,7 +20,7 @@ pub struct Report {
 pub enum Format {
     /// Markdown.
     Md,
-    /// One file without anything to load.
+    /// A self-contained page.
     Html,
     Json,
 }
@@ -40,6 +40,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::args::run::RunCommand;
     use crate::args::{Command, habits};
 
     #[test]
@@ -52,7 +53,7 @@ mod tests {
             ("meshctl report maip-g2 --format json -o maip-g2.html", Some(Format::Json)),
         ] {
             let cli = habits::parse(line.split(' ').map(std::ffi::OsString::from)).expect("a command line");
-            let Command::Report(args) = cli.command else { panic!("{line}") };
+            let Command::Run(RunCommand::Show(args)) = cli.command else { panic!("{line}") };
             assert_eq!(args.format(), format, "{line}");
         }
     }

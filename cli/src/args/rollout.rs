@@ -12,15 +12,13 @@ pub struct Rollout {
     pub service: Option<ServiceId>,
     /// Name of the rollout in the manifest; only needed if there are several.
     pub name: Option<String>,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum RolloutCommand {
-    /// Show the current step, what the rollout waits for, and the state of its gates.
-    Status { service: ServiceId },
     /// Pause the rollout: traffic stays as it is, even if a check fails. The soak time continues while the gates pass.
     Pause { service: ServiceId },
     /// Continue a paused rollout.
@@ -28,10 +26,10 @@ pub enum RolloutCommand {
     /// End the rollout, and send all traffic back to where it was before.
     Abort {
         service: ServiceId,
-        /// Why; it is kept in the audit.
+        /// Why; it is kept in the audit log.
         #[arg(long)]
         reason: String,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },

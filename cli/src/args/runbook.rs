@@ -9,9 +9,8 @@ pub struct LintRunbook {
     /// The runbook: Markdown or a shell script. `-` reads standard input.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Format of the findings. `--json` is the same as `--format json`.
-    // The name `format` belongs to `-o json`.
-    #[arg(id = "findings", long = "format", value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
+    /// Output format.
+    #[arg(short = 'o', long = "output", value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     pub format: Format,
 }
 

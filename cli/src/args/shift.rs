@@ -10,13 +10,13 @@ pub struct Shift {
     /// any: shows the shares that are set, and where the requests really arrive.
     #[arg(value_name = "DESTINATION=WEIGHT", value_parser = weight)]
     pub shares: Vec<(String, u32)>,
-    /// Also show for each step what it needs, what proves it, and what undoes it.
+    /// Also show the precondition, verification and rollback of each step.
     #[arg(short, long)]
     pub verbose: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
-    /// Start the run and return; `meshctl watch` follows it.
+    /// Start the run and return; `meshctl run watch` follows it.
     #[arg(long)]
     pub no_wait: bool,
 }

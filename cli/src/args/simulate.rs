@@ -17,7 +17,7 @@ pub struct Simulate {
     /// The outage to simulate, for instance `us-east-1-lost`; `--list-scenarios` shows all.
     #[arg(long, value_name = "NAME", required_unless_present_any = ["list_scenarios", "print_assumptions"])]
     pub scenario: Option<String>,
-    /// List the scenarios for the regions of the manifest, and play none.
+    /// List the scenarios for the regions of the manifest, and exit.
     #[arg(long)]
     pub list_scenarios: bool,
     /// How many times to simulate it (1 to 1000000).
@@ -33,14 +33,14 @@ pub struct Simulate {
     /// Simulate with this value of `policy.automatic`.
     #[arg(long, value_name = "MODE")]
     pub automatic: Option<Mode>,
-    /// Assumptions about what the manifest does not say: a TOML file of `name = "value"`, as `--print-assumptions`
+    /// Assumed values that the manifest does not contain: a TOML file of `name = "value"`, as `--print-assumptions`
     /// writes it.
     #[arg(long, value_name = "FILE")]
     pub assumptions: Option<PathBuf>,
     /// A single assumption, like `--assume round-trip=90ms`; can be given several times.
     #[arg(long = "assume", value_name = "NAME=VALUE")]
     pub assume: Vec<String>,
-    /// Print all assumptions, as a file for `--assumptions`, and play nothing.
+    /// Print all assumptions, as a file for `--assumptions`, and exit.
     #[arg(long)]
     pub print_assumptions: bool,
     /// Number of threads. Default: one for each core.

@@ -21,7 +21,7 @@ pub enum TerraformCommand {
         /// Delete all resources of the workspace.
         #[arg(long)]
         destroy: bool,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -44,7 +44,7 @@ pub enum TerraformCommand {
         place: Place,
         /// The id of the lock, as `apply` shows it.
         lock: String,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },

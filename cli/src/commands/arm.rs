@@ -38,7 +38,7 @@ pub async fn arm(context: &Context, args: &Arm) -> Outcome {
     let stopping: Vec<&Finding> = found.iter().filter(|finding| finding.level.stands_in_the_way()).collect();
     // An unconfirmed service was armed before and may not write until its writer is named, so a missing standby does
     // not stop it.
-    if !stopping.is_empty() && !args.despite_problems && !service.awaits_writer() {
+    if !stopping.is_empty() && !args.force && !service.awaits_writer() {
         return Err(not_ready(id, &stopping));
     }
     for finding in found.iter().filter(|finding| finding.level != Level::Ok) {
@@ -90,7 +90,7 @@ fn named<'a>(context: &Context, args: &'a Arm, service: &'a Service) -> Result<&
 async fn name_writer(context: &Context, mesh: &Mesh, args: &Arm, writer: &RegionId) -> Result<(), Failure> {
     let id = &args.service;
     let refused = match mesh.name_writer(id, writer, None).await {
-        Err(failure) if failure.exit == Exit::Refused && args.despite_problems => failure,
+        Err(failure) if failure.exit == Exit::Refused && args.force => failure,
         named => return named,
     };
     context.output.note(&refused.to_string());

@@ -9,8 +9,8 @@ use mesh_runtime::client::CallLimits;
 use serde_json::json;
 
 use super::keys::{load_approvals, needs_approval};
-use super::{Context, backup};
-use crate::args::admin::{Approvals, CoordinatorCommand, NodeChange};
+use super::{Context, agents, backup};
+use crate::args::admin::{Approvals, ClusterCommand, NodeChange};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::mesh::Mesh;
@@ -26,23 +26,25 @@ const FOUNDING: CallLimits = CallLimits { per_try: Duration::from_secs(15), tota
 const STARTING: Duration = Duration::from_secs(15);
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
-pub async fn coordinator(context: &Context, command: CoordinatorCommand) -> Outcome {
+pub async fn cluster(context: &Context, command: ClusterCommand) -> Outcome {
     match command {
-        CoordinatorCommand::Status => {
+        ClusterCommand::Members => {
             let membership = context.mesh()?.membership().await?;
             show(context, &membership)
         }
-        CoordinatorCommand::Found => found(context).await,
-        CoordinatorCommand::Add { id, address, region, approvals, yes } => {
+        ClusterCommand::Init => found(context).await,
+        ClusterCommand::Add { id, address, region, approvals, yes } => {
             let text = format!("add-learner {id} {address}");
             let learner = AddLearner { id, address, region: region.to_string() };
             change(context, &text, Change::AddLearner(learner), &approvals, yes).await
         }
-        CoordinatorCommand::Backup { output } => backup::make(context, &output).await,
-        CoordinatorCommand::VerifyBackup { file } => backup::verify(context, &file),
-        CoordinatorCommand::Promote(node) => node_change(context, "promote", Change::Promote(node.id), &node).await,
-        CoordinatorCommand::Remove(node) => node_change(context, "remove", Change::Remove(node.id), &node).await,
-        CoordinatorCommand::Transfer(node) => {
+        ClusterCommand::Backup { output } => backup::make(context, &output).await,
+        ClusterCommand::VerifyBackup { file } => backup::verify(context, &file),
+        ClusterCommand::Promote(node) => node_change(context, "promote", Change::Promote(node.id), &node).await,
+        ClusterCommand::Remove(node) => node_change(context, "remove", Change::Remove(node.id), &node).await,
+        ClusterCommand::RetireAgent { agent, yes } => agents::retire(context, &agent, yes).await,
+        ClusterCommand::ReplaceAgent { agent, yes } => agents::replace(context, &agent, yes).await,
+        ClusterCommand::TransferLeader(node) => {
             node_change(context, "transfer-leader", Change::TransferLeader(node.id), &node).await
         }
     }

@@ -7,7 +7,7 @@ use mesh_core::model::ids::RegionId;
 use serde_json::json;
 
 use super::Context;
-use crate::args::EventsSetup;
+use crate::args::generate::EventsSetup;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 

@@ -31,7 +31,7 @@ pub async fn failover(context: &Context, args: &Failover) -> Outcome {
     nothing_to_do(&plans, &services)?;
     let regions: BTreeSet<&str> = plans.planned.iter().map(|planned| planned.plan.to.as_str()).collect();
     let what = format!("fail over to {}", regions.into_iter().collect::<Vec<_>>().join(" and "));
-    let despite = Despite { approvals: &approvals, freeze: args.despite_freeze.as_deref() };
+    let despite = Despite { approvals: &approvals, freeze: args.override_freeze.as_deref() };
     let how = How { yes: args.yes, verbose: args.verbose, no_wait: args.no_wait, despite };
     run_plans(context, &mesh, &plans, &what, &how).await
 }
@@ -50,7 +50,7 @@ impl How<'_> {
     }
 }
 
-pub async fn procedure(context: &Context, args: &args::Run) -> Outcome {
+pub async fn procedure(context: &Context, args: &args::run::Start) -> Outcome {
     let mesh = context.mesh()?;
     let plans = mesh.plan_procedure(&args.service, &args.procedure).await?;
     nothing_to_do(&plans, std::slice::from_ref(&args.service))?;
@@ -72,12 +72,12 @@ pub async fn traffic_repair(context: &Context, services: &[ServiceId], yes: bool
     run_plans(context, &mesh, &plans, "point the records at the active region", &How::asking(yes)).await
 }
 
-pub async fn rejoin(context: &Context, region: &RegionId, services: &[ServiceId], yes: bool) -> Outcome {
+pub(super) async fn rejoin(context: &Context, region: &RegionId, services: &[ServiceId], how: &How<'_>) -> Outcome {
     let mesh = context.mesh()?;
     let plans = mesh.plan(PlanKind::Rejoin, Some(region), None, services).await?;
     nothing_to_do(&plans, services)?;
     let what = format!("rebuild the PostgreSQL servers of {region}");
-    run_plans(context, &mesh, &plans, &what, &How::asking(yes)).await
+    run_plans(context, &mesh, &plans, &what, how).await
 }
 
 pub(super) async fn run_plans(context: &Context, mesh: &Mesh, plans: &Plans, what: &str, how: &How<'_>) -> Outcome {

@@ -22,18 +22,22 @@ use crate::render::text;
 use crate::when::When;
 
 pub async fn protect(context: &Context, args: &Protect) -> Outcome {
+    let how = How { no_wait: args.no_wait, verbose: args.verbose, ..How::asking(args.yes) };
+    if let Some(region) = args.region.as_ref().filter(|_| args.postgresql_only) {
+        return super::failover::rejoin(context, region, &args.services, &how).await;
+    }
+    let [id] = args.services.as_slice() else { return Err(Failure::usage("reprotect one service at a time")) };
     let mesh = context.mesh()?;
-    let service = find(&mesh, &args.service).await?;
+    let service = find(&mesh, id).await?;
     if !state::has_databases(&service) {
-        return say(context, &args.service, "has no database that needs a replica, so there is nothing to protect");
+        return say(context, id, "has no database that needs a replica, so there is nothing to protect");
     }
     if !args.no_wait && !until_closed(context, &mesh, &service, args.region.as_ref()).await? {
         return Ok(Exit::Interrupted);
     }
-    let services = [args.service.clone()];
+    let services = [id.clone()];
     let plans = mesh.plan(PlanKind::Protect, args.region.as_ref(), None, &services).await?;
     nothing_to_do(&plans, &services)?;
-    let how = How { no_wait: args.no_wait, verbose: args.verbose, ..How::asking(args.yes) };
     run_plans(context, &mesh, &plans, "make the region a standby again", &how).await
 }
 
@@ -49,7 +53,7 @@ pub async fn switchover(context: &Context, args: &Switchover) -> Outcome {
     if let Some(when) = &args.at {
         return schedule(context, &mesh, &plans, when, args.verbose, args.yes).await;
     }
-    let despite = Despite { approvals: &[], freeze: args.despite_freeze.as_deref() };
+    let despite = Despite { approvals: &[], freeze: args.override_freeze.as_deref() };
     let how = How { yes: args.yes, verbose: args.verbose, no_wait: args.no_wait, despite };
     run_plans(context, &mesh, &plans, &format!("switch over to {}", target.to), &how).await
 }

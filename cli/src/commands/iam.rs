@@ -6,7 +6,7 @@ use mesh_core::model::ids::RegionId;
 use serde_json::Value;
 
 use super::{Context, manifest};
-use crate::args::Iam;
+use crate::args::generate::Iam;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::iam::{Holder, POLICY_CHARACTERS_MAX, characters, commands, policy};

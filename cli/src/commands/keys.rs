@@ -14,8 +14,9 @@ use mesh_view::action::{Offer, closes_old_region_now, valid_for};
 use serde_json::json;
 
 use super::Context;
-use crate::args::admin::{ApprovalCommand, KeysCommand};
-use crate::args::{Approve, Signing};
+use crate::args::Signing;
+use crate::args::admin::{KeysCommand, Sign};
+use crate::args::run::Approve;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::mesh::Mesh;
@@ -30,6 +31,7 @@ const APPROVALS_MAX: usize = 16;
 pub async fn keys(context: &Context, command: KeysCommand) -> Outcome {
     match command {
         KeysCommand::List => list(context).await,
+        KeysCommand::Sign(args) => approval(context, args),
         KeysCommand::Generate { name, owner, output } => {
             let public = Signer::generate(name, &owner, &output)?;
             let public_path = signing::public_path(&output);
@@ -125,8 +127,8 @@ pub fn needs_approval(failure: Failure, subject: &str) -> Failure {
     ))
 }
 
-pub fn approval(context: &Context, command: ApprovalCommand) -> Outcome {
-    let ApprovalCommand::Sign { subject, key, minutes, output, yes } = command;
+fn approval(context: &Context, command: Sign) -> Outcome {
+    let Sign { subject, key, minutes, output, yes } = command;
     let mesh = crate::profile::load(context.profile.as_deref())?.mesh;
     let signer = Signer::load(&key)?;
     context.output.note(&format!("mesh     {mesh}\nsubject  {subject}\nkey      {} of {}", signer.key, signer.owner));

@@ -31,12 +31,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 pub async fn migrate(context: &Context, command: &Migrate) -> Outcome {
     match command {
-        Migrate::Plan { target, verbose } => {
+        Migrate::Start { target, verbose, dry_run: true, .. } => {
             let mesh = context.mesh()?;
             let plans = planned(&mesh, target).await?;
             rehearse(context, &mesh, &plans, *verbose, MIGRATION).await
         }
-        Migrate::Start { target, verbose, yes } => {
+        Migrate::Start { target, verbose, dry_run: false, yes } => {
             let mesh = context.mesh()?;
             let plans = planned(&mesh, target).await?;
             let how = How { verbose: *verbose, no_wait: true, ..How::asking(*yes) };
@@ -46,7 +46,6 @@ pub async fn migrate(context: &Context, command: &Migrate) -> Outcome {
                 .note(&format!("What is done, and who must act:\n  meshctl migrate status {}", target.service));
             Ok(started)
         }
-        Migrate::Status { service } => status(context, service).await,
         Migrate::Cutover { service, signing, no_wait } => cutover(context, service, signing, *no_wait).await,
         Migrate::Rollback { service, reason, yes, no_wait } => rollback(context, service, reason, *yes, *no_wait).await,
         Migrate::Finish { service, signing } => finish(context, service, signing).await,
@@ -59,7 +58,7 @@ async fn planned(mesh: &Mesh, target: &MigrateTo) -> Result<Plans, Failure> {
     Ok(plans)
 }
 
-async fn status(context: &Context, id: &ServiceId) -> Outcome {
+pub async fn status(context: &Context, id: &ServiceId) -> Outcome {
     let mesh = context.mesh()?;
     let (service, seen) = find(&mesh, id).await?;
     let moving = match migration::run_of(&seen.run, MOVE) {

@@ -83,7 +83,7 @@ pub async fn pki(context: &Context, command: PkiCommand) -> Outcome {
         PkiCommand::Issue(args) => issue_command(context, &args),
         PkiCommand::Pack { files } => pack::pack(context, &files),
         PkiCommand::Unpack { variable, out } => pack::unpack(context, &variable, &out),
-        PkiCommand::Deny { name, role, reason, yes } => {
+        PkiCommand::Revoke { name, role, reason, yes } => {
             deny(context, &Holder { name: name.to_string(), role }, &reason, yes).await
         }
     }

@@ -116,7 +116,7 @@ pub async fn dry_run(context: &Context, target: &Away, verbose: bool) -> Outcome
     rehearse(context, &mesh, &plans, verbose, "failover").await
 }
 
-pub async fn dry_run_procedure(context: &Context, args: &args::Run) -> Outcome {
+pub async fn dry_run_procedure(context: &Context, args: &args::run::Start) -> Outcome {
     let mesh = context.mesh()?;
     let plans = mesh.plan_procedure(&args.service, &args.procedure).await?;
     nothing_to_do(&plans, std::slice::from_ref(&args.service))?;

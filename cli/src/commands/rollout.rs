@@ -19,7 +19,6 @@ use crate::render::status::View;
 
 pub async fn rollout(context: &Context, args: &Rollout) -> Outcome {
     match (&args.order, &args.service) {
-        (Some(RolloutCommand::Status { service }), _) => status(context, service, true).await,
         (Some(RolloutCommand::Pause { service }), _) => order(context, service, Order::Pause).await,
         (Some(RolloutCommand::Resume { service }), _) => order(context, service, Order::Resume).await,
         (Some(RolloutCommand::Abort { service, reason, yes }), _) => abort(context, service, reason, *yes).await,
@@ -84,7 +83,7 @@ async fn order(context: &Context, id: &ServiceId, order: Order) -> Outcome {
 }
 
 /// `counted`: with what load balancers count, which takes some seconds.
-async fn status(context: &Context, id: &ServiceId, counted: bool) -> Outcome {
+pub async fn status(context: &Context, id: &ServiceId, counted: bool) -> Outcome {
     let mesh = context.mesh()?;
     let view = View::of(mesh.status(false).await?)?;
     let service =

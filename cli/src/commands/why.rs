@@ -1,4 +1,4 @@
-//! `why` and `why-not`.
+//! `why`, for a service or a run.
 
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
@@ -7,12 +7,26 @@ use mesh_view::{evaluation, report};
 
 use super::Context;
 use crate::exit::Exit;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::mesh::{Mesh, WhyNot};
 use crate::render::status::View;
 use crate::render::{attention as needs, document, text, why as render};
 
-pub async fn why(context: &Context, run: &RunId) -> Outcome {
+/// The names of services and runs have the same syntax, so the mesh is asked whether there is such a service.
+pub async fn service_or_run(context: &Context, name: &str, to: Option<&RegionId>) -> Outcome {
+    let mesh = context.mesh()?;
+    let service = ServiceId::new(name).map_err(|error| Failure::usage(error.to_string()))?;
+    if to.is_some() || mesh.find_service(&service).await?.is_some() {
+        return why_not(context, &service, to).await;
+    }
+    let run = RunId::new(name).map_err(|error| Failure::usage(error.to_string()))?;
+    why(context, &run).await.map_err(|failure| match failure.exit == Exit::Refused {
+        true => failure.hint(format!("there is no service {name} either: see `meshctl status` and `meshctl run list`")),
+        false => failure,
+    })
+}
+
+async fn why(context: &Context, run: &RunId) -> Outcome {
     let mesh = context.mesh()?;
     let (run, left_out, attention) = mesh.why(run).await?;
     let aws = aws_health(&mesh, &run.plan.service, Some(run.started_at)).await;
@@ -40,7 +54,7 @@ fn lines(aws: &[String]) -> String {
     aws.iter().map(|line| format!("{line}\n")).collect()
 }
 
-pub async fn why_not(context: &Context, service: &ServiceId, to: Option<&RegionId>) -> Outcome {
+async fn why_not(context: &Context, service: &ServiceId, to: Option<&RegionId>) -> Outcome {
     let mesh = context.mesh()?;
     let WhyNot { judged, passed_on, attention } = mesh.why_not_in_full(service, to).await?;
     // The notices only supplement the judgement, so a failure to read them is ignored.

@@ -12,7 +12,7 @@ use mesh_core::planner;
 
 use super::{Holder, operations};
 use crate::args::copy::{Bucket, CopyCommand, Secrets, Table, VerifyCommand};
-use crate::args::{Cli, Command};
+use crate::args::{Cli, Command, ToolsCommand};
 
 /// Options that name the resource of a command: IAM prefix, option, and the ARN's last part before the name.
 const NAMING: [(&str, &str, &str); 5] = [
@@ -48,7 +48,8 @@ pub fn needs(manifest: &Manifest, holder: &Holder<'_>) -> Needs {
             [..] => None,
         };
         if known.is_none() {
-            let first = words.iter().take(3).take_while(|word| !word.starts_with('-') && !word.contains('/'));
+            let length = if words.starts_with(&["meshctl", "tools"]) { 4 } else { 3 };
+            let first = words.iter().take(length).take_while(|word| !word.starts_with('-') && !word.contains('/'));
             needs.unknown.insert(first.copied().collect::<Vec<_>>().join(" "));
         }
     }
@@ -119,8 +120,8 @@ impl Needs {
         if words.iter().any(|word| word.contains('$')) {
             return None;
         }
-        let command = Cli::try_parse_from(words).ok()?.command;
-        if let Command::Check(check) = &command {
+        let Command::Tools(command) = Cli::try_parse_from(words).ok()?.command else { return None };
+        if let ToolsCommand::Check(check) = &command {
             let declared = manifest.infrastructure.as_ref()?.environments.iter();
             for environment in
                 declared.filter(|one| check.environment.is_empty() || check.environment.contains(&one.name))
@@ -132,7 +133,7 @@ impl Needs {
             }
             return Some(());
         }
-        let Command::Copy { copy } = command else { return None };
+        let ToolsCommand::Copy(copy) = command else { return None };
         match copy {
             CopyCommand::Table(copy) => self.table(&copy.table, true, holder),
             CopyCommand::Bucket(copy) => self.bucket(&copy.bucket, true, holder),

@@ -71,7 +71,7 @@ fn a_key_is_explained_without_a_mesh_and_a_slip_names_the_nearest() {
 #[test]
 fn the_help_documents_every_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
-    let help = String::from_utf8(meshctl(dir.path(), &["--help"]).stdout).expect("text");
+    let help = String::from_utf8(meshctl(dir.path(), &["failover", "--help"]).stdout).expect("text");
     for exit in meshctl::exit::Exit::ALL {
         assert!(help.contains(exit.meaning()), "{} is missing in\n{help}", exit.meaning());
     }

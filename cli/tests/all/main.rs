@@ -4,6 +4,7 @@
 
 mod attention;
 mod exit_codes;
+mod mentions;
 mod rendering;
 mod replay;
 mod runbook;
