@@ -2,7 +2,7 @@
 # clusters. If the region is lost, two people must accept that it is not proven closed.
 #
 #   meshctl validate -f examples/aurora.yaml
-#   meshctl iam examples/aurora.yaml --account 123456789012     # what the agents' roles must allow
+#   meshctl generate iam examples/aurora.yaml --account 123456789012  # what the agents' roles must allow
 #   meshctl explain resources.auto-scaling
 apiVersion: mesh/v1
 service: shop

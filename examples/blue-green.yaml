@@ -2,9 +2,9 @@
 # 7 days. Errors above 1 % or a p95 above 500 ms hold it; above 2 % or 1,000 ms all traffic goes back to ECS.
 #
 #   meshctl apply -f examples/blue-green.yaml
-#   meshctl traffic setup shop
-#   meshctl rollout shop
-#   meshctl rollout status shop
+#   meshctl traffic init shop
+#   meshctl traffic rollout shop
+#   meshctl status shop --rollout
 apiVersion: mesh/v1
 service: shop
 description: Shop API. ECS and Lambda use the same database, which is no part of this service
@@ -109,7 +109,7 @@ rollouts:
     gates: [lambda-errors, lambda-p95]
     rollback: [lambda-errors-high, lambda-p95-high]
 
-# A week after the last step: meshctl run shop remove-ecs
+# A week after the last step: meshctl run start shop remove-ecs
 procedures:
   remove-ecs:
     description: Takes ECS away, first so that it can come back
@@ -123,6 +123,6 @@ procedures:
       - { name: last-look, wait: 48h, gates: [lambda-errors, lambda-p95] }
       - { name: images, approve: "The images are archived, and ECS is no longer in the configuration of Terraform" }
       - name: delete
-        run: meshctl terraform apply --directory /srv/shop --delete --yes
+        run: meshctl tools terraform apply --directory /srv/shop --delete --yes
         repeatable: true
         timeout: 1h

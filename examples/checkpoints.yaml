@@ -1,8 +1,8 @@
 # The "validation checkpoints" of a new region as one procedure. Each step holds the run until AWS shows what it expects.
 # Copy the steps that you need into `migration.test` (region-migration.yaml), or into `steps` for every failover.
 #
-#   meshctl iam examples/checkpoints.yaml
-#   meshctl run new-region is-ready
+#   meshctl generate iam examples/checkpoints.yaml
+#   meshctl run start new-region is-ready
 #
 # The agents need version 2 of the AWS command line and [programs.aws]. `meshctl doctor new-region` prints the patterns for `allow`.
 apiVersion: mesh/v1
@@ -61,7 +61,7 @@ procedures:
         region: target
         check: aws ecr describe-images --repository-name serverless-app --image-ids imageTag=prod --query "length(imageDetails)"
         expect: "1"
-      # `meshctl events setup` creates this rule.
+      # `meshctl generate aws-health` creates this rule.
       - name: health-events
         region: target
         check: aws events describe-rule --name mesh-aws-health --query State --output text
@@ -102,7 +102,7 @@ procedures:
         check: aws lambda invoke --function-name serverless-app-processor-prod --query FunctionError --output text /dev/null
         expect: None
       # An invocation that changes something is a `run`. The function sets the parameter last, so the check waits for its result.
-      # If the reply is lost before that, the run is held: let the function finish before `meshctl retry`.
+      # If the reply is lost before that, the run is held: let the function finish before `meshctl run retry`.
       - name: seed
         region: target
         run: >-

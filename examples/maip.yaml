@@ -3,7 +3,7 @@
 #
 #   meshctl validate -f examples/maip.yaml
 #   meshctl apply -f examples/maip.yaml
-#   meshctl plan failover --to us-west-2
+#   meshctl failover --to us-west-2 --show-plan
 apiVersion: mesh/v1
 service: maip
 description: Merchant API, active in one region at a time

@@ -1,8 +1,8 @@
 # People are notified once of each event of AWS Health, whichever of two regions hears of it first.
 #
-#   meshctl events setup us-east-1 us-west-2 --table mesh-aws-health --apply
+#   meshctl generate aws-health us-east-1 us-west-2 --table mesh-aws-health --apply
 #   meshctl apply -f examples/notifications.yaml
-#   meshctl notices test aws-account
+#   meshctl alert test aws-account
 #
 # Each agent needs [aws_events], and the files that `secret-file` and `server-file` name (docs/notifications.md).
 apiVersion: mesh/v1

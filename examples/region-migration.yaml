@@ -2,9 +2,9 @@
 # phases.
 #
 #   meshctl apply -f examples/region-migration.yaml
-#   meshctl migrate plan serverless-app
+#   meshctl migrate start serverless-app --dry-run
 #   meshctl migrate start serverless-app
-#   meshctl migrate status serverless-app
+#   meshctl status serverless-app --migration
 #
 # The agents need [hooks.stop-writers], and the programs of region-migration.toml.
 apiVersion: mesh/v1
@@ -73,38 +73,38 @@ migration:
     - name: network
       region: target
       run: >-
-        meshctl terraform apply --directory /srv/serverless-app --workspace {target} --var region={target}
+        meshctl tools terraform apply --directory /srv/serverless-app --workspace {target} --var region={target}
         --target module.network --yes
       repeatable: true
       timeout: 1h
     - name: everything
       region: target
-      run: meshctl terraform apply --directory /srv/serverless-app --workspace {target} --var region={target} --yes
+      run: meshctl tools terraform apply --directory /srv/serverless-app --workspace {target} --var region={target} --yes
       repeatable: true
       timeout: 3h
 
   data:
     - name: table
-      copy: meshctl copy table serverless_app_primary_prod --from {source} --to {target}
-      verify: meshctl copy verify table serverless_app_primary_prod --from {source} --to {target}
-      back: meshctl copy table serverless_app_primary_prod --from {source} --to {target} --only-changes
+      copy: meshctl tools copy table serverless_app_primary_prod --from {source} --to {target}
+      verify: meshctl tools copy verify table serverless_app_primary_prod --from {source} --to {target}
+      back: meshctl tools copy table serverless_app_primary_prod --from {source} --to {target} --only-changes
     - name: files
-      copy: meshctl copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
-      verify: meshctl copy verify bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
-      back: meshctl copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp --only-changes
+      copy: meshctl tools copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
+      verify: meshctl tools copy verify bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp
+      back: meshctl tools copy bucket serverless-app-data-{source} serverless-app-data-{target} --exclude *.tmp --only-changes
     # Terraform has made them with a value of its own.
     - name: secrets
-      copy: meshctl copy secrets --from {source} --to {target} --prefix serverless-app --replace
-      verify: meshctl copy verify secrets --from {source} --to {target} --prefix serverless-app
+      copy: meshctl tools copy secrets --from {source} --to {target} --prefix serverless-app --replace
+      verify: meshctl tools copy verify secrets --from {source} --to {target} --prefix serverless-app
 
   test:
     - name: no-drift
       region: target
-      run: meshctl terraform check --directory /srv/serverless-app --workspace {target} --var region={target}
+      run: meshctl tools terraform check --directory /srv/serverless-app --workspace {target} --var region={target}
       repeatable: true
     - name: security
       region: target
-      run: meshctl check /etc/mesh/serverless-app.yaml
+      run: meshctl tools check /etc/mesh/serverless-app.yaml
       repeatable: true
     - name: table-encrypted
       region: target
@@ -142,7 +142,7 @@ migration:
         --query "BackupSummaries[?BackupName=='after-migration'] | [0].BackupStatus" --output text
       expect: AVAILABLE
     - name: destroy
-      run: meshctl terraform apply --directory /srv/serverless-app --workspace {source} --var region={source} --destroy --yes
+      run: meshctl tools terraform apply --directory /srv/serverless-app --workspace {source} --var region={source} --destroy --yes
       repeatable: true
       timeout: 3h
     - { name: documents, approve: "Diagrams and runbooks name the new region, and the last state of the old one is archived" }

@@ -1,8 +1,8 @@
 # Buckets and tables in three environments, each with an AWS account of its own: deployed by procedures, and looked at by
-# `meshctl check`. docs/check.md explains it.
+# `meshctl tools check`. docs/check.md explains it.
 #
-#   meshctl check examples/s3-dynamodb-deployment.yaml -e dev
-#   meshctl run site-data deploy-prod
+#   meshctl tools check examples/s3-dynamodb-deployment.yaml -e dev
+#   meshctl run start site-data deploy-prod
 #
 # The agents need [programs.aws] and [programs.meshctl]; `meshctl doctor site-data` prints the patterns for `allow`. Their role may assume
 # the roles that Terraform's provider takes in the other accounts.
@@ -28,7 +28,7 @@ procedures:
     description: Without a question
     steps:
       - name: apply
-        run: meshctl terraform apply --directory /srv/site-data --workspace dev --var environment=dev --yes
+        run: meshctl tools terraform apply --directory /srv/site-data --workspace dev --var environment=dev --yes
         repeatable: true
         timeout: 1h
 
@@ -37,7 +37,7 @@ procedures:
     steps:
       - { name: agreed, approve: "The plan of the pull request is approved" }
       - name: apply
-        run: meshctl terraform apply --directory /srv/site-data --workspace sit --var environment=sit --yes
+        run: meshctl tools terraform apply --directory /srv/site-data --workspace sit --var environment=sit --yes
         repeatable: true
         timeout: 1h
 
@@ -51,16 +51,16 @@ procedures:
       - { name: agreed, approve: "The plan of the pull request is approved", people: 2 }
       - name: apply-primary
         region: af-south-1
-        run: meshctl terraform apply --directory /srv/site-data --workspace prod-{region} --var region={region} --yes
+        run: meshctl tools terraform apply --directory /srv/site-data --workspace prod-{region} --var region={region} --yes
         repeatable: true
         timeout: 1h
       - name: apply-failover
         region: eu-west-1
-        run: meshctl terraform apply --directory /srv/site-data --workspace prod-{region} --var region={region} --yes
+        run: meshctl tools terraform apply --directory /srv/site-data --workspace prod-{region} --var region={region} --yes
         repeatable: true
         timeout: 1h
       # With the agent's own role: it has no MFA device.
       - name: look
-        run: meshctl check /etc/mesh/site-data.yaml --environment prod --as-i-am --within 15m
+        run: meshctl tools check /etc/mesh/site-data.yaml --environment prod --as-i-am --within 15m
         repeatable: true
         timeout: 20m

@@ -1,8 +1,8 @@
 # One writer and two standbys, with a name for the database that applications use wherever the writer is.
 #
 #   meshctl validate -f examples/three-regions.yaml
-#   meshctl failover shop                        # to the best standby that is ready
-#   meshctl protect shop --in eu-central-1       # a new replica, if the old region is gone for good
+#   meshctl failover shop                             # to the best standby that is ready
+#   meshctl service reprotect shop --in eu-central-1  # a new replica, if the old region is gone for good
 apiVersion: mesh/v1
 service: shop
 description: Shop, active in one of three regions
@@ -44,7 +44,7 @@ resources:
           instance: shop-postgres-eu
           security-groups: [sg-0b1b2c3d4e5f60001]
           closed-security-group: sg-0b1b2c3d4e5f600ff
-          # With these `meshctl protect --in eu-central-1` creates the replica if there is none.
+          # With these `meshctl service reprotect --in eu-central-1` creates the replica if there is none.
           subnet-group: shop-private
           kms-key: arn:aws:kms:eu-central-1:123456789012:key/0b1b2c3d-4e5f-6000-8000-000000000001
           parameter-group: shop-postgres16

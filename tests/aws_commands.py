@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes crates/runbook/src/aws/commands.txt: the commands and options of the AWS command line that `meshctl lint-runbook` knows.
+"""Makes crates/runbook/src/aws/commands.txt: the commands and options of the AWS command line that `meshctl tools lint-runbook` knows.
 
 They are read from the public package `awscli`, which brings AWS's service models (`botocore`) and its own commands (`aws s3 cp`,
 `aws eks update-kubeconfig`, `wait`). The parser that the package builds for each command is asked, so renamed, hidden and

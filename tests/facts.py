@@ -104,7 +104,7 @@ def route53(data):
 
 
 def private_checks(data):
-    """The commands that `meshctl traffic private-checks` prints: operations, options, members and values."""
+    """The commands that `meshctl generate health-checks` prints: operations, options, members and values."""
     route53 = model(data, "route53")
     if "CreateHealthCheckSource" not in route53["operations"]:
         print("route53: this botocore has no private health checks yet, so the commands for them are not compared")

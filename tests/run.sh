@@ -44,7 +44,7 @@ compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
 [ -x /usr/sbin/named ] && [ -x /usr/sbin/knotd ] && [ -x /usr/sbin/pdns_server ] && [ -x /usr/bin/sqlite3 ] ||
   skip "the tests with real name servers need them (Debian: bind9, knot, pdns-server, pdns-backend-sqlite3, sqlite3)"
 [ -x /usr/bin/curl ] || skip "the steps that run curl need it (Debian: curl)"
-[ -x "$venv/bin/aws" ] || skip "the migrations and the fixes of meshctl check need the AWS command line in $venv"
+[ -x "$venv/bin/aws" ] || skip "the migrations and the fixes of meshctl tools check need the AWS command line in $venv"
 why=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1) ||
   skip "tests of regions far apart need root, network namespaces and TUN devices: $why"
 
@@ -55,7 +55,7 @@ sync
 beside simulations nice -n 19 tests/simulations.sh
 
 if [ -x "$venv/bin/pytest" ]; then
-  command -v terraform >/dev/null || skip 'the plan of deploy/terraform, and `meshctl terraform` with the real program, need terraform'
+  command -v terraform >/dev/null || skip 'the plan of deploy/terraform, and `meshctl tools terraform` with the real program, need terraform'
   command -v haproxy >/dev/null || skip "the test of the proxy that asks for the lease needs haproxy (Debian: haproxy)"
   command -v promtool >/dev/null || skip "playing the alert rules needs promtool (Debian: prometheus)"
   command -v chromedriver >/dev/null || skip "the web page in a real browser needs Chromium (Debian: chromium-driver)"

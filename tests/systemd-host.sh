@@ -27,10 +27,10 @@ inside() { nsenter --target "$(property "$1" MainPID)" --mount --user --setuid "
 
 mkdir -p host/config /etc/credstore "$units"/mesh-agent.service.d
 chmod 700 /etc/credstore
-meshctl pki init --dir pki --mesh prod
-meshctl pki issue --dir pki --role coordinator --region us-east-1 --name coordinator-1 --san localhost --out host/config
-meshctl pki issue --dir pki --role agent --region us-east-1 --name use1-a --out host/config
-meshctl pki issue --dir pki --role admin --region us-east-1 --name ann --out .config/mesh
+meshctl admin pki init --dir pki --mesh prod
+meshctl admin pki issue --dir pki --role coordinator --region us-east-1 --name coordinator-1 --san localhost --out host/config
+meshctl admin pki issue --dir pki --role agent --region us-east-1 --name use1-a --out host/config
+meshctl admin pki issue --dir pki --role admin --region us-east-1 --name ann --out .config/mesh
 cp pki/ca.pem pki/issuing.pem pki/issuing.key host/config/
 # A name, not an address: the resolver must work in the sandbox.
 cat >host/config/coordinator.toml <<'END'
@@ -80,7 +80,7 @@ is mesh-coordinator ActiveState active
 is mesh-agent ActiveState active
 held "install.sh starts both programs, and both report READY"
 
-meshctl coordinator found
+meshctl admin cluster init
 eventually has_session
 for unit in mesh-coordinator mesh-agent; do
   grep -qE '^Seccomp:\s+2' "/proc/$(property "$unit" MainPID)/status"
@@ -117,8 +117,8 @@ procedures:
       - { name: copy, run: "cp /run/credentials/mesh-agent.service/slack.url /var/lib/mesh/agent/copied", repeatable: true }
 END
 meshctl apply shop.yaml --yes
-meshctl arm shop --yes --despite-problems
-meshctl run shop copy --yes
+meshctl service enable shop --yes --force
+meshctl run start shop copy --yes
 [ "$(cat /var/lib/mesh/agent/copied)" = secret ]
 held "the agent runs a program in its sandbox, which reads a credential"
 

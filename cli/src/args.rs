@@ -397,7 +397,7 @@ const START_OPTIONS: [&str; 5] = ["yes", "no_wait", "plan", "override_freeze", "
 /// Whose signature it is, and for how long.
 #[derive(Debug, Args)]
 pub struct Signing {
-    /// Your private key, from `meshctl keys generate`. Default: `approval_key` of your profile.
+    /// Your private key, from `meshctl admin key generate`. Default: `approval_key` of your profile.
     #[arg(long, value_name = "FILE", env = "MESH_KEY")]
     pub key: Option<PathBuf>,
     /// The name under which the key was enrolled, if it differs from that in the file.

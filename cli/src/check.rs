@@ -110,7 +110,7 @@ impl Named<'_> {
             Ok(Missing { looked_at, missing, keys, .. }) if missing > 0 => Finding::problem(
                 self.subject(what),
                 format!("{missing} of {looked_at} are not in {replica}, such as {}", keys.join(", ")),
-                format!("meshctl copy bucket {} {replica}", self.name),
+                format!("meshctl tools copy bucket {} {replica}", self.name),
             ),
             Ok(Missing { looked_at, is_whole: true, .. }) => {
                 Finding::ok(self.subject(what), format!("all {looked_at} are in {replica}"))
@@ -118,7 +118,7 @@ impl Named<'_> {
             Ok(Missing { looked_at, .. }) => Finding::warning(
                 self.subject(what),
                 format!("the first {looked_at} are in {replica}; the others were not checked"),
-                format!("meshctl copy verify bucket {} {replica}", self.name),
+                format!("meshctl tools copy verify bucket {} {replica}", self.name),
             ),
         }
     }

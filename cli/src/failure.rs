@@ -118,7 +118,7 @@ impl From<Status> for Failure {
                 failure.hint("the state has just changed: check `meshctl status`, then run the command again")
             }
             Code::Unimplemented => failure.hint("the coordinators run a different version than this meshctl"),
-            Code::NotFound => failure.hint("`meshctl status` lists services, `meshctl history` lists runs"),
+            Code::NotFound => failure.hint("`meshctl status` lists services, `meshctl run list` lists runs"),
             Code::Ok
             | Code::InvalidArgument
             | Code::FailedPrecondition

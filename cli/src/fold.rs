@@ -49,7 +49,7 @@ fn hanging(line: &str, width: usize) -> usize {
     value.filter(|value| *value <= width / 2).unwrap_or(start + 2)
 }
 
-/// Commands stand in backquotes, or after two spaces: `a new attempt:  meshctl retry maip-g2`.
+/// Commands stand in backquotes, or after two spaces: `a new attempt:  meshctl run retry maip-g2`.
 fn keep_commands_whole(text: &str) -> String {
     let hard = |text: &str| text.replace(' ', HARD_SPACE);
     let parts = text.split('`').enumerate().map(|(nth, part)| match part.split_once("  meshctl ") {
@@ -83,12 +83,12 @@ mod tests {
 
     #[test]
     fn a_command_is_never_broken_since_it_must_work_when_pasted() {
-        let text = "two people sign: `meshctl approve maip-g2 --key FILE` and it goes on";
+        let text = "two people sign: `meshctl run approve maip-g2 --key FILE` and it goes on";
         let folded = fold(text, 45);
-        assert!(folded.contains("`meshctl approve maip-g2 --key FILE`"), "{folded}");
+        assert!(folded.contains("`meshctl run approve maip-g2 --key FILE`"), "{folded}");
         assert!(folded.lines().all(|line| display_width(line) <= 45), "{folded}");
-        let listed = "    A new attempt at the proof:  meshctl retry maip-g2 --timeout 30";
-        assert!(fold(listed, 45).contains("\n      meshctl retry maip-g2 --timeout 30"), "{}", fold(listed, 45));
+        let listed = "    A new attempt at the proof:  meshctl run retry maip-g2 --timeout 30";
+        assert!(fold(listed, 45).contains("\n      meshctl run retry maip-g2 --timeout 30"), "{}", fold(listed, 45));
     }
 
     #[test]

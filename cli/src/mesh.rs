@@ -116,8 +116,9 @@ impl Mesh {
     /// Nothing is sent yet.
     pub fn open(profile: &Profile) -> Result<Self, Failure> {
         let identities = Identities::load(&profile.tls, &profile.mesh).map_err(|error| {
-            Failure::new(Exit::NotAllowed, format!("your certificate cannot be used: {error}"))
-                .hint("[tls] of the profile names certificate, key and authorities; `meshctl pki issue` makes them")
+            Failure::new(Exit::NotAllowed, format!("your certificate cannot be used: {error}")).hint(
+                "[tls] of the profile names certificate, key and authorities; `meshctl admin pki issue` makes them",
+            )
         })?;
         let client = MeshClient::new(&profile.coordinators, &identities)
             .map_err(|error| Failure::usage(format!("coordinators: {error}")).hint(error.hint()))?;

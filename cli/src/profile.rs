@@ -13,7 +13,7 @@ pub struct Profile {
     pub mesh: String,
     /// host:port of each coordinator.
     pub coordinators: Vec<String>,
-    /// The private key with which this person approves, as `meshctl keys generate` wrote it.
+    /// The private key with which this person approves, as `meshctl admin key generate` wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval_key: Option<PathBuf>,
     pub tls: TlsFiles,

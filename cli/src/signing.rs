@@ -125,7 +125,7 @@ pub fn load_approval(path: &Path) -> Result<Approval, Failure> {
 
 fn not_a_key(path: &Path) -> Failure {
     Failure::usage(format!("{} holds no complete key", path.display()))
-        .hint("`meshctl keys generate` makes FILE (private) and FILE.pub (public)")
+        .hint("`meshctl admin key generate` makes FILE (private) and FILE.pub (public)")
 }
 
 fn encode(value: &impl Serialize) -> Result<String, Failure> {

@@ -219,7 +219,7 @@ impl Terraform {
     fn locked(&self, lock: &Lock) -> Failure {
         let workspace = self.workspace.as_ref().map(|name| format!(" --workspace {name}")).unwrap_or_default();
         Failure::refused(format!("{} holds a lock on the state since {}", lock.who, lock.created)).hint(format!(
-            "if that Terraform no longer runs: meshctl terraform unlock -C {}{workspace} {}",
+            "if that Terraform no longer runs: meshctl tools terraform unlock -C {}{workspace} {}",
             self.directory.display(),
             lock.id
         ))

@@ -72,7 +72,7 @@ enum Other {
     /// Found a new group from a backup, when the old group is lost. Fills only the empty data directory of this node.
     /// Then start this node, and the other founders with empty data directories.
     Restore {
-        /// The file, from `meshctl coordinator backup`.
+        /// The file, from `meshctl admin cluster backup`.
         #[arg(long, value_name = "FILE")]
         from: PathBuf,
         /// How long the old group has been without a majority, and so has sent no call. The mesh waits ten minutes from
@@ -165,7 +165,7 @@ fn usable_identity(config: &Config) -> anyhow::Result<Arc<Identities>> {
     let own = identities.identity();
     if own.role != Role::Coordinator || own.region != config.region {
         bail!(
-            "the certificate is for {own}, this node is a coordinator of {}: issue one with `meshctl pki issue`",
+            "the certificate is for {own}, this node is a coordinator of {}: issue one with `meshctl admin pki issue`",
             config.region
         );
     }

@@ -60,9 +60,9 @@ fn refuse_beside_others(config: &Config, from: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     bail!(
-        "coordinators of the old group still answer at {}. If a majority of them is left, the mesh is not lost: replace the others \
-         with `meshctl coordinator add`. Otherwise stop them all for good first, so that they cannot direct agents beside the new \
-         group. If something else answers there, use --despite-answers",
+        "coordinators of the old group still answer at {}. If a majority of them is left, the mesh is not lost: \
+         replace the others with `meshctl admin cluster add`. Otherwise stop them all for good first, so that they \
+         cannot direct agents beside the new group. If something else answers there, use --despite-answers",
         running.into_iter().collect::<Vec<_>>().join(", ")
     )
 }
@@ -117,12 +117,12 @@ fn describe_restore(config: &Config, contents: &Contents, order: &Restore<'_>) -
          Next, in this order:\n\
          1. Make sure that no coordinator of the old group runs any more, or ever will with its old disk.\n\
          2. Start this node. Start the others with EMPTY data directories and the same [[bootstrap]] list: {others}.\n\
-         \u{20}  They join automatically; `meshctl coordinator status` shows three voters.\n\
-         3. At once, repeat every later `meshctl pki deny` and `meshctl keys revoke`; then every later `keys enroll` and `apply`.\n\
-         4. Retire agents that are gone for good: `meshctl agents retire NAME`. The others reconnect automatically.\n\
+         \u{20}  They join automatically; `meshctl admin cluster members` shows three voters.\n\
+         3. At once, repeat every later `meshctl admin pki revoke` and `meshctl admin key revoke`; then every later `admin key enroll` and `apply`.\n\
+         4. Retire agents that are gone for good: `meshctl admin cluster retire-agent NAME`. The others reconnect automatically.\n\
          5. For each service find out which region's database accepts writes. If several do, close all but the one with the \
          newest writes.\n\
-         6. `meshctl arm NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \
+         6. `meshctl service enable NAME --writer REGION`, with that region. It may write once no other can; until then no region gets a \
          lease.\n",
         dir = config.data_dir.display(),
         services = contents.services,

@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Mesh {{ $labels.mesh }} has no leader: it moves no service"
-          description: "Running services are not touched. `meshctl coordinator status` names the coordinators that do not answer."
+          description: "Running services are not touched. `meshctl admin cluster members` names the coordinators that do not answer."
 
       - alert: MeshNoQuorum
         expr: avg by (job) (up{job="mesh-coordinator"}) <= 0.5
@@ -49,14 +49,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.region }} has fewer connected agents than the mesh counts on"
-          description: "`meshctl status` names them. One that is gone for good: `meshctl agents retire AGENT`."
+          description: "`meshctl status` names them. One that is gone for good: `meshctl admin cluster retire-agent AGENT`."
 
       - alert: MeshServiceOutage
         expr: max by (mesh, service) (mesh_service_outage) == 1
         labels: { severity: critical }
         annotations:
           summary: "Clients of {{ $labels.service }} fail in a region that serves"
-          description: "`meshctl status` names the region and the commands that help; `meshctl why-not {{ $labels.service }}` shows each check."
+          description: "`meshctl status` names the region and the commands that help; `meshctl why {{ $labels.service }}` shows each check."
 
       - alert: MeshRegionNotClosed
         expr: max by (mesh, service, region) (mesh_service_unclosed) == 1
@@ -78,7 +78,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.service }} is only observed: no failover can start"
-          description: "`meshctl doctor {{ $labels.service }}`, then `meshctl arm {{ $labels.service }}`."
+          description: "`meshctl doctor {{ $labels.service }}`, then `meshctl service enable {{ $labels.service }}`."
 
       # It lives for 24 hours and is renewed after 16, again and again until that succeeds.
       - alert: MeshCertificateExpires
@@ -87,7 +87,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and was not renewed"
-          description: "Its log says why. Once it has expired, the program cannot talk to the mesh: `meshctl pki issue` makes a new one."
+          description: "Its log says why. Once it has expired, the program cannot talk to the mesh: `meshctl admin pki issue` makes a new one."
 
       - alert: MeshAuthorityExpires
         expr: min by (mesh) (mesh_certificate_expiry_timestamp_seconds{certificate="authority"}) - time() < 30 * 86400
@@ -95,4 +95,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The issuing authority of mesh {{ $labels.mesh }} expires in {{ $value | humanizeDuration }}"
-          description: "`meshctl pki renew`: docs/operations.md, Once a year."
+          description: "`meshctl admin pki renew`: docs/operations.md, Once a year."

@@ -1,5 +1,5 @@
 variable "mesh" {
-  description = "Name of the mesh, as in `meshctl pki init --mesh`."
+  description = "Name of the mesh, as in `meshctl admin pki init --mesh`."
   type        = string
   validation {
     condition     = can(regex("^[a-z][a-z0-9-]{0,15}$", var.mesh))
@@ -65,7 +65,7 @@ variable "service" {
 }
 
 variable "service_policies" {
-  description = "What `meshctl iam FILE --account NUMBER` prints, by the name of the service. Aurora, ElastiCache, Auto Scaling and Lambda need it."
+  description = "What `meshctl generate iam FILE --account NUMBER` prints, by the name of the service. Aurora, ElastiCache, Auto Scaling and Lambda need it."
   type        = map(string)
   default     = {}
   validation {
@@ -73,12 +73,12 @@ variable "service_policies" {
       for printed in var.service_policies :
       try(alltrue([for region, policy in jsondecode(printed) : contains(keys(var.regions), region) && can(policy.Statement)]), false)
     ])
-    error_message = "Pass what `meshctl iam FILE` prints without --region. Each region of the service must be in `regions`."
+    error_message = "Pass what `meshctl generate iam FILE` prints without --region. Each region of the service must be in `regions`."
   }
 }
 
 variable "may_act" {
-  description = "Attach `service_policies`, and deploy/iam/agent-act.json for `service`. Needed before `meshctl arm`; until then the agents can only observe."
+  description = "Attach `service_policies`, and deploy/iam/agent-act.json for `service`. Needed before `meshctl service enable`; until then the agents can only observe."
   type        = bool
   default     = false
   validation {

@@ -207,7 +207,7 @@ notices:
                     "p50": at_percent(own, 50), "peer_p50": at_percent(peer, 50), "events": len(own),
                     "stages": stages(site, times),
                 }), flush=True)
-            cost = site.ctl("events", "setup", OLD, NEW, "--table", MESH, json_output=True)["usd_a_month"]
+            cost = site.ctl("generate", "aws-health", OLD, NEW, "--table", MESH, json_output=True)["usd_a_month"]
             print(json.dumps({
                 "bench": "aws_events_cost", "value": cost, "unit": "USD a month, computed",
                 "peer": "the runbook's limit", "peer_value": COST_MAX, "ratio": round(cost / COST_MAX, 3), "goal": 1,

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A table and a bucket, copied to another region by `meshctl copy` and by what people use today.
+"""A table and a bucket, copied to another region by `meshctl tools copy` and by what people use today.
 
     tests/bench/copies.py [--items N] [--objects N] [--rounds N]
 
@@ -73,7 +73,7 @@ class Round:
         return float(seconds), float(megabytes)
 
     def meshctl(self, *args):
-        return self.run([str(pathlib.Path(os.environ["MESH_BINARIES"]) / "meshctl"), "copy", *args])
+        return self.run([str(pathlib.Path(os.environ["MESH_BINARIES"]) / "meshctl"), "tools", "copy", *args])
 
     def aws_sync(self):
         program = pathlib.Path(sys.executable).with_name("aws")

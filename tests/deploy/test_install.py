@@ -143,7 +143,7 @@ def test_every_command_of_the_page_runs_and_says_what_the_page_says(site):
         if language == "sh":
             said = shell.run(text)
             fill(tmp_path / "repository" / "maip.yaml")
-            if "coordinator found" in text:
+            if "admin cluster init" in text:
                 # The reader takes longer to read on than the agents to come in.
                 shell.run(UNTIL_AGENTS_ARE_IN)
         elif language == "sh aws":

@@ -53,7 +53,7 @@ def scraped(program, tmp_path_factory):
         program("mesh-coordinator", "health", addresses["coordinator-2"], "--ready")
         program("mesh-agent", "health", addresses["agent-usw2-a"])
         # What a leader says of services is said by the leader alone, and of their regions once it has judged them.
-        program("meshctl", "coordinator", "transfer", "2", "--yes", env=env)
+        program("meshctl", "admin", "cluster", "transfer-leader", "2", "--yes", env=env)
         deadline = time.monotonic() + WITHIN
         while True:
             texts = {name: get(address, "/metrics") for name, address in addresses.items()}

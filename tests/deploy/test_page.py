@@ -118,10 +118,10 @@ def test_people_freeze_pause_and_approve_in_a_browser(program, browser, tmp_path
         sign_in(program, browser, demo, "ann", "--act")
         browser.until("Approve ")
         browser.pictures("held")
-        program("meshctl", "--profile", demo / "ann.toml", "approve", run, "--yes")
+        program("meshctl", "--profile", demo / "ann.toml", "run", "approve", run, "--yes")
         act(browser, "approve", "still needed: 1")
         browser.until("approved by ann with key browser-")
-        assert "has all signatures" in program("meshctl", "--profile", demo / "bob.toml", "approve", run, "--yes")
+        assert "has all signatures" in program("meshctl", "--profile", demo / "bob.toml", "run", "approve", run, "--yes")
         browser.until(f"{run}: done")
         assert not browser.complaints()
     finally:

@@ -22,8 +22,8 @@ PROGRAMS = [
 @pytest.mark.parametrize("daemon, role, name, san", PROGRAMS)
 def test_a_packed_secret_becomes_files_that_the_daemon_accepts(deploy, program, tmp_path, daemon, role, name, san):
     pki, host = tmp_path / "pki", tmp_path / "host"
-    program("meshctl", "pki", "init", "--dir", pki, "--mesh", "prod")
-    issue = ["pki", "issue", "--dir", pki, "--role", role, "--region", "us-east-1", "--name", name]
+    program("meshctl", "admin", "pki", "init", "--dir", pki, "--mesh", "prod")
+    issue = ["admin", "pki", "issue", "--dir", pki, "--role", role, "--region", "us-east-1", "--name", name]
     program("meshctl", *issue, "--out", tmp_path, *san)
     config = (deploy / "ecs" / f"{role}.toml").read_text()
     founder = '{ id = 1, address = "10.1.0.10:7001", region = "us-east-1" }'
@@ -37,8 +37,8 @@ def test_a_packed_secret_becomes_files_that_the_daemon_accepts(deploy, program, 
     files = [tmp_path / f"{role}.toml", tmp_path / f"{name}.pem", tmp_path / f"{name}.key", pki / "ca.pem"]
     if role == "coordinator":
         files += [pki / "issuing.pem", pki / "issuing.key"]
-    secret = program("meshctl", "pki", "pack", *files)
-    unpacked = program("meshctl", "pki", "unpack", "--out", host / "config", env={**os.environ, "MESH_FILES": secret})
+    secret = program("meshctl", "admin", "pki", "pack", *files)
+    unpacked = program("meshctl", "admin", "pki", "unpack", "--out", host / "config", env={**os.environ, "MESH_FILES": secret})
     assert f"{role}.toml" in unpacked
     program(daemon, "--config", host / "config" / f"{role}.toml", "--check-config")
 
@@ -51,14 +51,14 @@ class Container:
 
     def unpack(self, files, code=0):
         env = {**os.environ, "MESH_FILES": json.dumps(files)}
-        return self.program("meshctl", "pki", "unpack", "--out", self.disk, env=env, code=code)
+        return self.program("meshctl", "admin", "pki", "unpack", "--out", self.disk, env=env, code=code)
 
 
 def issued(program, directory, hours, mesh="prod"):
     """The files of an agent's secret, from the authority in `directory`."""
     if not directory.exists():
-        program("meshctl", "pki", "init", "--dir", directory, "--mesh", mesh)
-    issue = ["pki", "issue", "--dir", directory, "--role", "agent", "--region", "us-east-1", "--name", "use1-a", "--hours", hours]
+        program("meshctl", "admin", "pki", "init", "--dir", directory, "--mesh", mesh)
+    issue = ["admin", "pki", "issue", "--dir", directory, "--role", "agent", "--region", "us-east-1", "--name", "use1-a", "--hours", hours]
     program("meshctl", *issue)
     return {name: (directory / name).read_text() for name in ("use1-a.pem", "use1-a.key", "ca.pem")}
 

@@ -82,7 +82,7 @@ run "not_yet" {
 
 
 def test_the_agents_get_the_permissions_that_meshctl_iam_prints(deploy, program, module, tmp_path):
-    printed = program("meshctl", "iam", deploy.parent / "examples" / "aurora.yaml", "--account", "123456789012")
+    printed = program("meshctl", "generate", "iam", deploy.parent / "examples" / "aurora.yaml", "--account", "123456789012")
     for action in ("FailoverGlobalCluster", "FailoverGlobalReplicationGroup", "UpdateAutoScalingGroup", "UpdateEventSourceMapping"):
         assert action in json.dumps(json.loads(printed)["us-west-2"])
     (module / "shop.json").write_text(printed)
@@ -100,7 +100,7 @@ def test_meshctl_applies_a_configuration_once_and_keeps_the_state(program, tmp_p
 
     def apply(*args, code=0):
         place = ["-C", infra, "--workspace", "west", "--state", tmp_path / "notes"]
-        return program("meshctl", "terraform", *args, *place, "--json", code=code, env={**os.environ, "CHECKPOINT_DISABLE": "1"})
+        return program("meshctl", "tools", "terraform", *args, *place, "--json", code=code, env={**os.environ, "CHECKPOINT_DISABLE": "1"})
 
     apply("check", code=1)
     assert '"resources":1' in apply("apply", "--yes")

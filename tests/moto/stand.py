@@ -152,7 +152,7 @@ class Stand:
         pki = self.dir / "pki"
         out = self.dir / name
         out.mkdir(exist_ok=True)
-        command = ["pki", "issue", "--dir", pki, "--role", role, "--region", region, "--name", name, "--hours", "24"]
+        command = ["admin", "pki", "issue", "--dir", pki, "--role", role, "--region", region, "--name", name, "--hours", "24"]
         made = subprocess.run(
             [BINARIES / "meshctl", "--json", *command, "--out", out, *more], capture_output=True, text=True, timeout=60
         )
@@ -163,7 +163,7 @@ class Stand:
     def raise_mesh(self):
         pki = self.dir / "pki"
         subprocess.run(
-            [BINARIES / "meshctl", "pki", "init", "--dir", pki, "--mesh", "moto"], check=True, capture_output=True
+            [BINARIES / "meshctl", "admin", "pki", "init", "--dir", pki, "--mesh", "moto"], check=True, capture_output=True
         )
         addresses = [f"127.0.0.1:{free_port('127.0.0.1')}" for _ in REGIONS]
         listed = json.dumps(addresses)
@@ -183,7 +183,7 @@ class Stand:
         tls = self.issue("admin", "eu-central-1", "ada")
         self.profile = self.dir / "profile.toml"
         self.profile.write_text(f'mesh = "moto"\ncoordinators = {listed}\n[tls]\n{tls}')
-        self.ctl("--timeout", "60", "coordinator", "found")
+        self.ctl("--timeout", "60", "admin", "cluster", "init")
         for region in REGIONS:
             for letter in "ab":
                 self.raise_agent(f"{region}-{letter}", region, listed)

@@ -93,7 +93,7 @@ def test_each_event_is_notified_once(stand, chat):
     item = noted(stand, OLD)["both"]
     assert item["region"]["S"] == OLD and item["environment"]["S"] == "moto"
     assert int(item["expirationTime"]["N"]) > time.time()
-    assert "AWS Health: RDS issue in us-east-1 (open)" in stand.ctl("why-not", "web")
+    assert "AWS Health: RDS issue in us-east-1 (open)" in stand.ctl("why", "web")
     assert "AWS Health: RDS issue in us-east-1 (open)" in stand.ctl("status")
 
     # 2: the rule of one region is disabled.
@@ -109,7 +109,7 @@ def test_each_event_is_notified_once(stand, chat):
     wait_for("both queues are empty", lambda: left(stand, OLD) + left(stand, NEW) == 0)
     assert keys(chat) == ["both", *names, "one"], "each once"
     assert set(names) <= set(noted(stand, OLD)) and set(names) <= set(noted(stand, NEW))
-    assert stand.ctl("history", json_output=True) == [], "an event moves nothing"
+    assert stand.ctl("run", "list", json_output=True) == [], "an event moves nothing"
 
 
 def test_a_throttled_table_keeps_nobody_from_hearing_of_an_event_and_is_filled_in_later(doubled):
@@ -133,7 +133,7 @@ def test_a_throttled_table_keeps_nobody_from_hearing_of_an_event_and_is_filled_i
     # While that message is hidden: a receiver takes an event, and answers too late.
     chat.answers = ["late"]
     send(stand, NEW, "late")
-    wait_for("the repeat is counted", lambda: stand.ctl("notices", json_output=True)["marked"] >= 1)
+    wait_for("the repeat is counted", lambda: stand.ctl("alert", "list", json_output=True)["marked"] >= 1)
     first, second = [body["message"] for body in chat.bodies() if body["key"].endswith("/late")]
     assert MARK not in first and MARK in second
 

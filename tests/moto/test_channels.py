@@ -35,7 +35,7 @@ def receivers(stand):
 
 
 def results(stand, **more):
-    tried = stand.ctl("notices", "test", "web", json_output=True, **more)
+    tried = stand.ctl("alert", "test", "web", json_output=True, **more)
     return {line["channel"]: line for line in tried["notices"]}
 
 
@@ -75,7 +75,7 @@ def test_every_channel_is_tried_and_each_result_is_shown(stand, receivers):
     assert [answer for _, _, answer, _ in teams.seen[cards:]] == ["late"]
     (_, _, late, first), (_, _, _, second) = [one for one in genie.seen if one[1] == "/v2/alerts"][-2:]
     assert late == "late" and first["alias"] == second["alias"]
-    assert "may not have arrived" in stand.ctl("notices", "web")
+    assert "may not have arrived" in stand.ctl("alert", "list", "web")
 
     # The alerts of tests are closed without anybody's doing.
     wait_for("the end of the alert", lambda: any(event["event_action"] == "resolve" for event in pager.taken()))
@@ -92,7 +92,7 @@ def test_every_channel_is_tried_and_each_result_is_shown(stand, receivers):
         schemas.opsgenie(path, body)
 
     # No secret is in what people or logs show.
-    shown = stand.ctl("notices") + stand.ctl("why-not", "web") + stand.ctl("service", "web")
+    shown = stand.ctl("alert", "list") + stand.ctl("why", "web") + stand.ctl("status", "web")
     logs = "".join(path.read_text(errors="replace") for path in stand.dir.glob("*.log"))
     assert "hunter2" not in shown and "hunter2" not in logs
 

@@ -21,17 +21,17 @@ def stand(tmp_path):
 
 def test_the_checkpoints_wait_for_results_and_repeat_no_call_whose_reply_is_lost(stand):
     aws = stand.double
-    # With another access key than the agents, which get only what `meshctl iam` prints.
+    # With another access key than the agents, which get only what `meshctl generate iam` prints.
     client = functools.cache(lambda service: aws.inside(service, NEW))
     adopt(stand, checkpoints())
-    policy = stand.ctl("iam", stand.dir / "new-region.yaml", "--region", NEW, "--account", "123456789012", json_output=True)
+    policy = stand.ctl("generate", "iam", stand.dir / "new-region.yaml", "--region", NEW, "--account", "123456789012", json_output=True)
     aws.control("POST", "policies/test", policy)
     aws.settings(creation_ms=2000, execution_ms=EXECUTION_MS, failing=[new_region.FUNCTION])
     key, machine = new_region.create(client)
     client("kms").enable_key_rotation(KeyId=key)
     for service, operation in (("stepfunctions", "StartExecution"), ("ssm", "SendCommand")):
         aws.fault(service=service, operation=operation, kind="timeout-applied")
-    stand.ctl("run", "new-region", "is-ready", "--yes", "--no-wait")
+    stand.ctl("run", "start", "new-region", "is-ready", "--yes", "--no-wait")
     run = run_of(stand, "new-region")["run"]
 
     def applied(operation):
@@ -39,7 +39,7 @@ def test_the_checkpoints_wait_for_results_and_repeat_no_call_whose_reply_is_lost
 
     def reaches(step):
         def is_open():
-            steps = stand.ctl("report", run, json_output=True)["steps"]
+            steps = stand.ctl("run", "show", run, json_output=True)["steps"]
             return any(one["id"] == step and one["forward"]["state"] == "open" for one in steps)
 
         wait_for(f"the step {step} begins", is_open, RUNS_WITHIN)
@@ -57,9 +57,9 @@ def test_the_checkpoints_wait_for_results_and_repeat_no_call_whose_reply_is_lost
     aws.release(hold)
     # Nothing shows yet that the function ran, so a person must decide. Then its result appears.
     held_at(stand, run, "seed")
-    assert "it may have been carried out" in json.dumps(stand.ctl("report", run, json_output=True))
+    assert "it may have been carried out" in json.dumps(stand.ctl("run", "show", run, json_output=True))
     client("ssm").put_parameter(**new_region.SEEDED)
-    stand.ctl("retry", run)
+    stand.ctl("run", "retry", run)
     ends(stand, run)
 
     seeds = [one for one in aws.effects("Invoke") if json.loads(one["parameters"]["Payload"] or "{}") == {"action": "seed"}]

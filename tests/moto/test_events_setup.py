@@ -1,4 +1,4 @@
-"""`meshctl events setup --apply` with the real AWS command line, against moto."""
+"""`meshctl generate aws-health --apply` with the real AWS command line, against moto."""
 
 import json
 import os
@@ -58,7 +58,7 @@ def test_events_setup_can_be_applied_twice_and_brings_an_event_to_each_queue(end
     def apply(script):
         aws.write_text(f"#!/bin/sh\n{script}\n")
         aws.chmod(0o755)
-        command = [BINARIES / "meshctl", "--json", "events", "setup", *regions, "--table", name, "--apply"]
+        command = [BINARIES / "meshctl", "--json", "generate", "aws-health", *regions, "--table", name, "--apply"]
         return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=600)
 
     denied = apply("echo AccessDenied >&2; exit 254")

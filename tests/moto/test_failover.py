@@ -77,9 +77,9 @@ def test_a_service_of_records_fails_over_with_verification_and_notice(stand):
     adopt(stand, "web", manifest("web", "multi", "", traffic))
     assert records(stand, zone_id)[(NAME, "A")] == ["127.0.0.1"], "adoption changes nothing"
     refused = stand.ctl("failover", "--to", NEW, "--yes", code=3)
-    assert "meshctl arm" in refused, refused
-    stand.ctl("arm", "web", "--yes")
-    stand.ctl("traffic", "setup", "--service", "web", "--yes")
+    assert "meshctl service enable" in refused, refused
+    stand.ctl("service", "enable", "web", "--yes")
+    stand.ctl("traffic", "init", "--service", "web", "--yes")
     stand.ctl("failover", "--to", NEW, "--yes")
 
     now = records(stand, zone_id)
@@ -87,7 +87,7 @@ def test_a_service_of_records_fails_over_with_verification_and_notice(stand):
     assert now[(f"_mesh.{NAME}", "TXT")][0].startswith('"2.'), "the token is of the second generation"
     [notice] = sqs.receive_message(QueueUrl=queue, MaxNumberOfMessages=10)["Messages"]
     assert json.loads(notice["Body"])["Subject"] == f"web now runs in {NEW}"
-    stand.ctl("audit", "verify")
+    stand.ctl("admin", "audit", "verify")
 
 
 def database(stand):
@@ -134,8 +134,8 @@ policy:
 """
     adopt(stand, "orders", manifest("orders", "single", resources, traffic))
     # moto does not tell the lag, and what cannot be looked at stands in the way.
-    stand.ctl("arm", "orders", "--yes", "--despite-problems")
-    stand.ctl("traffic", "setup", "--service", "orders", "--yes")
+    stand.ctl("service", "enable", "orders", "--yes", "--force")
+    stand.ctl("traffic", "init", "--service", "orders", "--yes")
     stand.ctl("failover", "--to", NEW, "--yes", "--no-wait")
 
     def fenced():
@@ -145,13 +145,13 @@ policy:
 
     # moto restarts without an event, so the end of the sessions cannot be proven: the run must not promote.
     def state():
-        [run] = [one for one in stand.ctl("history", json_output=True) if one["run"] == "orders-g2"]
+        [run] = [one for one in stand.ctl("run", "list", json_output=True) if one["run"] == "orders-g2"]
         return run["state"] if isinstance(run["state"], str) else run["state"].get("state")
 
     wait_for("the run is held", lambda: state() == "held")
     [replica] = stand.client("rds", NEW).describe_db_instances(DBInstanceIdentifier="orders-replica")["DBInstances"]
     assert replica["ReadReplicaSourceDBInstanceIdentifier"], "nothing was promoted"
-    stand.ctl("abort", "orders-g2", "--reason", "moto goes no further", "--yes")
+    stand.ctl("run", "abort", "orders-g2", "--reason", "moto goes no further", "--yes")
     # The reboot is in doubt, and RDS could not refuse it if it came late: the fence stays until it no longer can.
     assert state() == "unwinding"
     assert fenced()

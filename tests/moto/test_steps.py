@@ -80,8 +80,8 @@ def stand(tmp_path_factory):
     }
     running = Stand(dir, "".join(program(name, path) for name, path in paths.items()))
     key = dir / "ada.key"
-    running.ctl("keys", "generate", "--name", "ada-1", "--owner", "ada", "-o", key)
-    running.ctl("keys", "enroll", f"{key}.pub", "--yes")
+    running.ctl("admin", "key", "generate", "--name", "ada-1", "--owner", "ada", "--file", key)
+    running.ctl("admin", "key", "enroll", f"{key}.pub", "--yes")
     running.key = key
     yield running
     running.stop()
@@ -93,16 +93,16 @@ def adopt(stand, text):
     path.write_text(text)
     stand.ctl("validate", "-f", path)
     stand.ctl("apply", "-f", path, "--yes")
-    stand.ctl("arm", service, "--yes", "--despite-problems")
+    stand.ctl("service", "enable", service, "--yes", "--force")
 
 
 def run_of(stand, service):
-    return stand.ctl("history", service, json_output=True)[0]
+    return stand.ctl("run", "list", service, json_output=True)[0]
 
 
 def held_at(stand, run, step):
     def reached():
-        report = stand.ctl("report", run, json_output=True)
+        report = stand.ctl("run", "show", run, json_output=True)
         assert report["state"] in ("running", "held"), report
         left = [one["id"] for one in report["steps"] if one["forward"]["state"] != "done"]
         assert report["state"] == "running" or left[0] == step, report["reason"]
@@ -113,7 +113,7 @@ def held_at(stand, run, step):
 
 def ends(stand, run, state="done"):
     def reached():
-        report = stand.ctl("report", run, json_output=True)
+        report = stand.ctl("run", "show", run, json_output=True)
         assert report["state"] in (state, "running", "unwinding"), report
         return report["state"] == state
 
@@ -121,7 +121,7 @@ def ends(stand, run, state="done"):
 
 
 def approve(stand, run):
-    stand.ctl("approve", run, "--key", stand.key, "--yes")
+    stand.ctl("run", "approve", run, "--key", stand.key, "--yes")
 
 
 def table(stand, region, name, key):
@@ -156,15 +156,15 @@ def test_a_region_migration_runs_as_a_procedure_through_restarts_of_all_coordina
     text = (RUNBOOKS / "region-migration.yaml").read_text().replace("us-west-1", OLD)
     text = text.replace(f"https://{new}/health", f"http://127.0.0.2:{stand.port}/health").replace("wait: 24h", "wait: 15s")
     adopt(stand, text)
-    rehearsed = stand.ctl("run", "serverless-app", "migrate-region", "--dry-run", code=0)
+    rehearsed = stand.ctl("run", "start", "serverless-app", "migrate-region", "--dry-run", code=0)
     assert "Nothing would stop this procedure now" in rehearsed, rehearsed
     assert not list(stand.client("s3", NEW).list_objects_v2(Bucket=f"serverless-app-data-{NEW}").get("Contents", []))
 
-    stand.ctl("run", "serverless-app", "migrate-region", "--yes", "--no-wait")
+    stand.ctl("run", "start", "serverless-app", "migrate-region", "--yes", "--no-wait")
     run = run_of(stand, "serverless-app")["run"]
 
     def soaking():
-        steps = stand.ctl("report", run, json_output=True)["steps"]
+        steps = stand.ctl("run", "show", run, json_output=True)["steps"]
         return any(step["id"] == "lower-ttl" and step["forward"]["state"] == "done" for step in steps)
 
     wait_for("the wait has begun", soaking)
@@ -183,7 +183,7 @@ def test_a_region_migration_runs_as_a_procedure_through_restarts_of_all_coordina
     approve(stand, run)
     ends(stand, run)
     assert len(stand.client("dynamodb").list_backups()["BackupSummaries"]) == 1
-    assert "AVAILABLE" in stand.ctl("report", run), "the check's output is the evidence"
+    assert "AVAILABLE" in stand.ctl("run", "show", run), "the check's output is the evidence"
     route53.change_resource_record_sets(
         HostedZoneId=zone_id,
         ChangeBatch={"Changes": [{"Action": "DELETE", "ResourceRecordSet": {**change, "TTL": 60, "ResourceRecords": [{"Value": new}]}}]},
@@ -203,7 +203,7 @@ def test_a_deployment_with_its_checks_runs_as_a_procedure(stand):
     table(stand, OLD, "Site-Generation-State", "SiteId")
     text = (RUNBOOKS / "deployment.yaml").read_text().replace("af-south-1", OLD).replace("eu-west-1", NEW)
     adopt(stand, text)
-    stand.ctl("run", "site-data", "deploy-and-check", "--yes", "--no-wait")
+    stand.ctl("run", "start", "site-data", "deploy-and-check", "--yes", "--no-wait")
     run = run_of(stand, "site-data")["run"]
     held_at(stand, run, "approval")
     approve(stand, run)
@@ -230,18 +230,18 @@ procedures:
       - { name: soak, wait: 30d }
 """
     adopt(stand, manifest("web", "multi", "", traffic) + extra)
-    stand.ctl("traffic", "setup", "web", "--yes")
-    stand.ctl("run", "web", "soak", "--yes", "--no-wait")
+    stand.ctl("traffic", "init", "web", "--yes")
+    stand.ctl("run", "start", "web", "soak", "--yes", "--no-wait")
     soak = run_of(stand, "web")["run"]
-    shown = stand.ctl("plan", "failover", "web", "--to", NEW)
+    shown = stand.ctl("failover", "web", "--show-plan", "--to", NEW)
     assert f"aws ssm put-parameter --name /web/active --value {NEW}" in " ".join(shown.split()), shown
     stand.ctl("failover", "web", "--to", NEW, "--yes")
     assert records(stand, zone_id)[(NAME, "A")] == ["127.0.0.2"]
     found = stand.client("ssm", NEW).get_parameter(Name="/web/active")["Parameter"]["Value"]
     assert found == NEW
-    report = stand.ctl("report", soak, json_output=True)
+    report = stand.ctl("run", "show", soak, json_output=True)
     assert report["state"] == "held", report
-    stand.ctl("abort", soak, "--reason", "the service moved", "--yes")
+    stand.ctl("run", "abort", soak, "--reason", "the service moved", "--yes")
     ends(stand, soak, "compensated")
 
 
@@ -256,7 +256,7 @@ def test_a_switchover_drains_the_old_region_and_a_failover_does_not(stand):
     # Without `verify`: the name is in several zones of this moto.
     traffic = traffic[: traffic.index("verify:")].replace("ttl: 60s", "ttl: 1s")
     adopt(stand, manifest("drained", "multi", "", traffic) + extra)
-    stand.ctl("traffic", "setup", "drained", "--yes")
+    stand.ctl("traffic", "init", "drained", "--yes")
     stand.ctl("switchover", "drained", "--to", NEW, "--yes")
     ends(stand, run_of(stand, "drained")["run"])
     stand.ctl("failover", "drained", "--to", OLD, "--yes")
@@ -274,14 +274,14 @@ def test_a_repeatable_program_ends_with_its_agent_and_another_agent_runs_it_once
     traces = stand.dir / "slow"
     (stand.dir / "done").write_text("not yet")
     adopt(stand, text)
-    stand.ctl("run", "jobs", "slow", "--yes", "--no-wait")
+    stand.ctl("run", "start", "jobs", "slow", "--yes", "--no-wait")
     run = run_of(stand, "jobs")["run"]
 
     def began():
         return traces.read_text().split() if traces.exists() else []
 
     _, pid = wait_for("the program runs", began)
-    [step] = stand.ctl("report", run, json_output=True)["steps"]
+    [step] = stand.ctl("run", "show", run, json_output=True)["steps"]
     agent = step["forward"]["intents"][-1]["agent"]
     again = stand.kill(agent)
 
@@ -309,12 +309,12 @@ def test_what_an_agent_does_not_allow_or_has_not_installed_is_named_before_it_is
       - { name: release, run: "helm rollback api" }
 """
     adopt(stand, text)
-    rehearsed = stand.ctl("run", "pods", "scale", "--dry-run", code=3)
+    rehearsed = stand.ctl("run", "start", "pods", "scale", "--dry-run", code=3)
     assert "[programs.kubectl]" in rehearsed and "helm is not installed" in " ".join(rehearsed.split()), rehearsed
     looked = stand.ctl("doctor", "pods", code=1)
     assert "step scale" in looked and "[programs.kubectl]" in looked, looked
     assert "helm is not installed" in " ".join(looked.split()), looked
-    held = stand.ctl("run", "pods", "scale", "--yes", code=6)
+    held = stand.ctl("run", "start", "pods", "scale", "--yes", code=6)
     assert "[programs.kubectl]" in held, held
 
 
@@ -327,11 +327,11 @@ def test_the_checkpoints_of_a_new_region_wait_for_what_is_missing_and_change_thi
     key, machine = new_region.create(lambda service: stand.client(service, NEW))
     stand.client("ssm", NEW).put_parameter(**new_region.SEEDED)
     adopt(stand, checkpoints())
-    stand.ctl("run", "new-region", "is-ready", "--yes", "--no-wait")
+    stand.ctl("run", "start", "new-region", "is-ready", "--yes", "--no-wait")
     run = run_of(stand, "new-region")["run"]
 
     def states():
-        return {one["id"]: one["forward"]["state"] for one in stand.ctl("report", run, json_output=True)["steps"]}
+        return {one["id"]: one["forward"]["state"] for one in stand.ctl("run", "show", run, json_output=True)["steps"]}
 
     wait_for("the step looks at the key", lambda: states()["key-rotates"] == "open", RUNS_WITHIN)
     assert stand.client("stepfunctions", NEW).list_executions(stateMachineArn=machine)["executions"] == []

@@ -24,7 +24,7 @@ pub enum AdminCommand {
 
 #[derive(Debug, Args)]
 pub struct Approvals {
-    /// An approval from `meshctl approval sign`; once two keys are enrolled, two of different people are needed.
+    /// An approval from `meshctl admin key sign`; once two keys are enrolled, two of different people are needed.
     #[arg(long = "approval", value_name = "FILE")]
     pub approvals: Vec<PathBuf>,
 }
@@ -48,7 +48,7 @@ pub enum KeysCommand {
     /// Enroll a public key, so that its signatures are valid. The first two keys need no approval, every further key
     /// needs two.
     Enroll {
-        /// The public key, from `meshctl keys generate`.
+        /// The public key, from `meshctl admin key generate`.
         #[arg(value_name = "FILE.pub")]
         public: PathBuf,
         #[command(flatten)]
@@ -124,7 +124,7 @@ pub enum AuditCommand {
     /// Erase the content of records from the history of every coordinator, such as a secret in a manifest. Needs two
     /// signatures, and cannot be undone. The hash chain stays valid.
     Erase {
-        /// Index of a record, as `audit list` shows it; can be given more than once.
+        /// Index of a record, as `admin audit list` shows it; can be given more than once.
         #[arg(long, value_name = "N", required = true)]
         index: Vec<u64>,
         #[command(flatten)]
@@ -222,7 +222,7 @@ pub enum PkiCommand {
     },
     /// Replace the issuing CA, which is valid for a year, with a new one below the same root. Needs DIR/ca.key.
     Renew {
-        /// Directory of `meshctl pki init`.
+        /// Directory of `meshctl admin pki init`.
         #[arg(long)]
         dir: PathBuf,
     },
@@ -261,7 +261,7 @@ pub enum PkiCommand {
 
 #[derive(Debug, Args)]
 pub struct Issue {
-    /// Directory of `meshctl pki init`.
+    /// Directory of `meshctl admin pki init`.
     #[arg(long)]
     pub dir: PathBuf,
     /// viewer, operator, approver, admin, agent or coordinator.

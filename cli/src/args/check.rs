@@ -1,4 +1,4 @@
-//! `check`: buckets and tables against the manifest.
+//! `tools check`: buckets and tables against the manifest.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `drill` and `drills`.
+//! `drill` and `run list --drills`.
 
 use std::time::Duration;
 

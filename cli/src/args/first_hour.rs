@@ -53,7 +53,7 @@ pub struct Arm {
     pub yes: bool,
 }
 
-/// For `disarm` and `remove`.
+/// For `service disable` and `service delete`.
 #[derive(Debug, Args)]
 pub struct Disarm {
     pub service: ServiceId,

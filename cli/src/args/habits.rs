@@ -113,20 +113,20 @@ mod tests {
         for line in [
             "meshctl status maip",
             "meshctl status -w",
-            "meshctl history -n 1",
-            "meshctl history maip",
+            "meshctl run list -n 1",
+            "meshctl run list maip",
             "meshctl validate maip.yaml",
             "meshctl validate -f -",
             "meshctl apply maip.yaml --yes",
             "meshctl failover maip --to us-west-2",
             "meshctl failover --to us-west-2 maip shop",
-            "meshctl plan failover maip --to us-west-2 -v",
-            "meshctl traffic setup maip",
-            "meshctl rejoin us-east-1 maip",
-            "meshctl protect maip",
+            "meshctl failover maip --to us-west-2 --show-plan -v",
+            "meshctl traffic init maip",
+            "meshctl service reprotect --postgresql-only --in us-east-1 maip",
+            "meshctl service reprotect maip",
             "meshctl switchover maip --to us-west-2",
             "meshctl failback maip --yes",
-            "meshctl remove maip --yes",
+            "meshctl service delete maip --yes",
         ] {
             parsed(line);
         }
@@ -147,7 +147,7 @@ mod tests {
         for (line, json) in [
             ("meshctl status -o json", true),
             ("meshctl -o json status", true),
-            ("meshctl coordinator status -o json", true),
+            ("meshctl admin cluster members -o json", true),
             ("meshctl status --json", true),
             ("meshctl status", false),
             ("meshctl import --service maip -o json", true),

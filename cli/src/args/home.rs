@@ -1,4 +1,4 @@
-//! `protect`, `switchover` and `failback`.
+//! `reprotect`, `switchover` and `failback`.
 
 use clap::Args;
 use mesh_core::model::ids::{RegionId, ServiceId};

@@ -1,4 +1,4 @@
-//! `meshctl record` and `meshctl replay`.
+//! `meshctl simulate record` and `meshctl simulate replay`.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `report`.
+//! `run show`.
 
 use std::path::PathBuf;
 
@@ -46,11 +46,11 @@ mod tests {
     #[test]
     fn a_file_s_ending_chooses_the_format_unless_one_is_given() {
         for (line, format) in [
-            ("meshctl report maip-g2", None),
-            ("meshctl report maip-g2 --format md", Some(Format::Md)),
-            ("meshctl report maip-g2 -o maip-g2.html", Some(Format::Html)),
-            ("meshctl report maip-g2 -o maip-g2", Some(Format::Md)),
-            ("meshctl report maip-g2 --format json -o maip-g2.html", Some(Format::Json)),
+            ("meshctl run show maip-g2", None),
+            ("meshctl run show maip-g2 -o md", Some(Format::Md)),
+            ("meshctl run show maip-g2 --file maip-g2.html", Some(Format::Html)),
+            ("meshctl run show maip-g2 --file maip-g2", Some(Format::Md)),
+            ("meshctl run show maip-g2 -o json --file maip-g2.html", Some(Format::Json)),
         ] {
             let cli = habits::parse(line.split(' ').map(std::ffi::OsString::from)).expect("a command line");
             let Command::Run(RunCommand::Show(args)) = cli.command else { panic!("{line}") };

@@ -1,4 +1,4 @@
-//! `rollout`: shares one after the other, by the manifest.
+//! `traffic rollout`: shares one after the other, by the manifest.
 
 use clap::{Args, Subcommand};
 use mesh_core::model::ids::ServiceId;

@@ -1,4 +1,4 @@
-//! Arguments of `lint-runbook`.
+//! Arguments of `tools lint-runbook`.
 
 use std::path::PathBuf;
 

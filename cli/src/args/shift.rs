@@ -1,4 +1,4 @@
-//! `shift`: traffic in steps.
+//! `traffic shift`: traffic in steps.
 
 use clap::Args;
 use mesh_core::model::ids::ServiceId;

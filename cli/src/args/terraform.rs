@@ -1,4 +1,4 @@
-//! `terraform`: infrastructure as code as a step of a runbook.
+//! `tools terraform`: infrastructure as code as a step of a runbook.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `agents retire` stops the mesh from waiting for an agent that is gone for good. `agents replace` lets a new agent
+//! `admin cluster retire-agent` stops the mesh from waiting for an agent that is gone for good. `admin cluster replace-agent` lets a new agent
 //! take its name.
 
 use mesh_core::model::ids::AgentId;

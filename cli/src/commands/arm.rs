@@ -1,4 +1,4 @@
-//! `arm` and `disarm`: from observing to acting, and back.
+//! `service enable` and `service disable`: from observing to acting, and back.
 
 use std::time::{Duration, Instant};
 
@@ -72,16 +72,17 @@ fn named<'a>(context: &Context, args: &'a Arm, service: &'a Service) -> Result<&
         ),
     };
     let Some(writer) = args.writer.as_ref().or_else(|| (!args.yes).then_some(&service.active)) else {
-        return Err(Failure::refused(format!("{cause}, so the mesh does not know which region writes {id}"))
-            .hint(format!("find out whose database accepts writes, then `meshctl arm {id} --writer REGION`")));
+        return Err(Failure::refused(format!("{cause}, so the mesh does not know which region writes {id}")).hint(
+            format!("find out whose database accepts writes, then `meshctl service enable {id} --writer REGION`"),
+        ));
     };
     let (what, wrong) = match service.manifest.writer {
         WriterMode::Single => ("whose database accepts writes", "closes the database with the newest writes"),
         WriterMode::Multi => ("that serves clients", "sends clients to a region that may not serve"),
     };
     context.output.note(&format!(
-        "{cause}. Is {writer} the region {what} now? If it is another one, stop here and run `meshctl arm {id} \
-         --writer REGION`. A wrong answer {wrong}."
+        "{cause}. Is {writer} the region {what} now? If it is another one, stop here and run \
+         `meshctl service enable {id} --writer REGION`. A wrong answer {wrong}."
     ));
     Ok(writer)
 }
@@ -116,7 +117,7 @@ async fn until_armed(context: &Context, mesh: &Mesh, id: &ServiceId) -> Result<(
             if since.elapsed() >= CLOSED_WITHIN {
                 for (region, closing) in &service.closing {
                     context.output.note(&format!(
-                        "{region} is not proven closed yet, and no failover to it can start: `meshctl watch {}`",
+                        "{region} is not proven closed yet, and no failover to it can start: `meshctl run watch {}`",
                         closing.run
                     ));
                 }
@@ -151,7 +152,7 @@ async fn not_armed_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Failur
     let silent = silent.map(|agent| format!("agent {} of {} does not answer", agent.agent, agent.region)).collect();
     Ok(Failure::failed(format!("{writer} is named as the writer of {id}, and {id} is not armed yet")).details(silent).hint(
         "the mesh arms it when these agents have answered, since they may let another region write. If one is gone for \
-         good: `meshctl agents retire NAME`",
+         good: `meshctl admin cluster retire-agent NAME`",
     ))
 }
 
@@ -159,8 +160,8 @@ async fn not_armed_yet(mesh: &Mesh, service: &Service) -> Result<Failure, Failur
 fn not_ready(id: &ServiceId, stopping: &[&Finding]) -> Failure {
     let lines = stopping.iter().map(|finding| findings::line(finding, Paint::PLAIN).trim().to_owned());
     Failure::refused(format!("{id} was not armed: a failover would be stopped")).details(lines.collect()).hint(format!(
-        "fix this first, or arm it anyway: `meshctl arm {id} --despite-problems`. If the fix is `meshctl protect` or \
-             `meshctl rejoin`, arm it first: they need an armed service"
+        "fix this first, or enable it anyway: `meshctl service enable {id} --force`. If the fix is \
+         `meshctl service reprotect`, enable the service first"
     ))
 }
 
@@ -185,7 +186,7 @@ fn done(context: &Context, service: &Service, armed: bool, changed: bool) -> Out
                 format!("{id}: armed\nnext: meshctl failover {id} --to REGION --dry-run")
             }
             (true, true) => {
-                format!("{id}: armed\nnext: meshctl traffic setup {id}, then a failover with --dry-run")
+                format!("{id}: armed\nnext: meshctl traffic init {id}, then a failover with --dry-run")
             }
             (true, false) => format!("{id}: already armed"),
             (false, true) => format!("{id}: from now on only observed"),
@@ -210,6 +211,6 @@ mod tests {
         let failure = not_ready(&"maip".parse().expect("a name"), &[&agents]);
         assert_eq!(failure.exit, Exit::Refused);
         assert!(failure.to_string().contains("us-east-1 agents: none is connected"), "{failure}");
-        assert!(failure.hint.is_some_and(|hint| hint.contains("meshctl arm maip --despite-problems")));
+        assert!(failure.hint.is_some_and(|hint| hint.contains("meshctl service enable maip --force")));
     }
 }

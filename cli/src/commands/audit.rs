@@ -73,7 +73,8 @@ async fn export(context: &Context, path: &Path, from: u64) -> Outcome {
     let value = json!({ "file": path, "records": records, "head_index": index, "head_hash": hash });
     context.output.either(&value, || {
         format!(
-            "{records} records, head {index} {hash}\nKeep the head elsewhere: `meshctl audit verify --head HASH` proves later that nothing was removed."
+            "{records} records, head {index} {hash}\nKeep the head elsewhere: \
+             `meshctl admin audit verify --head HASH` proves later that nothing was removed."
         )
     })?;
     Ok(Exit::Ok)

@@ -1,4 +1,4 @@
-//! `check`: asks AWS about buckets and tables, with the person's own credentials or as a role of each environment.
+//! `tools check`: asks AWS about buckets and tables, with the person's own credentials or as a role of each environment.
 
 use std::path::Path;
 
@@ -159,7 +159,7 @@ impl Looks<'_> {
 
     fn deploy(&self) -> String {
         match &self.environment.procedure {
-            Some(procedure) => format!("meshctl run {} {procedure}", self.manifest.service),
+            Some(procedure) => format!("meshctl run start {} {procedure}", self.manifest.service),
             None => "deploy it".to_owned(),
         }
     }

@@ -62,7 +62,7 @@ async fn found(context: &Context) -> Outcome {
                 None => break,
                 Some((_, address)) => {
                     let hint = "to add a coordinator, or one that has lost its disk, use a new id: `meshctl \
-                                coordinator add`";
+                                admin cluster add`";
                     return Err(
                         Failure::refused(format!("{address} is in a mesh already; nothing was founded")).hint(hint)
                     );

@@ -1,4 +1,4 @@
-//! `copy`: tables, buckets and secrets to another region, with the person's own AWS credentials and without a mesh.
+//! `tools copy`: tables, buckets and secrets to another region, with the person's own AWS credentials and without a mesh.
 
 use std::future::Future;
 use std::io::IsTerminal as _;

@@ -1,4 +1,4 @@
-//! `drill` and `drills`. The mesh carries a drill out; this only shows it.
+//! `drill` and `run list --drills`. The mesh carries a drill out; this only shows it.
 
 use mesh_core::controller::drill::{Drill, Kind, Outcome as Ended};
 use mesh_core::controller::readiness;
@@ -23,7 +23,8 @@ pub async fn drill(context: &Context, args: &Asked) -> Outcome {
     let (mesh, id) = (context.mesh()?, &args.service);
     let service = find(&mesh, id).await?;
     if let Some(reason) = &args.end {
-        let none = || Failure::refused(format!("no drill of {id} is in progress: see `meshctl drills {id}`"));
+        let none =
+            || Failure::refused(format!("no drill of {id} is in progress: see `meshctl run list {id} --drills`"));
         mesh.control(&service.drill().ok_or_else(none)?.run, Order::Abort(reason.clone())).await?;
         let service = find(&mesh, id).await?;
         let value = json!({ "ok": true, "active": service.active, "run": render::outlasting(&service) });
@@ -85,7 +86,7 @@ async fn until_ended(context: &Context, mesh: &Mesh, id: &ServiceId, run: &RunId
     let drill = drill.ok_or_else(|| Failure::failed(format!("the mesh knows no drill {run} of {id}")))?;
     let Some(ended) = &drill.ended else {
         let held = drill.runs.last().unwrap_or(run);
-        context.output.note(&format!("the drill waits for a person: `meshctl report {held}` shows why"));
+        context.output.note(&format!("the drill waits for a person: `meshctl run show {held}` shows why"));
         return Ok(Exit::Held);
     };
     context.output.either(&shape(id, drill), || render::result(id, drill))?;

@@ -234,7 +234,8 @@ async fn run(context: &Context, files: &[PathBuf], at: &AgentAt, yes: bool) -> O
     }
     if exit == Exit::Ok {
         context.output.note(&format!(
-            "When the coordinators are back, close the database of {}, then run:  meshctl arm {service} --writer {}",
+            "When the coordinators are back, close the database of {}, then run:  meshctl service enable {service} \
+             --writer {}",
             order.plan.from, order.plan.to
         ));
     }

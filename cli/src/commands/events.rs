@@ -1,4 +1,4 @@
-//! `events setup`: the commands that bring AWS Health events of several regions to the agents.
+//! `generate aws-health`: the commands that bring AWS Health events of several regions to the agents.
 
 use std::process::{Command, Stdio};
 
@@ -16,7 +16,7 @@ pub fn setup(context: &Context, args: &EventsSetup) -> Outcome {
     let regions = &args.regions;
     if regions.len() < 2 {
         return Err(Failure::usage("a single region cannot report its own loss")
-            .hint("name two: meshctl events setup us-east-1 us-west-2"));
+            .hint("name two: meshctl generate aws-health us-east-1 us-west-2"));
     }
     let script = script(regions, &args.queue, args.table.as_deref());
     let config = config(&args.queue, args.table.as_deref());
@@ -100,7 +100,7 @@ fn missing(regions: &[RegionId]) -> Vec<String> {
 /// Builds the script. It is idempotent: existing resources are kept or updated.
 fn script(regions: &[RegionId], queue: &str, table: Option<&str>) -> String {
     let mut out = format!(
-        "#!/bin/sh\n# AWS Health events of {} for the mesh. It can be run again.\n#   meshctl events setup … --apply\n\
+        "#!/bin/sh\n# AWS Health events of {} for the mesh. It can be run again.\n#   meshctl generate aws-health … --apply\n\
          # It costs about ${:.2} a month, with {AGENTS_A_REGION} agents in each region and {EVENTS_A_MONTH} events.\nset -eu\n\
          export AWS_PAGER=\n\
          account=$(aws sts get-caller-identity --region {} --query Account --output text)\nfile=$(mktemp)\n\

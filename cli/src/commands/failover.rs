@@ -1,4 +1,4 @@
-//! `failover` and `traffic setup`: plan, ask, start wave by wave, watch.
+//! `failover` and `traffic init`: plan, ask, start wave by wave, watch.
 
 use std::collections::BTreeSet;
 

@@ -175,7 +175,7 @@ pub async fn pace_of(mesh: &Mesh, run: &RunId) -> Result<Pace, Failure> {
 }
 
 pub fn come_back(runs: &[RunId]) -> String {
-    let commands: Vec<String> = runs.iter().map(|run| format!("  meshctl watch {run}")).collect();
+    let commands: Vec<String> = runs.iter().map(|run| format!("  meshctl run watch {run}")).collect();
     format!("\nNo longer watching; the run continues. To watch it again:\n{}", commands.join("\n"))
 }
 
@@ -242,7 +242,7 @@ fn give_up(failure: &Failure, heard: Instant, run: &RunId) -> Result<(), Failure
     let failure = failure.clone();
     if passing {
         return Err(
-            failure.hint(format!("the run continues automatically when it can; `meshctl watch {run}` shows it"))
+            failure.hint(format!("the run continues automatically when it can; `meshctl run watch {run}` shows it"))
         );
     }
     Err(failure)

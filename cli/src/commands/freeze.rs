@@ -1,4 +1,4 @@
-//! `freeze`, `unfreeze`, `ack`.
+//! `freeze`, `unfreeze`, `service reset-cooldown`.
 
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ fn still_frozen(view: &View, ended: Option<&ServiceId>) -> Vec<String> {
 pub async fn acknowledge(context: &Context, service: &ServiceId) -> Outcome {
     context.mesh()?.acknowledge(service).await?;
     context.output.either(&json!({ "service": service, "acknowledged": true }), || {
-        format!("{service}: its cool-down is over; `meshctl why-not {service}` says what would happen now")
+        format!("{service}: its cool-down is over; `meshctl why {service}` says what would happen now")
     })?;
     Ok(Exit::Ok)
 }

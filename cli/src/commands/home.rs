@@ -1,4 +1,4 @@
-//! The way home: `protect`, `switchover`, and both as `failback`.
+//! The way home: `reprotect`, `switchover`, and both as `failback`.
 
 use mesh_core::model::ids::{RegionId, RunId, ServiceId};
 use mesh_core::model::time::Timestamp;
@@ -151,7 +151,8 @@ async fn follow_failback(context: &Context, mesh: &Mesh, id: &RunId) -> Outcome 
     context.output.either(&value, || shown.map(crate::render::report::summary).collect::<Vec<_>>().join("\n"))?;
     if let Some(Run { plan, .. }) = runs.last().filter(|run| run.state == RunState::Running && is_before_move(run)) {
         context.output.note(&format!(
-            "failback {id} is still pending: {} can switch over once {} is a standby. `meshctl abort {id}` cancels it",
+            "failback {id} is still pending: {} can switch over once {} is a standby. `meshctl run abort {id}` \
+             cancels it",
             plan.service, plan.to
         ));
     }
@@ -178,7 +179,7 @@ fn waits_until(run: &Run) -> Option<Timestamp> {
 async fn schedule(context: &Context, mesh: &Mesh, plans: &Plans, when: &When, verbose: bool, yes: bool) -> Outcome {
     let at = time_of(mesh, when).await?;
     if let Some(run) = plans.planned.iter().find_map(|planned| planned.existing_run.as_ref()) {
-        return Err(Failure::failed(format!("run {run} does this already: `meshctl watch {run}`")));
+        return Err(Failure::failed(format!("run {run} does this already: `meshctl run watch {run}`")));
     }
     let first = plans.planned.iter().map(|planned| planned.wave).min().unwrap_or_default();
     in_one_wave(&later_services(plans, first))?;

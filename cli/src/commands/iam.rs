@@ -1,4 +1,4 @@
-//! `iam`: the permissions that a service's agents need in AWS.
+//! `generate iam`: the permissions that a service's agents need in AWS.
 
 use std::collections::BTreeMap;
 

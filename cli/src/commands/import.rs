@@ -87,7 +87,7 @@ pub(super) fn save(path: &Path, yaml: &str) -> Result<(), Failure> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`io::ErrorKind` is open-ended")]
     let refuse = |error: std::io::Error| match error.kind() {
         std::io::ErrorKind::AlreadyExists => Failure::usage(format!("{} exists already", path.display()))
-            .hint("name another file with -o, or delete this one first, in case somebody has edited it"),
+            .hint("name another file with --file, or delete this one first, in case somebody has edited it"),
         _ => Failure::file(path, "write", &error),
     };
     let mut file = std::fs::OpenOptions::new().write(true).create_new(true).open(path).map_err(refuse)?;

@@ -122,8 +122,8 @@ pub fn needs_approval(failure: Failure, subject: &str) -> Failure {
         return failure;
     }
     failure.hint(format!(
-        "if approvals are missing, two people sign:  meshctl approval sign --subject {subject:?} --key FILE -o APPROVAL\n      \
-         then run this command again with both files as --approval"
+        "if approvals are missing, two people sign:  meshctl admin key sign --subject {subject:?} --key FILE --file \
+         APPROVAL\n      then run this command again with both files as --approval"
     ))
 }
 
@@ -161,12 +161,12 @@ pub async fn approve(context: &Context, args: &Approve) -> Outcome {
             "{} has all signatures it needs. It still tries to close {}, and continues without proof if that fails.",
             run.id, run.plan.from
         ),
-        0 => format!("{} has all signatures it needs and continues: `meshctl watch {}`", run.id, run.id),
+        0 => format!("{} has all signatures it needs and continues: `meshctl run watch {}`", run.id, run.id),
         missing => {
             let skip = args.skip.as_ref().map(|step| format!(" --skip {step}")).unwrap_or_default();
             let step = args.step.as_ref().map(|step| format!(" --step {step}")).unwrap_or_default();
             format!(
-                "signed. Signatures still needed: {missing}. The next person runs:  meshctl approve {}{skip}{step}",
+                "signed. Signatures still needed: {missing}. The next person runs:  meshctl run approve {}{skip}{step}",
                 run.id
             )
         }
@@ -213,7 +213,7 @@ fn what_is_skipped(run: &Run, id: &StepId) -> Result<String, Failure> {
     };
     let (Some(step), Some(reason)) = (run.plan.step(id), reason) else {
         return Err(Failure::refused(format!("{} is {}: it does not wait for {id}", run.id, run.state.name()))
-            .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
+            .hint(format!("`meshctl run show {}` shows what it waits for", run.id)));
     };
     if step.is_recheck(run.direction()) {
         return Ok(format!(
@@ -251,7 +251,7 @@ fn what_is_gone(run: &Run, id: &StepId) -> Result<String, Failure> {
     let left = |step: &&Step| run.steps.get(&step.id).is_some_and(|work| !work.forward.state.is_settled());
     let Some(step) = run.plan.step(id).filter(left) else {
         return Err(Failure::refused(format!("{} does not wait for {id}", run.id))
-            .hint(format!("`meshctl report {}` shows what it waits for", run.id)));
+            .hint(format!("`meshctl run show {}` shows what it waits for", run.id)));
     };
     Ok(format!(
         "You are about to confirm that the database that this step would close is gone for good, and never accepts a \
@@ -274,7 +274,8 @@ pub fn approval_key(context: &Context, given: Option<&Path>) -> Result<PathBuf, 
     let profile = crate::profile::load(context.profile.as_deref())?;
     profile.approval_key.ok_or_else(|| {
         Failure::usage("no key to sign with").hint(
-            "give --key FILE, or write `approval_key = \"FILE\"` into your profile; `meshctl keys generate` makes one",
+            "give --key FILE, or write `approval_key = \"FILE\"` into your profile; `meshctl admin key generate` \
+             makes one",
         )
     })
 }

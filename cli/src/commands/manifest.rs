@@ -1,4 +1,4 @@
-//! `validate`, `schema`, `apply`.
+//! `validate`, `generate schema`, `apply`.
 
 use std::io::Read;
 use std::path::Path;
@@ -104,7 +104,7 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
     if let Some(run) = current.filter(|run| !run.state.is_terminal()).map(|run| run.id) {
         context.output.note(&format!(
             "{run} continues with its old plan. If it waits for records that you have corrected, two people can skip \
-             that step (`meshctl report {run}` names it); then run: meshctl traffic repair {}",
+             that step (`meshctl run show {run}` names it); then run: meshctl traffic repair {}",
             manifest.service
         ));
     }
@@ -112,7 +112,7 @@ pub async fn apply(context: &Context, args: &Apply) -> Outcome {
         let service = &manifest.service;
         context.output.note(&format!(
             "{service} is only observed: nothing outside is changed, and no failover can be started\n\
-             next: meshctl doctor {service}, then meshctl arm {service}"
+             next: meshctl doctor {service}, then meshctl service enable {service}"
         ));
     }
     Ok(Exit::Ok)
@@ -126,7 +126,8 @@ pub(super) fn load(path: &Path) -> Result<(Manifest, String), Failure> {
         Err(diagnostics) => Err(Failure::refused(format!("{} is not a valid manifest", path.display()))
             .details(diagnostics.iter().map(Diagnostic::to_string).collect())
             .hint(
-                "nothing was sent; `meshctl validate -f FILE` checks without a mesh, `meshctl schema` is for editors",
+                "nothing was sent; `meshctl validate -f FILE` checks without a mesh, `meshctl generate schema` is \
+                 for editors",
             )),
     }
 }

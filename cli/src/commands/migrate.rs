@@ -43,7 +43,7 @@ pub async fn migrate(context: &Context, command: &Migrate) -> Outcome {
             let started = run_plans(context, &mesh, &plans, "start this migration", &how).await?;
             context
                 .output
-                .note(&format!("What is done, and who must act:\n  meshctl migrate status {}", target.service));
+                .note(&format!("What is done, and who must act:\n  meshctl status {} --migration", target.service));
             Ok(started)
         }
         Migrate::Cutover { service, signing, no_wait } => cutover(context, service, signing, *no_wait).await,
@@ -84,7 +84,7 @@ async fn find(mesh: &Mesh, id: &ServiceId) -> Result<(Service, Seen), Failure> {
     let known = mesh.runs_without_workflows(id, RUNS_LOOKED_AT).await?;
     let Some(last) = known.iter().find(|run| run.kind == what) else {
         return Err(Failure::refused(format!("{id} has had no migration"))
-            .hint(format!("`meshctl migrate plan {id}` shows what one would do")));
+            .hint(format!("`meshctl migrate start {id} --dry-run` shows what one would do")));
     };
     let run: RunId = last.run.parse().map_err(Failure::answer)?;
     Ok((service, mesh.see(&run).await?))
@@ -97,7 +97,7 @@ async fn going(mesh: &Mesh, id: &ServiceId) -> Result<(Service, Seen), Failure> 
             "no migration of {id} is running. The last one ended: {}",
             seen.run.state.name()
         ))
-        .hint(format!("`meshctl report {}` shows what it did", seen.run.id))),
+        .hint(format!("`meshctl run show {}` shows what it did", seen.run.id))),
         false => Ok((service, seen)),
     }
 }
@@ -118,7 +118,7 @@ async fn answer(
             "it is too early: {}",
             render::what_is_left(run, &step, earliest, seen.now)
         ))
-        .hint(format!("`meshctl migrate status {}` shows what it waits for", run.plan.service)));
+        .hint(format!("`meshctl status {} --migration` shows what it waits for", run.plan.service)));
     }
     let signer = signer(context, signing)?;
     let offer = Offer::approve(run, Some(&step), &signer.owner)?;
@@ -130,7 +130,7 @@ async fn cutover(context: &Context, id: &ServiceId, signing: &Signing, no_wait: 
     let (service, seen) = going(&mesh, id).await?;
     if migration::has_cut_over(&seen.run) {
         return Err(Failure::refused(format!("the cutover of {id} is over, and {} serves it", service.active))
-            .hint(format!("`meshctl migrate status {id}` shows what is left")));
+            .hint(format!("`meshctl status {id} --migration` shows what is left")));
     }
     // Running the command again attaches to the cutover in progress.
     let has_begun = migration::run_of(&seen.run, MOVE).is_some();
@@ -139,7 +139,7 @@ async fn cutover(context: &Context, id: &ServiceId, signing: &Signing, no_wait: 
         let value = json!({ "run": shapes::run(&run) });
         context
             .output
-            .either(&value, || format!("{id} is moving to {}: `meshctl migrate status {id}`", run.plan.to))?;
+            .either(&value, || format!("{id} is moving to {}: `meshctl status {id} --migration`", run.plan.to))?;
         return Ok(Exit::Ok);
     }
     let moving = begun(&mesh, &run.id).await?;
@@ -167,7 +167,7 @@ async fn begun(mesh: &Mesh, migration: &RunId) -> Result<RunId, Failure> {
                 "the cutover has not begun yet: {migration} is {}",
                 run.state.name()
             ))
-            .hint(format!("`meshctl migrate status {}` shows what it waits for", run.plan.service)));
+            .hint(format!("`meshctl status {} --migration` shows what it waits for", run.plan.service)));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -183,8 +183,8 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
             service.active
         ))
         .hint(format!(
-            "first move it back: `meshctl switchover {id} --to {}`. Or end the migration, and remove nothing: `meshctl abort \
-             {} --reason TEXT`",
+            "first move it back: `meshctl switchover {id} --to {}`. Or end the migration, and remove nothing: \
+             `meshctl run abort {} --reason TEXT`",
             run.plan.from, run.id
         )));
     }
@@ -194,7 +194,7 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
             run.plan.from
         ))
         .hint(format!(
-            "`meshctl abort {} --reason TEXT` ends the clean-up; `meshctl report {}` shows what was removed",
+            "`meshctl run abort {} --reason TEXT` ends the clean-up; `meshctl run show {}` shows what was removed",
             run.id, run.id
         )));
     }
@@ -208,7 +208,7 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
         let value = json!({ "run": run.id });
         context
             .output
-            .either(&value, || format!("{id} is returning to {}: `meshctl migrate status {id}`", run.plan.from))?;
+            .either(&value, || format!("{id} is returning to {}: `meshctl status {id} --migration`", run.plan.from))?;
         return Ok(Exit::Ok);
     }
     match follow(&mesh, &context.output, std::slice::from_ref(&run.id)).await? {
@@ -220,7 +220,7 @@ async fn rollback(context: &Context, id: &ServiceId, reason: &str, yes: bool, no
             let value = json!({ "ok": is_back, "runs": runs.iter().map(shapes::run).collect::<Vec<_>>() });
             context.output.either(&value, || match is_back {
                 true => format!("{id} is back in {}, as before the migration.", run.plan.from),
-                false => format!("the rollback of {id} has not ended: meshctl migrate status {id}"),
+                false => format!("the rollback of {id} has not ended: meshctl status {id} --migration"),
             })?;
             Ok(if is_back { Exit::Ok } else { exit_of(&runs) })
         }
@@ -235,12 +235,12 @@ async fn finish(context: &Context, id: &ServiceId, signing: &Signing) -> Outcome
             "{} serves {id} now, but its migration expects it in {expected}: no region is removed",
             service.active
         ))
-        .hint(format!("`meshctl migrate status {id}` shows how to continue")));
+        .hint(format!("`meshctl status {id} --migration` shows how to continue")));
     }
     let (run, missing) = answer(context, &mesh, &seen, FINISH, signing).await?;
     let value = json!({ "run": shapes::run(&run), "missing": missing });
     context.output.either(&value, || match missing {
-        0 => format!("{} is being removed: `meshctl migrate status {id}`", run.plan.from),
+        0 => format!("{} is being removed: `meshctl status {id} --migration`", run.plan.from),
         missing => {
             format!("signed. Signatures still needed: {missing}. The next person runs:  meshctl migrate finish {id}")
         }

@@ -1,4 +1,4 @@
-//! `notices`: who was notified of what, and what failed; `notices test` tries every channel, `notices ack` ends reminders.
+//! `alert list`: who was notified of what, and what failed; `alert test` tries every channel, `alert ack` ends reminders.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub async fn list(context: &Context, service: Option<&ServiceId>) -> Outcome {
     let wanted = |id: &ServiceId| service.is_none_or(|wanted| wanted == id);
     let lines = notifications::all(&view, &wanted);
     context.output.either(&notifications::json(&lines), || match lines.is_empty() {
-        true => "No notifications yet. `meshctl notices test SERVICE` sends a test through each channel.".to_owned(),
+        true => "No notifications yet. `meshctl alert test SERVICE` sends a test through each channel.".to_owned(),
         false => shown(&lines, notifications::unknown(&lines), context.output.paint.width),
     })?;
     Ok(Exit::Ok)

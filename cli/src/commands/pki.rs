@@ -102,7 +102,8 @@ async fn deny(context: &Context, holder: &Holder, reason: &str, yes: bool) -> Ou
         if !keys.is_empty() {
             let keys = keys.join(", ");
             said.push_str(&format!(
-                "\n{name} can still sign approvals with {keys}: if the private key is lost too, `meshctl keys revoke KEY`."
+                "\n{name} can still sign approvals with {keys}: if the private key is lost too, \
+                 `meshctl admin key revoke KEY`."
             ));
         }
         said
@@ -136,8 +137,8 @@ pub fn renew(dir: &Path) -> Result<(Authorities, Authority), Failure> {
     // Certificates expire with their root, so nothing can be renewed under an expired root.
     if root.not_after() <= unix_now() {
         return Err(Failure::refused(format!("the root of mesh {} has expired, too", root.mesh())).hint(
-            "all programs trust only this root: create a new one with `meshctl pki init` in another directory, and \
-             give every program the new ca.pem and a new certificate",
+            "all programs trust only this root: create a new one with `meshctl admin pki init` in another directory, \
+             and give every program the new ca.pem and a new certificate",
         ));
     }
     let issuing = root.create_issuing().map_err(refuse)?;
@@ -152,7 +153,7 @@ pub fn authority(dir: &Path) -> Result<Authority, Failure> {
         if files.issuing_key.exists() { (&files.issuing, &files.issuing_key) } else { (&files.ca, &files.ca_key) };
     Authority::load(certificate, key).map_err(|error| {
         refuse(error)
-            .hint("`meshctl pki init --dir DIR --mesh NAME` makes an authority; --dir must name that directory")
+            .hint("`meshctl admin pki init --dir DIR --mesh NAME` makes an authority; --dir must name that directory")
     })
 }
 
@@ -213,8 +214,8 @@ fn refuse(error: PkiError) -> Failure {
     let failure = Failure::usage(error.to_string());
     match error {
         PkiError::AuthorityExpired => failure.hint(
-            "where ca.key is kept, run `meshctl pki renew --dir DIR`, then copy issuing.pem and issuing.key to every \
-             coordinator (docs/operations.md has the other steps)",
+            "where ca.key is kept, run `meshctl admin pki renew --dir DIR`, then copy issuing.pem and issuing.key to \
+             every coordinator (docs/operations.md has the other steps)",
         ),
         PkiError::File { .. }
         | PkiError::KeyMismatch

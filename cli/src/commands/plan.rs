@@ -1,4 +1,4 @@
-//! `plan failover` and `failover --dry-run`: what would happen, and what would stop it.
+//! `failover --show-plan` and `failover --dry-run`: what would happen, and what would stop it.
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
-//! `traffic private-checks`: the `aws` commands that create Route 53's health checks of agents without a public address.
+//! `generate health-checks`: the `aws` commands that create Route 53's health checks of agents without a public address.
 //!
-//! AWS's Rust SDK lacks `CreateHealthCheckSource` and `EndpointType`. `traffic setup` finds the checks by their
+//! AWS's Rust SDK lacks `CreateHealthCheckSource` and `EndpointType`. `traffic init` finds the checks by their
 //! endpoints. `tests/facts.py` compares the names in these commands with AWS's service model.
 
 use std::collections::BTreeSet;
@@ -28,8 +28,8 @@ pub fn print(context: &Context, path: &Path) -> Outcome {
     let commands: Vec<&String> = lines.iter().filter(|line| !line.starts_with('#')).collect();
     context.output.either(&json!({ "commands": commands }), || lines.join("\n"))?;
     context.output.note(&format!(
-        "Fill in each <…>, and run the commands with an AWS command line of December 2026 or later. Then apply the manifest, \
-         and run `meshctl traffic setup {}`",
+        "Fill in each <…>, and run the commands with an AWS command line of December 2026 or later. Then apply the \
+         manifest, and run `meshctl traffic init {}`",
         manifest.service
     ));
     Ok(Exit::Ok)
@@ -39,7 +39,7 @@ pub fn print(context: &Context, path: &Path) -> Outcome {
 /// must survive the region that it probes.
 fn of_region(manifest: &Manifest, region: &RegionId) -> Vec<String> {
     let endpoints = manifest.traffic.iter().filter_map(|record| record.health_endpoints.get(region));
-    // Route 53 refuses a private check of a public address; `traffic setup` creates a public one.
+    // Route 53 refuses a private check of a public address; `traffic init` creates a public one.
     let is_public = |endpoint: &str| {
         endpoint.parse::<SocketAddrV4>().is_ok() && !is_private(&url(endpoint, &manifest.service, region))
     };

@@ -1,4 +1,4 @@
-//! `reconcile`: writes that a lost region accepted and that its successor does not have.
+//! `run resolve`: writes that a lost region accepted and that its successor does not have.
 
 use mesh_core::model::ids::RunId;
 use mesh_core::state::{LeftBehind, Service};
@@ -22,7 +22,7 @@ pub async fn reconcile(context: &Context, run: Option<&RunId>, note: Option<&str
         };
         if let Some(run) = run.filter(|_| entries.is_empty()) {
             return Err(Failure::refused(format!("no entry of lost writes belongs to a run {run}"))
-                .hint("`meshctl reconcile` without an argument lists all open entries, each with its run"));
+                .hint("`meshctl run resolve` without an argument lists all open entries, each with its run"));
         }
         context.output.either(&json!({ "left_behind": entries }), || listed(&entries, &view))?;
         return Ok(Exit::Ok);

@@ -1,4 +1,4 @@
-//! `record`: writes the leader's view of a service, one line per second.
+//! `simulate record`: writes the leader's view of a service, one line per second.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;

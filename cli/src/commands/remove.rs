@@ -1,4 +1,4 @@
-//! `remove`: takes a service out of the mesh.
+//! `service delete`: takes a service out of the mesh.
 
 use mesh_core::state::Service;
 use serde_json::json;
@@ -18,7 +18,7 @@ pub async fn remove(context: &Context, args: &Disarm) -> Outcome {
     confirm(&format!("Type {id} to remove it:"), &[id.as_str()], args.yes, "remove a service")?;
     mesh.remove_service(id).await?;
     context.output.either(&json!({ "service": id, "removed": true }), || {
-        format!("{id} is removed. `meshctl history {id}` still shows its runs.")
+        format!("{id} is removed. `meshctl run list {id}` still shows its runs.")
     })?;
     Ok(Exit::Ok)
 }

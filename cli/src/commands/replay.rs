@@ -1,4 +1,4 @@
-//! `replay`: a recording through a changed policy, and each decision that differs.
+//! `simulate replay`: a recording through a changed policy, and each decision that differs.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -122,7 +122,7 @@ fn next(lines: &mut impl BufRead, path: &Path, number: &mut usize) -> Result<Opt
     }
     let wrong = |what: String| Failure::refused(format!("{}, line {number}: {what}", path.display()));
     let moment: Moment = serde_json::from_str(&line).map_err(|error| {
-        wrong(format!("not a valid line of a recording: {error}")).hint("`meshctl record` writes recordings")
+        wrong(format!("not a valid line of a recording: {error}")).hint("`meshctl simulate record` writes recordings")
     })?;
     if moment.format != FORMAT {
         return Err(wrong(format!("its format is {:?}, not {FORMAT:?}", moment.format)));

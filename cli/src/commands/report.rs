@@ -1,4 +1,4 @@
-//! `report`: the result of a run, for people who were not there.
+//! `run show`: the result of a run, for people who were not there.
 
 use mesh_core::model::ids::Hash32;
 use mesh_core::state::Service;

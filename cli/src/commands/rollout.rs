@@ -1,4 +1,4 @@
-//! `rollout`: starts one, shows it, and orders it to stop.
+//! `traffic rollout`: starts one, shows it, and orders it to stop.
 
 use mesh_core::controller::rollout::{Phase, RolloutSpec};
 use mesh_core::model::ids::ServiceId;
@@ -42,7 +42,7 @@ fn choose<'s>(service: &'s Service, name: Option<&str>) -> Result<&'s RolloutSpe
     let names = || known.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>().join(", ");
     match (name, known) {
         (_, []) => Err(Failure::usage(format!("the manifest of {id} has no `rollouts`"))
-            .hint("docs/traffic.md has an example; `meshctl shift` changes the shares once")),
+            .hint("docs/traffic.md has an example; `meshctl traffic shift` changes the shares once")),
         (None, [only]) => Ok(only),
         (None, _) => Err(Failure::usage(format!("{id} has several rollouts: name one of {}", names()))),
         (Some(name), _) => known

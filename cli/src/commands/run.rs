@@ -39,20 +39,23 @@ pub async fn pause(context: &Context, run: &RunId) -> Outcome {
     });
     context.output.either(&value, || {
         if answer.unacknowledged.is_empty() {
-            return format!("{run} is paused, and no agent sends another change. `meshctl resume {run}` continues it.");
+            return format!(
+                "{run} is paused, and no agent sends another change. `meshctl run resume {run}` continues \
+                            it."
+            );
         }
         let ends = text::duration(Duration::from_millis(answer.silent_after_ms));
         let commands = commands_going_on(&answer);
         if !commands.is_empty() {
             return format!(
-                "{run} is paused, but a command that has started continues: {}, for up to {ends}. `meshctl abort \
+                "{run} is paused, but a command that has started continues: {}, for up to {ends}. `meshctl run abort \
                  {run}` ends it and undoes the run.",
                 commands.join(", ")
             );
         }
         format!(
-            "{run} is paused, but not yet confirmed by {}: a change may still be sent for up to {ends}. `meshctl pause \
-             {run}` asks again.",
+            "{run} is paused, but not yet confirmed by {}: a change may still be sent for up to {ends}. \
+             `meshctl run pause {run}` asks again.",
             answer.unacknowledged.join(", ")
         )
     })?;
@@ -97,7 +100,7 @@ fn said(context: &Context, run: &mesh_core::state::run::Run, what: &str) -> Outc
     context.output.either(&shapes::run(run), || match &run.state {
         RunState::Refused { reason } => format!("{} has ended: {reason}", run.id),
         RunState::Running | RunState::Unwinding | RunState::Held { .. } | RunState::Done | RunState::Compensated => {
-            format!("{} {what} (now {}). `meshctl watch {}` follows it.", run.id, run.state.name(), run.id)
+            format!("{} {what} (now {}). `meshctl run watch {}` follows it.", run.id, run.state.name(), run.id)
         }
     })?;
     Ok(Exit::Ok)

@@ -1,4 +1,4 @@
-//! `lint-runbook`.
+//! `tools lint-runbook`.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,4 +1,4 @@
-//! `shift`: changes the share of a service's clients that each destination gets, and shows the measured shares.
+//! `traffic shift`: changes the share of a service's clients that each destination gets, and shows the measured shares.
 
 use mesh_core::diagnostics::Finding;
 use mesh_core::model::ids::ServiceId;
@@ -27,7 +27,7 @@ pub async fn shift(context: &Context, args: &Shift) -> Outcome {
     if ended == Exit::Ok {
         let id = &args.service;
         context.output.note(&format!(
-            "In ten minutes `meshctl shift {id}` shows the share of requests that each destination gets."
+            "In ten minutes `meshctl traffic shift {id}` shows the share of requests that each destination gets."
         ));
     }
     Ok(ended)

@@ -59,7 +59,7 @@ fn find(given: &Given, name: &str) -> Result<Scenario, Failure> {
             given.service(),
             near.join(", ")
         ))
-        .hint("`meshctl simulate -f FILE --list-scenarios` shows all")
+        .hint("`meshctl simulate scenario -f FILE --list-scenarios` shows all")
     })
 }
 
@@ -80,7 +80,7 @@ fn list(context: &Context, given: &Given) -> Outcome {
 fn assumed(args: &Simulate) -> Result<Assumed, Failure> {
     let mut assumed = Assumed::default();
     let mut set = |name: &str, value: &str| {
-        let hint = "`meshctl simulate -f FILE --print-assumptions` prints all names";
+        let hint = "`meshctl simulate scenario -f FILE --print-assumptions` prints all names";
         assumed.set(name, value).map_err(|wrong| Failure::usage(wrong).hint(hint))
     };
     if let Some(path) = &args.assumptions {
@@ -150,7 +150,7 @@ fn second(given: &Given, args: &Simulate, scenario: &Scenario) -> Result<Option<
         Some(name) => {
             let near = named::nearest(name, any.iter().map(String::as_str), 3).join(", ");
             Err(Failure::usage(format!("nothing called {name:?} can be the second fault; similar names: {near}"))
-                .hint("`any`, `none`, or a name from `meshctl simulate -f FILE --list-scenarios`"))
+                .hint("`any`, `none`, or a name from `meshctl simulate scenario -f FILE --list-scenarios`"))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `status` and `service`.
+//! `status`, of the mesh or of one service.
 
 use mesh_core::model::ids::ServiceId;
 use mesh_core::model::time::Timestamp;
@@ -50,6 +50,6 @@ mod tests {
             certificates(&status, Paint::PLAIN)
         };
         assert_eq!(shown(90), "");
-        assert!(shown(30).starts_with("WARNING: the authority") && shown(30).contains("meshctl pki renew"));
+        assert!(shown(30).starts_with("WARNING: the authority") && shown(30).contains("meshctl admin pki renew"));
     }
 }

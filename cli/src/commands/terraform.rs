@@ -1,4 +1,4 @@
-//! `terraform`: a configuration is compared and applied, without a mesh.
+//! `tools terraform`: a configuration is compared and applied, without a mesh.
 
 use std::io::IsTerminal as _;
 

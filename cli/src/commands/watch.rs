@@ -1,4 +1,4 @@
-//! `watch` without a run: prints a line for each change in the mesh's judgements and actions.
+//! `status --watch`: prints a line for each change in the mesh's judgements and actions.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

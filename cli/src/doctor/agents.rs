@@ -80,7 +80,7 @@ fn certificate(agent: &v1::AgentStatus) -> Option<Finding> {
         format!("{} agent {}", agent.region, agent.agent),
         format!("its certificate expires at {} and was not renewed", mesh_view::text::time(until)),
         "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new certificate: \
-         meshctl pki issue --role agent",
+         meshctl admin pki issue --role agent",
     ))
 }
 

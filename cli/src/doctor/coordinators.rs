@@ -75,7 +75,7 @@ fn certificate(subject: &str, status: &v1::GetStatusResponse) -> Option<Finding>
     status.certificate_overdue.then(|| {
         let text = format!("its certificate expires at {} and was not renewed", text::time(until));
         let mend = "its log says why. A coordinator with [tls] issuing_certificate must be up; or issue a new \
-                    certificate: meshctl pki issue --role coordinator";
+                    certificate: meshctl admin pki issue --role coordinator";
         Finding::warning(subject, text, mend)
     })
 }
@@ -97,8 +97,8 @@ pub fn authority(subject: &str, now: Timestamp, status: &v1::GetStatusResponse) 
         "the authority that issues the mesh's certificates expires at {}: a day later no program of the mesh can talk to another",
         text::time(until)
     );
-    let mend = "where ca.key is kept: meshctl pki renew --dir DIR; then copy issuing.pem and issuing.key to every coordinator \
-                ([tls] issuing_certificate and issuing_key). Nothing has to be restarted";
+    let mend = "where ca.key is kept: meshctl admin pki renew --dir DIR; then copy issuing.pem and issuing.key to \
+                every coordinator ([tls] issuing_certificate and issuing_key). Nothing has to be restarted";
     Some(if left < AUTHORITY_LAST {
         Finding::problem(subject, text, mend)
     } else {
@@ -180,7 +180,7 @@ fn size(membership: &v1::Membership) -> Option<Finding> {
                 "{n} voters: {}",
                 if n < 3 { "the loss of one stops the mesh" } else { "an even number adds no safety" }
             ),
-            "use 3 or 5: meshctl coordinator add",
+            "use 3 or 5: meshctl admin cluster add",
         )),
     }
 }

@@ -9,8 +9,8 @@ use mesh_core::state::EnrolledKey;
 
 pub fn keys(keys: &[(KeyId, EnrolledKey)]) -> Finding {
     let owners: BTreeSet<&str> = keys.iter().map(|(_, key)| key.owner.as_str()).collect();
-    let mend =
-        "meshctl keys generate --name NAME --owner PERSON -o FILE, then as an admin: meshctl keys enroll FILE.pub";
+    let mend = "meshctl admin key generate --name NAME --owner PERSON --file FILE, then as an admin: meshctl admin \
+                key enroll FILE.pub";
     match owners.len() {
         n if n >= APPROVALS_NEEDED => {
             Finding::ok("approval keys", format!("of {}", owners.into_iter().collect::<Vec<_>>().join(", ")))

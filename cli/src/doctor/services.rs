@@ -14,7 +14,7 @@ pub fn none() -> Finding {
     Finding::warning(
         "services",
         "none is stored",
-        "meshctl import --service NAME -o NAME.yaml drafts one from what exists; then meshctl apply -f NAME.yaml",
+        "meshctl import --service NAME --file NAME.yaml drafts one from what exists; then meshctl apply -f NAME.yaml",
     )
 }
 
@@ -39,18 +39,18 @@ pub fn stored(service: &Service) -> Vec<Finding> {
         Finding::warning(
             "observing",
             "the mesh only observes it: no failover can be started",
-            format!("meshctl arm {id}"),
+            format!("meshctl service enable {id}"),
         )
     });
     for left in service.unreconciled() {
         findings.push(Finding::warning(
             "left behind",
             text::left_behind(left),
-            format!("meshctl reconcile {} --note \"what was done\"", left.run),
+            format!("meshctl run resolve {} --note \"what was done\"", left.run),
         ));
     }
     if let Some(run) = &service.current_run {
-        findings.push(Finding::warning("run", format!("{run} has not ended"), format!("meshctl watch {run}")));
+        findings.push(Finding::warning("run", format!("{run} has not ended"), format!("meshctl run watch {run}")));
     }
     findings
 }

@@ -19,7 +19,7 @@ pub fn without_profile(path: &Path, failure: &Failure) -> Finding {
         "correct it; docs/cli.md shows its three entries"
     } else {
         "write it: name of the mesh, its coordinators, [tls] with certificate, key and authorities (docs/cli.md); \
-         a new mesh starts with: meshctl pki init --dir DIR --mesh NAME; to try it without a cloud: mesh-demo up"
+         a new mesh starts with: meshctl admin pki init --dir DIR --mesh NAME; to try it without a cloud: mesh-demo up"
     };
     Finding::problem(format!("profile {}", path.display()), failure.message.clone(), mend)
 }
@@ -30,21 +30,21 @@ pub fn profile(path: &Path, coordinators: usize) -> Finding {
         1 => Finding::warning(
             subject,
             "names only one coordinator: if it is down, you cannot use the mesh",
-            "name all of them under `coordinators`; `meshctl coordinator status` lists them",
+            "name all of them under `coordinators`; `meshctl admin cluster members` lists them",
         ),
         n => Finding::ok(subject, format!("names {n} coordinators")),
     }
 }
 
 pub fn without_certificate(failure: &Failure) -> Finding {
-    let mend = failure.hint.clone().unwrap_or_else(|| "meshctl pki issue makes certificates".to_owned());
+    let mend = failure.hint.clone().unwrap_or_else(|| "meshctl admin pki issue makes certificates".to_owned());
     Finding::problem("your certificate", failure.message.clone(), mend)
 }
 
 pub fn certificate(identity: &Identity, not_after: Timestamp, now: Timestamp) -> Vec<Finding> {
     let subject = "your certificate";
     let again = format!(
-        "ask the person who keeps the authority for a new one: meshctl pki issue --dir DIR --role {} --region {} \
+        "ask the person who keeps the authority for a new one: meshctl admin pki issue --dir DIR --role {} --region {} \
          --name {} --out DIR",
         identity.role, identity.region, identity.name
     );
@@ -73,7 +73,7 @@ fn role(identity: &Identity) -> Finding {
             return Finding::problem(
                 subject,
                 format!("is {}, a certificate for programs: people cannot use it", identity.role),
-                "use a certificate of your own: meshctl pki issue --role operator",
+                "use a certificate of your own: meshctl admin pki issue --role operator",
             );
         }
     };
@@ -114,6 +114,10 @@ mod tests {
     fn without_a_profile_the_first_step_is_named() {
         let failure = Failure::usage("no profile at /nowhere");
         let finding = without_profile(Path::new("/nowhere"), &failure);
-        assert!(finding.mend.contains("meshctl pki init") && finding.mend.contains("mesh-demo"), "{}", finding.mend);
+        assert!(
+            finding.mend.contains("meshctl admin pki init") && finding.mend.contains("mesh-demo"),
+            "{}",
+            finding.mend
+        );
     }
 }

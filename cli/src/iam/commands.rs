@@ -334,7 +334,7 @@ mod tests {
     #[test]
     fn commands_with_unknown_permissions_are_named() {
         let unknown = needed(MIGRATION, "us-west-2").unknown;
-        assert_eq!(Vec::from_iter(unknown), ["meshctl terraform apply", "meshctl terraform check"]);
+        assert_eq!(Vec::from_iter(unknown), ["meshctl tools terraform apply", "meshctl tools terraform check"]);
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub fn table_copied(args: &TableArgs, copied: &Progress) -> String {
     };
     format!(
         "{name}: {copied} items copied, {changed} changed meanwhile, {deleted} deleted\n{until}\n\
-         next: meshctl copy verify table {name} --from {from} --to {to}"
+         next: meshctl tools copy verify table {name} --from {from} --to {to}"
     )
 }
 
@@ -67,7 +67,7 @@ pub fn bucket_copied(args: &Bucket, outcome: &bucket::Outcome) -> String {
         Some(ms) if is_whole => {
             let time = text::time(Timestamp::from_millis(*ms));
             lines.push(format!("{target} has everything that was written in {source} before {time}"));
-            lines.push(format!("next: meshctl copy verify bucket {source} {target}"));
+            lines.push(format!("next: meshctl tools copy verify bucket {source} {target}"));
         }
         Some(_) | None => {}
     }

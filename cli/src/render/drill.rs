@@ -53,7 +53,7 @@ pub fn ended_early(service: &Service) -> String {
     let Some((run, drill)) = outlasting(service).zip(service.drills.last()) else {
         return format!("the drill of {id} is over: {id} stays in {active}");
     };
-    let undo = format!("meshctl abort {run} --reason \"the drill is over\"");
+    let undo = format!("meshctl run abort {run} --reason \"the drill is over\"");
     format!(
         "the drill of {id} has ended, but its run {run} continues: {}. To undo what can still be undone:\n  {undo}",
         stage(drill)

@@ -15,7 +15,7 @@ pub fn line(id: &ServiceId, service: &Service) -> Option<String> {
     let home = service.manifest.primary().filter(|home| **home != service.active)?;
     let idle = service.current_run.is_none();
     let loss = match service.unreconciled().next() {
-        Some(left) => format!(", but does not bring back lost writes (`meshctl reconcile {}`)", left.run),
+        Some(left) => format!(", but does not bring back lost writes (`meshctl run resolve {}`)", left.run),
         None if service.closing.is_empty() => " without loss".to_owned(),
         None => String::new(),
     };

@@ -163,7 +163,7 @@ impl Standing<'_> {
         }
         if let Some(pause) = &run.paused {
             lines.push(format!(
-                "  {}   by {}\n           meshctl resume {}\n",
+                "  {}   by {}\n           meshctl run resume {}\n",
                 paint.yellow("paused"),
                 text::person(&pause.by),
                 run.id
@@ -174,11 +174,11 @@ impl Standing<'_> {
                 let reason = text::clip(reason, REASON_MAX);
                 let id = &run.id;
                 lines.push(format!(
-                    "  {}   {step}: {reason}\n           meshctl retry {id}   tries again\n",
+                    "  {}   {step}: {reason}\n           meshctl run retry {id}   tries again\n",
                     paint.red("failed")
                 ));
                 if can_be_skipped(run, step) {
-                    lines.push(format!("           meshctl approve {id} --skip {step}   skips it (two people)\n"));
+                    lines.push(format!("           meshctl run approve {id} --skip {step}   skips it (two people)\n"));
                 }
             }
         }
@@ -220,7 +220,7 @@ impl Standing<'_> {
             lines.push(format!("{} runs for {since} ({})", step.id, intent.agent));
         }
         if let Some(moving) = self.moving.filter(|run| !run.state.is_terminal()) {
-            lines.push(format!("run {} moves the service: meshctl watch {}", moving.id, moving.id));
+            lines.push(format!("run {} moves the service: meshctl run watch {}", moving.id, moving.id));
         }
         // Scheduled waits are already in the table, with their end times.
         let stuck = self.waits.iter().filter(|wait| wait.until.is_none_or(|until| until <= self.now));
@@ -299,7 +299,7 @@ pub fn moved(run: &Run, is_done: bool) -> String {
     let service = &run.plan.service;
     if !is_done {
         return format!(
-            "{service} has not moved ({} is {}): meshctl migrate status {service}\n",
+            "{service} has not moved ({} is {}): meshctl status {service} --migration\n",
             run.id,
             run.state.name()
         );

@@ -98,7 +98,7 @@ fn pause_change(before: Option<&Run>, now: &Run, paint: Paint) -> Option<String>
     let was = before.is_some_and(|run| run.paused.is_some());
     match (&now.paused, was) {
         (Some(pause), false) => Some(format!(
-            "  {} by {}; `meshctl resume {}` continues it",
+            "  {} by {}; `meshctl run resume {}` continues it",
             paint.yellow("paused"),
             text::person(&pause.by),
             now.id

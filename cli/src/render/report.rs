@@ -34,7 +34,10 @@ fn offer_to_protect(run: &Run) -> Option<String> {
     let promoted = run.plan.steps.iter().any(|step| step.action.is_promotion());
     let (service, left) = (&run.plan.service, &run.plan.from);
     (moved && promoted).then(|| {
-        format!("\n  next: `meshctl protect {service}` makes {left} a standby again, once it is reachable and closed")
+        format!(
+            "\n  next: `meshctl service reprotect {service}` makes {left} a standby again, once it is reachable \
+                 and closed"
+        )
     })
 }
 
@@ -42,11 +45,11 @@ fn offer_to_protect(run: &Run) -> Option<String> {
 pub fn summary(run: &Run) -> String {
     let took = mesh_view::run::took(run).map(|took| format!(" in {}", text::duration(took))).unwrap_or_default();
     let (state, clients) = match run.has_moved() {
-        true => ("moved", format!("\n  clients are still on their way: `meshctl watch {}` shows them", run.id)),
+        true => ("moved", format!("\n  clients are still on their way: `meshctl run watch {}` shows them", run.id)),
         false => (run.state.name(), String::new()),
     };
     format!(
-        "{}: {} {} {state}{took}   (meshctl report {}){}{clients}{}",
+        "{}: {} {} {state}{took}   (meshctl run show {}){}{clients}{}",
         run.plan.service,
         run.plan.what(),
         plan::way(&run.plan),

@@ -67,10 +67,10 @@ pub fn status(service: &Service, kind: Option<PlanKind>, signals: &[&Signal], no
     let mut out = format!("{id}: rollout {} by {}: {}\n", rollout.name, text::person(&rollout.by), line(service, now));
     if let Some(pause) = &rollout.paused {
         out.push_str(&format!("  PAUSED by {} since {}", text::person(&pause.by), text::time(pause.at)));
-        out.push_str(&format!(": meshctl rollout resume {id}\n"));
+        out.push_str(&format!(": meshctl traffic rollout resume {id}\n"));
     }
     if rollout.held {
-        out.push_str(&format!("  HELD: meshctl retry {}\n", rollout.run));
+        out.push_str(&format!("  HELD: meshctl run retry {}\n", rollout.run));
     }
     if !rollout.note.is_empty() {
         out.push_str(&format!("  {}\n", rollout.note));
@@ -78,11 +78,11 @@ pub fn status(service: &Service, kind: Option<PlanKind>, signals: &[&Signal], no
     if let Some(run) = &service.current_run {
         let in_the_way = kind.filter(|kind| *kind != PlanKind::Shift && !kind.moves() && !rollout.phase.has_ended());
         out.push_str(&match in_the_way {
-            None => format!("  run {run} changes its traffic: meshctl watch {run}\n"),
+            None => format!("  run {run} changes its traffic: meshctl run watch {run}\n"),
             Some(kind) if rollout.phase == Phase::RollingBack => {
-                format!("  WAITS for run {run} ({kind}): meshctl abort {run} lets traffic go back now\n")
+                format!("  WAITS for run {run} ({kind}): meshctl run abort {run} lets traffic go back now\n")
             }
-            Some(kind) => format!("  the next step waits for run {run} ({kind}): meshctl watch {run}\n"),
+            Some(kind) => format!("  the next step waits for run {run} ({kind}): meshctl run watch {run}\n"),
         });
     }
     for (name, said) in gates(service, signals) {

@@ -38,7 +38,7 @@ pub fn render(view: &View, paint: Paint) -> String {
     out.push_str(&home::lines(&view.services));
     if view.signals_left_out > 0 {
         out.push_str(&format!(
-            "  {} more signals are not counted here: `meshctl why-not SERVICE` counts all\n",
+            "  {} more signals are not counted here: `meshctl why SERVICE` counts all\n",
             view.signals_left_out
         ));
     }
@@ -74,7 +74,7 @@ pub fn lines(view: &View) -> BTreeMap<String, String> {
         }
         let run = service.current_run.as_ref().map_or_else(
             || format!("active in {}, no run in progress", service.active),
-            |run| format!("active in {}, run {run} is in progress: meshctl watch {run}", service.active),
+            |run| format!("active in {}, run {run} is in progress: meshctl run watch {run}", service.active),
         );
         lines.insert(format!("{id} run"), format!("{id}: {run}"));
         if let Some(freeze) = view.freeze_in_force(Some(id)) {
@@ -144,7 +144,7 @@ fn automatic_failover(view: &View, paint: Paint) -> String {
 fn evaluation(evaluation: &JudgementRecord, paint: Paint) -> Vec<String> {
     let JudgementRecord { service, at, regions, conclusion, .. } = evaluation;
     let is_blocked = matches!(conclusion, Conclusion::Blocked { .. });
-    let hint = if is_blocked { format!("  (meshctl why-not {service})") } else { String::new() };
+    let hint = if is_blocked { format!("  (meshctl why {service})") } else { String::new() };
     let regions = regions.iter().map(|(region, health)| format!("{region}  {}", why::in_a_line(health, *at, paint)));
     regions.chain(status::conclusion(conclusion).map(|line| format!("{line}{hint}"))).collect()
 }
@@ -184,14 +184,14 @@ fn restraints(view: &View, service: &Service) -> Vec<String> {
     if let Some((rollout, _)) = service.rolling() {
         let paused = if rollout.paused.is_some() { ", PAUSED" } else { "" };
         let line = rollout::line(service, now);
-        notes.push(format!("rollout {}: {line}{paused} (meshctl rollout status {id})", rollout.name));
+        notes.push(format!("rollout {}: {line}{paused} (meshctl status {id} --rollout)", rollout.name));
     } else if !service.shares.is_empty() {
         // The command sends every client to the active region, and is refused during a run.
         let health = view.evaluations.get(id).and_then(|judged| judged.regions.get(&service.active));
         let fails = health.is_some_and(|health| matches!(health.verdict, Verdict::Down | Verdict::Suspect));
         let advice = match fails || service.current_run.is_some() {
             true => String::new(),
-            false => format!(" (meshctl shift {id} {}=100 ends it)", service.active),
+            false => format!(" (meshctl traffic shift {id} {}=100 ends it)", service.active),
         };
         notes.push(format!("traffic is shifted: {}{advice}", service.shares));
     }
@@ -290,7 +290,7 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
     let mut line = |name: &str, value: String| out.push_str(&format!("  {name:<12} {value}\n"));
     line("active", service.active.to_string());
     line("writer", writer(service).to_owned());
-    let arm = if service.armed { String::new() } else { format!("  (meshctl arm {})", manifest.service) };
+    let arm = if service.armed { String::new() } else { format!("  (meshctl service enable {})", manifest.service) };
     line("mode", format!("{}{arm}", mode(service)));
     line(
         "manifest",
@@ -309,12 +309,12 @@ pub fn service(view: &View, service: &Service, paint: Paint) -> String {
             || "none".to_owned(),
             |run| {
                 let held = matches!(view.runs.get(id), Some((RunState::Held { .. }, _)));
-                format!("{run}{}  (meshctl watch {run})", if held { " HELD" } else { "" })
+                format!("{run}{}  (meshctl run watch {run})", if held { " HELD" } else { "" })
             },
         ),
     );
     if let Some(run) = &service.procedure {
-        line("procedure", format!("{run}  (meshctl watch {run})"));
+        line("procedure", format!("{run}  (meshctl run watch {run})"));
     }
     out.push_str(&format!("\nRegions\n{}", regions(service, paint)));
     for note in notes(it) {

@@ -207,7 +207,7 @@ fn notification_rows(view: &View, width: usize) -> Vec<Row> {
     lines.iter().take(NOTICES_MAX).map(row).collect()
 }
 
-/// One service in full, as `meshctl service` shows it.
+/// One service in full, as `meshctl status` shows it.
 fn inside(shown: &Shown, place: Place, width: usize) -> Vec<Row> {
     let Some((_, service)) = chosen(&shown.view, place) else { return Vec::new() };
     let paint = Paint { width, ..Paint::PLAIN };

@@ -236,7 +236,7 @@ fn a_running_plan_has_one_line_for_each_active_step_and_fits_the_terminal() {
         let active = frame.iter().filter(|line| line.contains("rds-fence")).count();
         assert_eq!(active, 1, "{}", frame.join("\n"));
         let text = frame.join(" ").split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(text.contains("does not answer") && text.contains("`meshctl approve maip-g1`"), "{text}");
+        assert!(text.contains("does not answer") && text.contains("`meshctl run approve maip-g1`"), "{text}");
         assert!(
             live::settled(None, run, Paint { width, ..Paint::PLAIN }).iter().all(|line| line.chars().count() <= width)
         );
@@ -251,7 +251,7 @@ fn a_held_run_is_shown_with_what_would_be_accepted() {
     });
     let shown = progress::changes(None, &fleet.runs[&run_id()], Paint::PLAIN).join("\n");
     assert!(
-        shown.contains("us-east-1 is not proven closed") && shown.contains("\n      meshctl approve maip-g1"),
+        shown.contains("us-east-1 is not proven closed") && shown.contains("\n      meshctl run approve maip-g1"),
         "{shown}"
     );
 }

@@ -156,8 +156,8 @@ fn a_closed_pipe_ends_every_command_quietly() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("maip.yaml"), include_str!("../../../examples/maip.yaml")).expect("written");
     for args in [
-        &["completions", "bash"] as &[&str],
-        &["schema"],
+        &["generate", "completions", "bash"] as &[&str],
+        &["generate", "schema"],
         &["validate", "maip.yaml"],
         &["validate", "maip.yaml", "--json"],
     ] {
@@ -202,10 +202,14 @@ fn without_a_terminal_and_without_yes_nothing_is_signed_and_the_exit_code_is_2()
     let dir = tempfile::tempdir().expect("a directory");
     profile(dir.path(), Duration::from_secs(3600));
     assert_exit(
-        &meshctl(dir.path(), &["keys", "generate", "--name", "ann", "--owner", "ann", "-o", "ann-approval.key"]),
+        &meshctl(
+            dir.path(),
+            &["admin", "key", "generate", "--name", "ann", "--owner", "ann", "--file", "ann-approval.key"],
+        ),
         0,
     );
-    let sign = ["approval", "sign", "--subject", "membership remove 3", "--key", "ann-approval.key", "-o", "approval"];
+    let sign =
+        ["admin", "key", "sign", "--subject", "membership remove 3", "--key", "ann-approval.key", "--file", "approval"];
     let mut refused = sign.to_vec();
     refused.extend(["--profile", "profile.toml"]);
     assert_exit(&meshctl(dir.path(), &refused), 2);
@@ -218,7 +222,7 @@ fn without_a_terminal_and_without_yes_nothing_is_signed_and_the_exit_code_is_2()
 #[test]
 fn completions_are_printed_for_a_shell() {
     let dir = tempfile::tempdir().expect("a directory");
-    let output = meshctl(dir.path(), &["completions", "bash"]);
+    let output = meshctl(dir.path(), &["generate", "completions", "bash"]);
     assert_exit(&output, 0);
     assert!(String::from_utf8_lossy(&output.stdout).contains("meshctl"));
 }
@@ -228,7 +232,7 @@ fn the_commands_for_private_health_checks_are_filled_in_from_the_manifest() {
     let dir = tempfile::tempdir().expect("a directory");
     let public = include_str!("../../../examples/health-checks.yaml");
     std::fs::write(dir.path().join("web.yaml"), public.replace("mesh-use1.example.com", "10.1.0.10")).expect("written");
-    let output = meshctl(dir.path(), &["--json", "traffic", "private-checks", "web.yaml"]);
+    let output = meshctl(dir.path(), &["--json", "generate", "health-checks", "web.yaml"]);
     assert_exit(&output, 0);
     let printed: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let document = |nth: usize| -> serde_json::Value {
@@ -245,9 +249,9 @@ fn the_commands_for_private_health_checks_are_filled_in_from_the_manifest() {
     assert_eq!(document(5)["FullyQualifiedDomainName"], "mesh-usw2.example.com");
     let mixed = public.replace("mesh-use1.example.com", "100.64.0.10").replace("mesh-usw2.example.com", "198.51.100.5");
     std::fs::write(dir.path().join("web.yaml"), mixed).expect("written");
-    let output = meshctl(dir.path(), &["traffic", "private-checks", "web.yaml"]);
+    let output = meshctl(dir.path(), &["generate", "health-checks", "web.yaml"]);
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains("100.64.0.10") && !printed.contains("198.51.100.5"), "only private addresses: {printed}");
     std::fs::write(dir.path().join("maip.yaml"), include_str!("../../../examples/maip.yaml")).expect("written");
-    assert_exit(&meshctl(dir.path(), &["traffic", "private-checks", "maip.yaml"]), 1);
+    assert_exit(&meshctl(dir.path(), &["generate", "health-checks", "maip.yaml"]), 1);
 }

@@ -1,4 +1,4 @@
-//! What a person reads, as text files. `UPDATE_FIXTURES=1` writes them anew; the difference is then read by a person.
+//! What a person reads, as text files. `MESH_BLESS=1` writes them anew; the difference is then read by a person.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -45,12 +45,12 @@ const STARTED: u64 = 1_700_000_000_000;
 
 fn fixture(name: &str, text: &str) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
-    if std::env::var_os("UPDATE_FIXTURES").is_some() {
+    if std::env::var_os("MESH_BLESS").is_some() {
         std::fs::create_dir_all(path.parent().expect("a directory")).expect("created");
         std::fs::write(&path, text).expect("written");
     }
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(text, expected, "{} differs; UPDATE_FIXTURES=1 rewrites it", path.display());
+    assert_eq!(text, expected, "{} differs; MESH_BLESS=1 rewrites it", path.display());
 }
 
 fn sample_service() -> Service {
@@ -340,7 +340,8 @@ fn a_plan_s_json_has_every_step_and_the_hash() {
 
 #[test]
 fn protect_is_offered_only_after_a_move_that_promoted_a_database() {
-    let offers = |run: &Run| report::summary(run).contains("`meshctl protect maip` makes us-east-1 a standby again");
+    let offers =
+        |run: &Run| report::summary(run).contains("`meshctl service reprotect maip` makes us-east-1 a standby again");
     let moved = Run { state: RunState::Done, ..sample_run() };
     assert!(offers(&moved), "{}", report::summary(&moved));
     assert!(!offers(&Run { state: RunState::Compensated, ..moved.clone() }), "the service has not moved");
@@ -415,8 +416,12 @@ fn a_markdown_report_draws_each_step_and_keeps_what_came_from_outside_in_code_sp
     let page = markdown::write(&report.title(), &report.full());
     assert_eq!(page.lines().filter(|line| line.contains('█')).count(), report.run.plan.steps.len(), "{page}");
     assert!(page.contains(&format!("````{HOSTILE}````")), "no text ends its own span: {page}");
-    for part in ["## Who decided what", "## Still open on", "meshctl protect maip", "meshctl audit verify --head abab"]
-    {
+    for part in [
+        "## Who decided what",
+        "## Still open on",
+        "meshctl service reprotect maip",
+        "meshctl admin audit verify --head abab",
+    ] {
         assert!(page.contains(part), "{part}: {page}");
     }
 }
@@ -589,7 +594,7 @@ fn a_held_run_says_which_decision_it_needs_and_how_to_give_it() {
     run.paused = Some(Pause { by: "spiffe://demo/region/us-east-1/operator/ann".to_owned(), at: at(1) });
     let lines = progress::changes(Some(&waiting(sample_run())), &run, Paint::PLAIN);
     let text = lines.iter().skip(lines.len() - 2).cloned().collect::<Vec<_>>().join("\n") + "\n";
-    assert!(text.contains("meshctl approve maip-g2"));
+    assert!(text.contains("meshctl run approve maip-g2"));
     fixture("held.txt", &text);
 }
 
@@ -633,7 +638,7 @@ fn a_rollback_that_waits_for_another_run_says_which_and_how_to_let_traffic_go_ba
         note: String::new(),
     });
     let status = |kind| rollout::status(&service, Some(kind), &[], at(0));
-    assert!(status(PlanKind::Protect).contains("WAITS for run maip-g2 (protect): meshctl abort maip-g2"));
+    assert!(status(PlanKind::Protect).contains("WAITS for run maip-g2 (protect): meshctl run abort maip-g2"));
     assert!(status(PlanKind::Shift).contains("run maip-g2 changes its traffic"));
 }
 
@@ -659,7 +664,7 @@ fn who_ends_a_drill_reads_whether_its_run_still_moves_the_service() {
     service.current_run = Some(out);
     let text = drill::ended_early(&service);
     assert!(
-        text.contains("its run maip-g2 continues: out to us-west-2") && text.contains("meshctl abort maip-g2"),
+        text.contains("its run maip-g2 continues: out to us-west-2") && text.contains("meshctl run abort maip-g2"),
         "{text}"
     );
 }

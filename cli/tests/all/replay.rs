@@ -1,4 +1,4 @@
-//! `meshctl replay`: a recording through a changed policy.
+//! `meshctl simulate replay`: a recording through a changed policy.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a test that finds something else fails")]
 
@@ -117,7 +117,7 @@ fn recording(dir: &Path, source: &str) -> String {
 }
 
 fn replay(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_meshctl")).arg("replay").args(args).output().expect("meshctl runs")
+    Command::new(env!("CARGO_BIN_EXE_meshctl")).args(["simulate", "replay"]).args(args).output().expect("meshctl runs")
 }
 
 fn json(args: &[&str]) -> serde_json::Value {

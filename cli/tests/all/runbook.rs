@@ -1,4 +1,4 @@
-//! `meshctl lint-runbook`: exit codes and formats of the real program, without a profile.
+//! `meshctl tools lint-runbook`: exit codes and formats of the real program, without a profile.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "a test that finds something else fails")]
 
@@ -13,7 +13,11 @@ const SOUND: &str = "# Look\n\n```sh\naws s3 ls s3://logs --recursive\n```\n";
 
 fn lint(input: &str, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
-    command.arg("lint-runbook").args(args).env_remove("MESH_PROFILE").env("HOME", Path::new("/nonexistent"));
+    command
+        .args(["tools", "lint-runbook"])
+        .args(args)
+        .env_remove("MESH_PROFILE")
+        .env("HOME", Path::new("/nonexistent"));
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("meshctl runs");
     // A wrong call ends without reading.
@@ -36,7 +40,7 @@ fn errors_end_with_1_warnings_alone_with_0_and_a_wrong_call_with_2() {
         ("#!/bin/sh\naws s3 ls --oops\n", &["-"], 1),
         ("", &[], 2),
         ("", &["none.md"], 2),
-        ("", &["-", "--format", "xml"], 2),
+        ("", &["-", "-o", "xml"], 2),
     ] {
         let output = lint(input, args);
         assert_eq!(output.status.code(), Some(code), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -69,10 +73,10 @@ fn text_begins_each_finding_with_its_place_and_says_what_comes_of_it_and_how_to_
 
 #[test]
 fn json_and_sarif_are_one_value_with_the_same_findings() {
-    let value = json(&lint(EXAMPLE, &["-", "--format", "json"]));
+    let value = json(&lint(EXAMPLE, &["-", "-o", "json"]));
     assert_eq!(value, json(&lint(EXAMPLE, &["-", "--json"])));
     assert_eq!(value["ok"], false);
-    let log = json(&lint(EXAMPLE, &["-", "--format", "sarif"]));
+    let log = json(&lint(EXAMPLE, &["-", "-o", "sarif"]));
     let lines = |list: &Value, at: &str| {
         let list = list.as_array().expect("a list");
         list.iter().map(|one| one.pointer(at).and_then(Value::as_u64).expect("a line")).collect::<Vec<_>>()

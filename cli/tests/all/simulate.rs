@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 fn simulate(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_meshctl"))
-        .arg("simulate")
+        .args(["simulate", "scenario"])
         .args(args)
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples"))
         .env_remove("MESH_PROFILE")
@@ -33,11 +33,11 @@ fn refused(args: &[&str], code: i32, says: &[&str]) {
 
 fn fixture(name: &str, text: &str) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
-    if std::env::var_os("UPDATE_FIXTURES").is_some() {
+    if std::env::var_os("MESH_BLESS").is_some() {
         std::fs::write(&path, text).expect("written");
     }
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(text, expected, "{} differs; UPDATE_FIXTURES=1 rewrites it", path.display());
+    assert_eq!(text, expected, "{} differs; MESH_BLESS=1 rewrites it", path.display());
 }
 
 /// What does not change with every draw of the simulator: words and their order.

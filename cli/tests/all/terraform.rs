@@ -1,4 +1,4 @@
-//! `meshctl terraform` with a program that behaves by Terraform's documented exit codes. tests/deploy has a test with Terraform itself.
+//! `meshctl tools terraform` with a program that behaves by Terraform's documented exit codes. tests/deploy has a test with Terraform itself.
 
 #![allow(
     clippy::expect_used,
@@ -42,7 +42,7 @@ impl Stand {
 
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
-        command.args(["terraform", words[0], "--workspace", "west", "--json"]).args(&words[1..]);
+        command.args(["tools", "terraform", words[0], "--workspace", "west", "--json"]).args(&words[1..]);
         command.env("TERRAFORM_PROGRAM", PROGRAM);
         command.arg("-C").arg(self.path("infra")).arg("--state").arg(self.path("notes")).stdin(Stdio::null());
         command
@@ -119,7 +119,7 @@ fn a_lock_of_a_killed_apply_does_not_stop_the_next_one_and_that_of_somebody_else
     let (code, value) = stand.run(&["apply", "--yes"]);
     assert_eq!(code, 3);
     assert!(value["error"].as_str().expect("why").contains("ann@laptop"), "{value}");
-    assert!(value["hint"].as_str().expect("a way").contains("meshctl terraform unlock"), "{value}");
+    assert!(value["hint"].as_str().expect("a way").contains("meshctl tools terraform unlock"), "{value}");
     assert_eq!(stand.run(&["unlock", "of-ann", "--yes"]).0, 0);
     assert_eq!(stand.run(&["apply", "--yes"]).0, 0);
     assert_eq!(stand.state(), "network\ntable\n");

@@ -158,8 +158,8 @@ pub async fn explain(admission: Arc<Admission>, peers: Arc<Peers>, founders: Vec
             }
             None if look.is_multiple_of(LOOKS_PER_LINE) => tracing::warn!(
                 node,
-                "this node is in no mesh yet. A new mesh is founded once, with `meshctl coordinator found`; to add this \
-                 node to a running mesh, use `meshctl coordinator add`"
+                "this node is in no mesh yet. A new mesh is founded once, with `meshctl admin cluster init`; to add \
+                 this node to a running mesh, use `meshctl admin cluster add`"
             ),
             Some(_) | None => {}
         }

@@ -35,7 +35,7 @@ impl Consensus {
     /// Checks that this node is in a group with a leader and has applied the committed entries. The error says why not.
     pub fn ready(&self) -> Result<(), String> {
         if self.admission.group().is_none() {
-            let new = || "this coordinator is in no mesh yet: see `meshctl coordinator found` and `add`".to_owned();
+            let new = || "this coordinator is in no mesh yet: see `meshctl admin cluster init` and `add`".to_owned();
             return Err(self.admission.missed_by_a_mesh().unwrap_or_else(new));
         }
         let footing = self.footing();

@@ -136,9 +136,9 @@ impl Peers {
                 own,
                 theirs,
                 said = status.message(),
-                "two groups of coordinators meet: the mesh was founded again or restored, and one of them runs with a disk from \
-                 before. Stop the one that `meshctl coordinator status` does not show, empty its data directory and add it \
-                 under a new id"
+                "two groups of coordinators meet: the mesh was founded again or restored, and one of them runs with \
+                 a disk from before. Stop the one that `meshctl admin cluster members` does not show, empty its data \
+                 directory and add it under a new id"
             );
         }
         unreachable(status)

@@ -31,7 +31,7 @@ pub async fn approve(
     let now = node.now();
     let owner = node.replica.with_fleet(|fleet| {
         let known = fleet.runs.get(&run);
-        let known = known.ok_or_else(|| Status::not_found(format!("no run {run}: see `meshctl history`")))?;
+        let known = known.ok_or_else(|| Status::not_found(format!("no run {run}: see `meshctl run list`")))?;
         // The core refuses a step that is not in the plan, a step that may not be skipped, and too small a loss.
         let subject = if is_checked_by_core(&approval.subject) || accepts_less(known, &approval.subject) {
             approval.subject.clone()
@@ -173,7 +173,8 @@ fn check<'a>(
     let id = &approval.key;
     let invalid = |reason: String| Status::invalid_argument(format!("approval by {id}: {reason}"));
     let key = fleet.keys.get(id);
-    let key = key.ok_or_else(|| Status::not_found(format!("key {id} is not enrolled: see `meshctl keys list`")))?;
+    let key =
+        key.ok_or_else(|| Status::not_found(format!("key {id} is not enrolled: see `meshctl admin key list`")))?;
     if approval.subject != subject {
         return Err(invalid(format!("it is for {:?}, this request needs {subject:?}", approval.subject)));
     }

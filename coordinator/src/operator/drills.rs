@@ -41,7 +41,7 @@ pub fn failing(node: &Node, id: &ServiceId) -> Option<Obstacle> {
     };
     let fails = |verdict: Verdict| matches!(verdict, Verdict::Down | Verdict::Suspect);
     let (region, seen) = judged.regions.iter().find(|(_, seen)| fails(seen.verdict))?;
-    Some(Obstacle::Stands(format!("{region} is {}: `meshctl why-not {id}`", seen.verdict.name())))
+    Some(Obstacle::Stands(format!("{region} is {}: `meshctl why {id}`", seen.verdict.name())))
 }
 
 /// Returns why the service cannot leave its region: it is not protected, or it has a problem.

@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::refusal;
 use crate::view::open_intents;
 
-/// Signals in one status: half a message, whatever the number of agents. `why-not` counts all.
+/// Signals in one status: half a message, whatever the number of agents. `why` counts all.
 const SIGNALS_SHOWN_MAX: usize = 8_192;
 /// More than a person reads. Each takes a few hundred bytes.
 const ITEMS_SHOWN_MAX: usize = 100;
@@ -163,7 +163,7 @@ pub fn run_now(node: &Node, id: &RunId) -> Result<v1::Run, Status> {
 }
 
 fn no_run(id: &RunId) -> Status {
-    Status::not_found(format!("no run {id}: `meshctl history` lists them"))
+    Status::not_found(format!("no run {id}: `meshctl run list` lists them"))
 }
 
 pub async fn list_runs(

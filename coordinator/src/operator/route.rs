@@ -49,9 +49,9 @@ pub async fn route(node: &Node, passed_on: bool) -> Result<Route, Status> {
         node.other_leader()
     };
     match leader {
-        None if node.replica.membership().members.is_empty() => {
-            Err(Status::unavailable("this coordinator is in no mesh yet: `meshctl coordinator found` founds a new one"))
-        }
+        None if node.replica.membership().members.is_empty() => Err(Status::unavailable(
+            "this coordinator is in no mesh yet: `meshctl admin cluster init` founds a new one",
+        )),
         None => Err(Status::unavailable("no leader is known: an election is in progress, or the quorum is lost")),
         Some(_) if passed_on => {
             Err(Status::unavailable("the leader changed while the request was passed on: ask again"))

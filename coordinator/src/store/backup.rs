@@ -146,7 +146,7 @@ pub fn read(
     let header: v1::SnapshotHeader = Reader::open(path)?.message()?;
     if base != Point::default() || header.mesh.is_empty() {
         return Err(corrupt(
-            "it is a coordinator's own snapshot, not a backup: `meshctl coordinator backup` makes one",
+            "it is a coordinator's own snapshot, not a backup: `meshctl admin cluster backup` makes one",
         ));
     }
     let contents = Contents {

@@ -104,7 +104,7 @@ fn lock(log: &Path) -> Result<Option<File>, StoreError> {
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Some(file)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(StoreError::Failed(
-            "the coordinator runs: `meshctl coordinator backup` asks the mesh; or stop this one first".to_owned(),
+            "the coordinator runs: `meshctl admin cluster backup` asks the mesh; or stop this one first".to_owned(),
         )),
         Err(error) => Err(StoreError::io("lock", &path, error.into())),
     }

@@ -153,7 +153,7 @@ pub async fn key(
         return answer(node, Err(not_allowed(&person, "approve")));
     }
     if !is_on {
-        return answer(node, Err(no_browser_keys("meshctl approve RUN")));
+        return answer(node, Err(no_browser_keys("meshctl run approve RUN")));
     }
     answer(node, signer(node, &person).await.map(|signer| act::key(&node.mesh, &signer)))
 }
@@ -182,7 +182,7 @@ fn allowed(
     }
     if let (OperatorAction::Approve(run, step), false) = (&action, signs) {
         let step = step.as_ref().map(|step| format!(" --step {step}")).unwrap_or_default();
-        return Err(no_browser_keys(&format!("meshctl approve {run}{step}")));
+        return Err(no_browser_keys(&format!("meshctl run approve {run}{step}")));
     }
     Ok(action)
 }

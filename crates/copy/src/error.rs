@@ -34,8 +34,9 @@ impl CopyError {
             home.display()
         );
         Self::refused(reason).hint(
-            "run it where it was begun, or bring that directory here. Only if both sides are equal now (`meshctl copy \
-             verify`), begin it with --begin. docs/copy.md, \"Lost progress\", has the other case",
+            "run it where it was begun, or bring that directory here. Only if both sides are equal now \
+             (`meshctl tools copy verify`), begin it with --begin. docs/copy.md, \"Lost progress\", has the other \
+             case",
         )
     }
 

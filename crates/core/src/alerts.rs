@@ -1,4 +1,4 @@
-//! What needs a person now, most urgent first: the one source of what `status`, `watch`, `why`, `why-not`, `doctor` and
+//! What needs a person now, most urgent first: the one source of what `status`, `watch`, `why`, `doctor` and
 //! notifications say about it.
 //!
 //! Every item follows from the replicated state, so all coordinators and each new leader name the same ones. What only a
@@ -128,14 +128,14 @@ pub(crate) fn derived(fleet: &Fleet, service: &Service, now: Timestamp) -> Vec<I
 /// The remedies for the kinds of episode that are committed with their text.
 pub(crate) fn noted_remedies(kind: Kind, state: &Service, episode: &Episode) -> Vec<Remedy> {
     let (service, to) = (&state.manifest.service, &episode.to);
-    let why = || Remedy::new("See which rule blocks it", format!("meshctl why-not {service}"));
+    let why = || Remedy::new("See which rule blocks it", format!("meshctl why {service}"));
     let go = || Remedy::new(format!("Move it to {to}"), format!("meshctl failover {service} --to {to}"));
     match kind {
         Kind::Outage => outage::remedies(state, episode),
         Kind::RollbackBlocked => outage::of_blocked_rollback(state),
         Kind::Unobserved => vec![Remedy::new("Check the agents and their probes", format!("meshctl doctor {service}"))],
         Kind::TrafficReverted | Kind::Shifted => {
-            vec![Remedy::new("See where the traffic goes", format!("meshctl shift {service}"))]
+            vec![Remedy::new("See where the traffic goes", format!("meshctl traffic shift {service}"))]
         }
         Kind::Blocked => vec![why(), go()],
         Kind::ShouldMove | Kind::Down => vec![go(), why()],
@@ -144,14 +144,14 @@ pub(crate) fn noted_remedies(kind: Kind, state: &Service, episode: &Episode) -> 
         Kind::Overdue | Kind::Unprotected => unprotected::remedies(service, &episode.subject),
         Kind::SecondWriter | Kind::Unfenced | Kind::DnsDrift => drift::remedies(kind, service, episode),
         Kind::Began => vec![
-            Remedy::new("Follow it", format!("meshctl watch {}", episode.subject)),
+            Remedy::new("Follow it", format!("meshctl run watch {}", episode.subject)),
             Remedy::new("See the reason", format!("meshctl why {}", episode.subject)),
         ],
         Kind::Moved | Kind::RolledBack => {
-            vec![Remedy::new("See what was done, and what was lost", format!("meshctl report {}", episode.subject))]
+            vec![Remedy::new("See what was done, and what was lost", format!("meshctl run show {}", episode.subject))]
         }
         Kind::ProtectedAgain | Kind::Recovered => vec![Remedy::new("Check your services", "meshctl status")],
-        Kind::Test => vec![Remedy::new("See the result of each channel", format!("meshctl notices {service}"))],
+        Kind::Test => vec![Remedy::new("See the result of each channel", format!("meshctl alert list {service}"))],
         Kind::Health
         | Kind::Unconfirmed
         | Kind::Consent

@@ -79,7 +79,7 @@ pub struct Manifest {
     pub drills: Option<DrillPolicy>,
     /// How the service moves to another region for good.
     pub migration: Option<migration::Migration>,
-    /// What `meshctl check` compares with AWS.
+    /// What `meshctl tools check` compares with AWS.
     pub infrastructure: Option<infrastructure::Infrastructure>,
     /// Known risks that the owner accepts. A configuration with any other one is refused.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -158,7 +158,7 @@ pub struct Policy {
     pub automatic: AutomaticMode,
     /// For how long a quorum must have seen the active region fail before it counts as down, 1s to 1h.
     pub sustained: Duration,
-    /// Time after an automatic failover in which no other one starts, 1m to 30d. `meshctl ack` ends it.
+    /// Time after an automatic failover in which no other one starts, 1m to 30d. `meshctl service reset-cooldown` ends it.
     pub cool_down: Duration,
     /// When automatic failovers may start, in UTC: like mon-fri 08:00-18:00 or daily 22:00-02:00. Default: always.
     pub windows: Vec<Window>,
@@ -183,7 +183,7 @@ pub struct Policy {
     pub verify_timeout: Duration,
     /// Time limit for a notice.
     pub notice_timeout: Duration,
-    /// Who makes the region that the service has left its standby again. manual: a person, with `meshctl protect`.
+    /// Who makes the region that the service has left its standby again. manual: a person, with `meshctl service reprotect`.
     /// automatic: the mesh, once that region is back and closed.
     pub protect: ProtectPolicy,
     /// Highest TTL of the service's names from a day before a scheduled switchover until an hour after it, 1s to 5m.
@@ -195,7 +195,7 @@ pub struct Policy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProtectPolicy {
-    /// A person, with `meshctl protect`.
+    /// A person, with `meshctl service reprotect`.
     #[default]
     Manual,
     /// The mesh, as soon as the region is back and closed, unless writes could be lost by it.

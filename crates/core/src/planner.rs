@@ -473,7 +473,7 @@ fn name_report(service: &Service, steps: &mut [Step]) -> Result<(), PlanError> {
     let run = run_id(&service.manifest.service, service.generation.next()).map_err(unfit)?;
     for step in steps {
         if let Action::SnsNotify { message, .. } = &mut step.action {
-            message.push_str(&format!("\nWhat was done, and what was lost:\n  meshctl report {run}"));
+            message.push_str(&format!("\nWhat was done, and what was lost:\n  meshctl run show {run}"));
         }
     }
     Ok(())

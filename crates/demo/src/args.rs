@@ -33,7 +33,7 @@ pub enum Scenario {
     /// us-east-1 dies with every control plane in it, Route 53's too, so that nobody can change a record: health checks that
     /// the agents answer move the public name.
     ControlPlaneLoss,
-    /// The network breaks in ways that must not move the service, one after another; each time `meshctl why-not` says
+    /// The network breaks in ways that must not move the service, one after another; each time `meshctl why` says
     /// why nothing happens.
     PartitionNoFailover,
 }

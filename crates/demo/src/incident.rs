@@ -122,8 +122,8 @@ pub async fn play(output: &Output, dir: &Path, programs: Programs, seen: &mut In
     if fenced.is_ok() {
         story.tell(&format!("The mesh has fenced the old database. Nobody had to ask. One writer again, in {NEW}."));
         seen.warning_ended = Some(until_warning(&host.stand, false).await);
-        if command(&host.stand, "operator", &["reconcile"]).await.is_ok() {
-            story.tell("What only the old database has is kept for people to look at: `meshctl reconcile` lists it.");
+        if command(&host.stand, "operator", &["run", "resolve"]).await.is_ok() {
+            story.tell("What only the old database has is kept for people to look at: `meshctl run resolve` lists it.");
         }
     }
     seen.judge(&host, killed, returned).await;
@@ -202,7 +202,7 @@ fn text_of<'v>(answer: &'v Value, field: &str) -> Option<&'v str> {
 async fn move_service(stand: &Stand, story: &Story<'_>, killed: u64, seen: &mut Incident) -> Result<(), Failure> {
     let judged =
         |judged: &Value| judged.pointer(&format!("/regions/{OLD}/verdict")).is_some_and(|verdict| verdict == "down");
-    until(stand, &["why-not", SERVICE], SEEN_WITHIN, judged).await?;
+    until(stand, &["why", SERVICE], SEEN_WITHIN, judged).await?;
     seen.down_ms = Some(now_ms().saturating_sub(killed));
     let after = text::duration(Duration::from_millis(now_ms().saturating_sub(killed)));
     story.tell(&format!("After {after} the mesh reports {OLD} as down."));
@@ -219,7 +219,7 @@ async fn move_service(stand: &Stand, story: &Story<'_>, killed: u64, seen: &mut 
     let deadline = Instant::now() + MOVED_WITHIN;
     let mut signed = false;
     loop {
-        let now = ask(stand, "operator", &["report", &run]).await.unwrap_or_default();
+        let now = ask(stand, "operator", &["run", "show", &run]).await.unwrap_or_default();
         match text_of(&now, "state") {
             Some("done") => break,
             // An approval lapses where more is expected to be lost than was signed: then both sign again.
@@ -227,7 +227,7 @@ async fn move_service(stand: &Stand, story: &Story<'_>, killed: u64, seen: &mut 
                 for person in APPROVERS {
                     let key = stand.layout.key(person).display().to_string();
                     // One that came too late, or is not needed any more, is refused.
-                    let _ = ask(stand, person, &["approve", &run, "--key", &key, "--yes"]).await;
+                    let _ = ask(stand, person, &["run", "approve", &run, "--key", &key, "--yes"]).await;
                 }
                 if !std::mem::replace(&mut signed, true) {
                     story.tell(&format!("Two people sign: {}, each with their own key.", APPROVERS.join(" and ")));

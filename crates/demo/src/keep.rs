@@ -161,7 +161,7 @@ async fn end(host: &mut Child) {
 fn how_to_play(layout: &Layout) -> String {
     let command = |what: &str| command(&layout.dir, what);
     let approve = |person: &str| {
-        format!("MESH_PROFILE={} meshctl approve RUN", quoted(&layout.profile_of(person).display().to_string()))
+        format!("MESH_PROFILE={} meshctl run approve RUN", quoted(&layout.profile_of(person).display().to_string()))
     };
     format!(
         "The mesh runs. To use it:\n  export MESH_PROFILE={}\n  meshctl status\n  meshctl ui\n  {}\n  meshctl failover --to \

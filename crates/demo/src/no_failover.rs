@@ -123,8 +123,8 @@ async fn play(output: &Output, dir: &Path, programs: Programs, verdict: &mut NoF
         story.tell(&format!("{}: {}", cut.name, cut.said));
         cut.links.iter().for_each(|(from, to)| network.cut(from, to));
         let judged = until_looked_at(&mesh, &service, &story).await?;
-        story.tell(&format!("$ meshctl why-not {SERVICE}"));
-        ask(output, &stand, &["why-not", SERVICE], COMMAND_WITHIN).await?;
+        story.tell(&format!("$ meshctl why {SERVICE}"));
+        ask(output, &stand, &["why", SERVICE], COMMAND_WITHIN).await?;
         network.heal();
         let lost = network.take_lost();
         let writes = writers.accepted_in(OLD).saturating_sub(before);

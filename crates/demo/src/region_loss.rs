@@ -182,8 +182,8 @@ async fn play(output: &Output, dir: &Path, programs: Programs, seen: &mut Loss) 
     let name = Named::watch(&stand, &seen.to);
     let run = until_moving(&mesh, &service, &story).await?;
     seen.run = Some(run.to_string());
-    story.tell(&format!("$ meshctl watch {run}"));
-    let ended = ask(output, &stand, &["watch", run.as_str()], ENDS_WITHIN).await;
+    story.tell(&format!("$ meshctl run watch {run}"));
+    let ended = ask(output, &stand, &["run", "watch", run.as_str()], ENDS_WITHIN).await;
     if let Err(failure) = ended {
         seen.failures.push(failure.to_string());
     }

@@ -237,8 +237,9 @@ impl Stand {
         self.arm(maip::SERVICE).await?;
         for person in APPROVERS {
             let key = self.layout.key(person).display().to_string();
-            self.meshctl(&admin, &["keys", "generate", "--name", person, "--owner", person, "-o", &key]).await?;
-            self.meshctl(&admin, &["keys", "enroll", &format!("{key}.pub"), "--yes"]).await?;
+            self.meshctl(&admin, &["admin", "key", "generate", "--name", person, "--owner", person, "--file", &key])
+                .await?;
+            self.meshctl(&admin, &["admin", "key", "enroll", &format!("{key}.pub"), "--yes"]).await?;
         }
         let [old, _] = self.world.sites();
         story.tell(&format!(
@@ -246,7 +247,7 @@ impl Stand {
             maip::SERVICE,
             APPROVERS.join(" and ")
         ));
-        self.meshctl(&admin, &["traffic", "setup", "--service", maip::SERVICE, "--yes"]).await?;
+        self.meshctl(&admin, &["traffic", "init", "--service", maip::SERVICE, "--yes"]).await?;
         story.tell(match self.steered {
             true => "the public name follows two health checks, which ask the agents of each region",
             false => "the traffic record has its fencing token",
@@ -387,7 +388,7 @@ async fn behind_relays(
     Ok(listening)
 }
 
-/// What `meshctl coordinator found` does, as soon as all coordinators answer.
+/// What `meshctl admin cluster init` does, as soon as all coordinators answer.
 pub async fn found(layout: &Layout, started: &mut Processes) -> Result<(), Failure> {
     let mesh = Mesh::open(&meshctl::profile::load(Some(&layout.profile()))?)?.with_limits(FOUNDED_WITHIN);
     let founding = mesh.found();

@@ -54,8 +54,9 @@ pub async fn play(host: &Host, story: &Story<'_>, writers: Writers, seen: &mut H
     let held = list(&address).await.map_err(Failure::failed)?;
     seen.missing_writes = Some(lost_writes(&accepted, NEW, &held));
     story.tell(&format!(
-        "{SERVICE} is at home in {OLD}, with every write that {NEW} had accepted. {NEW} is closed, and the database of the \
-         incident is kept under another name. `meshctl protect {SERVICE}` makes {NEW} the standby again."
+        "{SERVICE} is at home in {OLD}, with every write that {NEW} had accepted. {NEW} is closed, and the database \
+         of the incident is kept under another name. `meshctl service reprotect {SERVICE}` makes {NEW} the standby \
+         again."
     ));
     Ok(())
 }

@@ -48,7 +48,7 @@ pub struct PostgresInstance {
     #[serde(rename = "tls", default, serialize_with = "Tls::wrap", deserialize_with = "Tls::ca_file")]
     #[schemars(with = "Option<Tls>")]
     pub ca_file: Option<String>,
-    /// Its data directory on its host. Only needed for `meshctl rejoin`.
+    /// Its data directory on its host. Only needed for `meshctl service reprotect`.
     pub data_directory: Option<String>,
 }
 

@@ -49,7 +49,7 @@ pub struct RdsInstance {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub struct Placement {
-    /// With it `meshctl protect --in` can create the replica in a region that has no instance yet.
+    /// With it `meshctl service reprotect --in` can create the replica in a region that has no instance yet.
     pub subnet_group: Option<String>,
     /// The key of such a new replica, if the database is encrypted: keys are regional.
     pub kms_key: Option<String>,

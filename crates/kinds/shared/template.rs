@@ -43,7 +43,7 @@ pub enum PartOf {
     /// Failovers and switchovers.
     Moves,
     Switchovers,
-    /// `meshctl protect`.
+    /// `meshctl service reprotect`.
     Protection,
     /// The step only undoes another one.
     Undo,

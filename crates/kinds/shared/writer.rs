@@ -53,7 +53,7 @@ pub trait Writer {
     /// Makes the target a replica of the source again.
     fn protect(&self, context: &Context<'_>, past: Past) -> Protection;
 
-    /// The same on the target's own host, for `meshctl rejoin`. None: the mesh has no access to that host.
+    /// The same on the target's own host, for `meshctl service reprotect --postgresql-only`. None: the mesh has no access to that host.
     fn rejoin(&self, context: &Context<'_>) -> Option<Rebuild>;
 }
 

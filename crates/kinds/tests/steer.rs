@@ -109,7 +109,7 @@ async fn a_health_check_of_a_private_address_is_used_if_it_is_there_and_never_cr
         let url = format!("http://{address}:9184/v1/traffic/maip/us-east-1");
         stand::job("6.1", Action::Resource(ResourceStep::Dns(DnsStep::Route53HealthCheck { about, url, passes: true })))
     };
-    contract::assert_blocked(&stand.observe(&check_of("10.1.0.10")).await, "meshctl traffic private-checks");
+    contract::assert_blocked(&stand.observe(&check_of("10.1.0.10")).await, "meshctl generate health-checks");
     // In place of the operator's `aws` commands.
     let created = stand.providers.call(&check_of("127.0.0.1"), "{}").await;
     assert!(matches!(created, CallResult::Accepted { .. }), "{created:?}");

@@ -77,7 +77,7 @@ pub(crate) struct Document {
     lease: Option<fence::LeaseKeys>,
     /// Commands of your own that are part of every failover (docs/steps.md).
     steps: Option<Vec<CustomStep>>,
-    /// Runbooks that are no failover, by name: `meshctl run SERVICE PROCEDURE`.
+    /// Runbooks that are no failover, by name: `meshctl run start SERVICE PROCEDURE`.
     procedures: Option<BTreeMap<String, Procedure>>,
     /// Who uses the service (docs/clients.md): `doctor` and `simulate` say how long each of them hangs, and a move
     /// watches until they have left the old region.
@@ -88,7 +88,7 @@ pub(crate) struct Document {
     drills: Option<DrillPolicy>,
     /// How the service moves to another region for good: `meshctl migrate` (docs/migrate.md).
     migration: Option<Migration>,
-    /// Buckets and tables of each environment, which `meshctl check` checks (docs/check.md).
+    /// Buckets and tables of each environment, which `meshctl tools check` checks (docs/check.md).
     infrastructure: Option<InfrastructureKeys>,
     /// Known risks that you accept. A configuration that has any other one is refused.
     accepted_risks: Option<BTreeSet<Risk>>,

@@ -116,7 +116,7 @@ mod tests {
     fn an_ordinary_manifest_has_none() {
         for line in [
             "url: https://api.example.com/health?verbose=1",
-            "# the token record is made by `traffic setup`",
+            "# the token record is made by `traffic init`",
             "password: ${PASSWORD}",
             "token-record: _mesh.example.com",
             "arn: arn:aws:secretsmanager:us-east-1:123456789012:secret/shop",

@@ -344,7 +344,8 @@ fn earlier_has_ended(job: &Job) -> bool {
 fn in_doubt(job: &Job, why: &str) -> Observation {
     if earlier_has_ended(job) {
         let reason = format!(
-            "an earlier attempt may have run this command, {why}: check what it did, then `meshctl retry {}` runs it again",
+            "an earlier attempt may have run this command, {why}: check what it did, then `meshctl run retry {}` \
+             runs it again",
             job.run
         );
         return Observation::Ambiguous { reason };

@@ -18,7 +18,7 @@ pub fn log(report: &Report, file: &str, version: &str) -> Value {
         "$schema": SCHEMA,
         "version": "2.1.0",
         "runs": [{
-            "tool": { "driver": { "name": "meshctl lint-runbook", "version": version, "rules": rules } },
+            "tool": { "driver": { "name": "meshctl tools lint-runbook", "version": version, "rules": rules } },
             "invocations": [{ "executionSuccessful": !report.nothing_checked, "toolExecutionNotifications": unread }],
             "results": results,
         }],

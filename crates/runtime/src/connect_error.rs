@@ -38,9 +38,10 @@ impl ConnectError {
             Self::Unreachable { .. } | Self::Timeout { .. } => {
                 "check that the coordinator runs and that the address and the network path to it are right"
             }
-            Self::OwnCertificateExpired { .. } => "issue a new certificate with `meshctl pki issue`",
+            Self::OwnCertificateExpired { .. } => "issue a new certificate with `meshctl admin pki issue`",
             Self::ServerCertificateExpired { .. } => {
-                "check the clocks of both machines, then issue the coordinator a certificate with `meshctl pki issue`"
+                "check the clocks of both machines, then issue the coordinator a certificate with \
+                 `meshctl admin pki issue`"
             }
             Self::ServerCertificateNotYetValid { .. } => "check the clocks of both machines",
             Self::UnknownAuthority { .. } => {

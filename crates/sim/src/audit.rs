@@ -48,7 +48,7 @@ impl World {
         !(applied.note.refused && self.bug(Bug::RefusedUnaudited))
     }
 
-    /// What `meshctl audit verify` says of an export, where `known` was the head of an earlier one.
+    /// What `meshctl admin audit verify` says of an export, where `known` was the head of an earlier one.
     pub fn verified_audit(&self, known: &ChainHead, records: &[AuditRecord]) -> Option<ChainHead> {
         let known = if self.bug(Bug::TruncationUnseen) { ChainHead::default() } else { *known };
         let mut records = records.to_vec();

@@ -302,7 +302,7 @@ impl World {
         self.nodes[node].office.asked.insert(index, asking);
     }
 
-    /// What `meshctl failover`, `switchover`, `protect` and `rejoin` start: a plan that the leader makes of its state and evidence.
+    /// What `meshctl failover`, `switchover`, `service reprotect` start: a plan that the leader makes of its state and evidence.
     #[expect(clippy::too_many_arguments, reason = "a request's fields")]
     fn planned(
         &self,

@@ -30,7 +30,7 @@ pub fn why(run: &Run, left_out: u32, attention: &[Item], aws_health: &[String]) 
     })
 }
 
-/// What `why-not --json` shows beside the evaluation.
+/// What `why --json` shows beside the evaluation.
 #[derive(Clone, Debug, Default)]
 pub struct WhyNotContext {
     pub attention: Vec<Item>,
@@ -40,7 +40,7 @@ pub struct WhyNotContext {
     pub passed_on: BTreeMap<String, String>,
 }
 
-/// The shape of `why-not --json`.
+/// The shape of `why --json`.
 pub fn why_not(evaluation: &JudgementRecord, context: &WhyNotContext) -> Value {
     let mut shown = json(evaluation);
     if let Some(members) = shown.as_object_mut() {

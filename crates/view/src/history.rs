@@ -43,7 +43,7 @@ impl RunLine {
         })
     }
 
-    /// One value of `history --json`.
+    /// One value of `run list --json`.
     pub fn json(&self) -> Value {
         json!(self)
     }

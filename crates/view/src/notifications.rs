@@ -69,7 +69,7 @@ pub fn marked(lines: &[Line]) -> usize {
     lines.iter().filter(|line| line.marked).count()
 }
 
-/// The shape of `notices --json`.
+/// The shape of `alert list --json`.
 pub fn json(lines: &[Line]) -> Value {
     json!({ "notices": lines, "unknown": unknown(lines), "marked": marked(lines) })
 }

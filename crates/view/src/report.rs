@@ -42,7 +42,7 @@ pub struct Report {
     pub head: Option<AuditHead>,
 }
 
-/// The newest audit record when the report was made. `meshctl audit verify --head` proves with it that no earlier record was
+/// The newest audit record when the report was made. `meshctl admin audit verify --head` proves with it that no earlier record was
 /// changed since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct AuditHead {

@@ -137,7 +137,7 @@ impl View {
         self.signals.iter().filter(|signal| signal.service == *service).collect()
     }
 
-    /// The shape of `service --json`.
+    /// The shape of `status --json`.
     pub fn service(&self, id: &ServiceId) -> Option<Value> {
         let mut value = service_json(self.services.get(id)?, &self.signals_of(id));
         if let Value::Object(members) = &mut value {

@@ -142,7 +142,7 @@ pub fn left_behind_in_full(left: &LeftBehind) -> String {
             if done.note.is_empty() { "no note" } else { &done.note }
         )),
         None => out.push_str(&format!(
-            "  When you have copied what you need: meshctl reconcile {} --note \"what was done\"\n",
+            "  When you have copied what you need: meshctl run resolve {} --note \"what was done\"\n",
             left.run
         )),
     }

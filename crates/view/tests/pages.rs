@@ -140,7 +140,7 @@ fn trouble() -> (View, RunView) {
     let mut view = view(fleet);
     let east = |name: &str| (id(name), judged(&id(name), Verdict::Down));
     view.evaluations.extend([east("maip"), east("orders")]);
-    let remedy = Remedy::new("Accept it: two people have to sign", format!("meshctl approve {}", run.id));
+    let remedy = Remedy::new("Accept it: two people have to sign", format!("meshctl run approve {}", run.id));
     let item = Item {
         kind: Kind::Consent,
         service: id("maip"),
@@ -232,7 +232,7 @@ fn the_first_page_begins_with_what_is_wrong_and_what_helps() {
     let place = |what: &str| text.find(what).unwrap_or_else(|| panic!("{what} is missing:\n{text}"));
     let order = [
         "2 services need you",
-        "meshctl approve maip-g",
+        "meshctl run approve maip-g",
         "meshctl failover orders --to us-west-2",
         "steps done",
         "DOWN",
@@ -259,7 +259,7 @@ fn a_service_that_is_down_comes_before_a_drill_and_is_armed_before_it_is_moved()
     });
     let body = overview::overview(&view, &Freshness::Confirmed, &overview::Activity::default());
     let text = kept("observed", Freshness::Confirmed, &body);
-    let order = ["meshctl arm orders", "meshctl failover orders --to us-west-2", "meshctl drill maip"];
+    let order = ["meshctl service enable orders", "meshctl failover orders --to us-west-2", "meshctl drill maip"];
     let order = order.map(|command| text.find(command).unwrap_or_else(|| panic!("{command} is missing:\n{text}")));
     assert!(order.is_sorted(), "{order:?}:\n{text}");
 }

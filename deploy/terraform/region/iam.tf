@@ -1,5 +1,5 @@
 # Three kinds of role. What an agent may do is exactly deploy/iam, with this region's names in place of the examples, and what
-# `meshctl iam` printed.
+# `meshctl generate iam` printed.
 
 locals {
   policies = merge(

@@ -1049,7 +1049,7 @@ pub fn items() -> Vec<Item> {
         to: region("us-west-2"),
         since: at(4_005),
         text: "it waits".to_owned(),
-        remedies: vec![Remedy::new("Go on", "meshctl retry maip-g7")],
+        remedies: vec![Remedy::new("Go on", "meshctl run retry maip-g7")],
     };
     Kind::ALL.into_iter().map(item).collect()
 }

@@ -77,7 +77,7 @@ enum Bench {
         #[arg(long, default_value_t = 5)]
         runs: u32,
     },
-    /// The time that `meshctl protect` needs beyond the provider's own.
+    /// The time that `meshctl service reprotect` needs beyond the provider's own.
     ProtectOverhead {
         #[arg(long, default_value_t = 5)]
         runs: usize,

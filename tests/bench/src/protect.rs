@@ -1,7 +1,7 @@
-//! `protect_overhead`: the wall time of `meshctl protect` on the AWS double, minus the time in which RDS itself worked on the
+//! `protect_overhead`: the wall time of `meshctl service reprotect` on the AWS double, minus the time in which RDS itself worked on the
 //! run's critical path. The demo's service switches over before each run, there and back in turns.
 //!
-//! `report`: the wall time of `meshctl report --format html` for each of these switchovers.
+//! `report`: the wall time of `meshctl run show -o html` for each of these switchovers.
 
 use std::time::Instant;
 
@@ -37,7 +37,7 @@ pub async fn run(site: &Site, runs: usize) -> anyhow::Result<()> {
         meshctl(&stand, &["switchover", SERVICE, "--to", to, "--yes"]).await?;
         reports.push(report_ms(&stand).await?);
         let began = Instant::now();
-        meshctl(&stand, &["protect", SERVICE, "--yes"]).await?;
+        meshctl(&stand, &["service", "reprotect", SERVICE, "--yes"]).await?;
         let wall = began.elapsed().as_secs_f64() * 1e3;
         let floor = provider_ms(&stand).await? as f64;
         overheads.push(wall - floor);
@@ -77,7 +77,7 @@ async fn newest_run(stand: &Stand) -> anyhow::Result<Run> {
 async fn report_ms(stand: &Stand) -> anyhow::Result<f64> {
     let run = newest_run(stand).await?;
     let began = Instant::now();
-    meshctl(stand, &["report", run.id.as_str(), "--format", "html"]).await?;
+    meshctl(stand, &["run", "show", run.id.as_str(), "-o", "html"]).await?;
     Ok(began.elapsed().as_secs_f64() * 1e3)
 }
 

@@ -268,7 +268,7 @@ async fn lose(orders: &Orders) -> Seen {
             Err(why) => seen.timeline.push(why),
         }
     } else {
-        seen.timeline.push(orders.ctl(&["why-not", mesh_suite::orders::SERVICE]).await.unwrap_or_else(|why| why));
+        seen.timeline.push(orders.ctl(&["why", mesh_suite::orders::SERVICE]).await.unwrap_or_else(|why| why));
     }
     seen
 }

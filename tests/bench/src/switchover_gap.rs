@@ -1,5 +1,5 @@
 //! `switchover_gap`: the time without a write while a person moves the service with `meshctl switchover`, and back after
-//! `meshctl protect`, beside PostgreSQL alone on the same machine in the same run.
+//! `meshctl service reprotect`, beside PostgreSQL alone on the same machine in the same run.
 //!
 //! The gap is from the last write that the old region's application got acknowledged to the first of the new region's; both
 //! write a row every 5 ms, commits on disk. They connect to their region's server, as the peer's application does.
@@ -117,7 +117,7 @@ async fn one(orders: &Orders, (from, to): (&str, &str), each: bool) -> Result<f6
     if each {
         tell(orders).await?;
     }
-    orders.ctl(&["protect", SERVICE, "--yes"]).await?;
+    orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await?;
     orders.until_well().await?;
     Ok(first.duration_since(last).as_secs_f64() * 1e3)
 }

@@ -77,7 +77,7 @@ impl Coverage {
         let verb = verb(line.strip_prefix("meshctl ").unwrap_or(line));
         *self.verbs.entry(verb.to_owned()).or_default() += 1;
         self.meet(match verb {
-            "approve" | "migrate cutover" | "migrate finish" => bit("approval"),
+            "run approve" | "migrate cutover" | "migrate finish" => bit("approval"),
             "apply" => bit("manifest"),
             "restore" => bit("restore"),
             "kill-leader" | "kill-agent" | "kill-before-next-call" | "kill-after-next-call" => bit("kill"),

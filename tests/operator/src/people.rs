@@ -77,12 +77,12 @@ impl Simulation {
             }
             "failover" => return self.request(&line, PlanKind::Failover, None),
             "switchover" => return self.request(&line, PlanKind::Switchover, None),
-            "protect" => return self.request(&line, PlanKind::Protect, None),
-            "rejoin" => return self.request(&line, PlanKind::Rejoin, None),
-            "shift" => return self.request(&line, PlanKind::Shift, None),
-            "traffic setup" => return self.request(&line, PlanKind::TrafficSetup, None),
+            "service reprotect" if line.has("--postgresql-only") => return self.request(&line, PlanKind::Rejoin, None),
+            "service reprotect" => return self.request(&line, PlanKind::Protect, None),
+            "traffic shift" => return self.request(&line, PlanKind::Shift, None),
+            "traffic init" => return self.request(&line, PlanKind::TrafficSetup, None),
             "traffic repair" => return self.request(&line, PlanKind::TrafficRepair, None),
-            "run" => return self.request(&line, PlanKind::Procedure, Some("maintain")),
+            "run start" => return self.request(&line, PlanKind::Procedure, Some("maintain")),
             "migrate start" => return self.request(&line, PlanKind::Procedure, Some(MIGRATION)),
             "execute" => {
                 let plan = self.people.saved_plan.clone().ok_or("no plan was saved")?;
@@ -95,26 +95,26 @@ impl Simulation {
                 return self.workflow(&line, Workflow::Failback { at, confirmed, confirms_all });
             }
             "emergency" => return self.order_emergency(line.region.ok_or("no region")?, line.has("--give-up")),
-            "approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
+            "run approve" => return self.approve(&self.run_of(&line)?.clone(), &line),
             "migrate cutover" => return self.answer(line.service, migration::CUTOVER),
             "migrate finish" => return self.answer(line.service, migration::FINISH),
             "migrate rollback" => {
                 Command::Abort { run: self.migration(line.service)?.id.clone(), by, reason: reason() }
             }
-            "abort" => Command::Abort { run: self.run_of(&line)?.id.clone(), by, reason: reason() },
-            "retry" => Command::Retry { run: self.run_of(&line)?.id.clone(), by },
-            "pause" => Command::Pause { run: self.run_of(&line)?.id.clone(), by },
-            "resume" => Command::Resume { run: self.run_of(&line)?.id.clone(), by },
-            "reconcile" => {
+            "run abort" => Command::Abort { run: self.run_of(&line)?.id.clone(), by, reason: reason() },
+            "run retry" => Command::Retry { run: self.run_of(&line)?.id.clone(), by },
+            "run pause" => Command::Pause { run: self.run_of(&line)?.id.clone(), by },
+            "run resume" => Command::Resume { run: self.run_of(&line)?.id.clone(), by },
+            "run resolve" => {
                 let lost = self.service(line.service).and_then(|service| service.unreconciled().next());
                 let run = lost.map(|it| it.run.clone()).ok_or("no lost writes are listed")?;
                 Command::Reconcile { run, note: reason(), by }
             }
-            "rollout start" => return self.workflow(&line, Workflow::Rollout { name: "west".to_owned() }),
-            "rollout pause" => Command::Pause { run: rollout?.run.clone(), by },
-            "rollout resume" if rollout?.held => Command::Retry { run: rollout?.run.clone(), by },
-            "rollout resume" => Command::Resume { run: rollout?.run.clone(), by },
-            "rollout abort" => Command::Abort { run: rollout?.run.clone(), by, reason: reason() },
+            "traffic rollout start" => return self.workflow(&line, Workflow::Rollout { name: "west".to_owned() }),
+            "traffic rollout pause" => Command::Pause { run: rollout?.run.clone(), by },
+            "traffic rollout resume" if rollout?.held => Command::Retry { run: rollout?.run.clone(), by },
+            "traffic rollout resume" => Command::Resume { run: rollout?.run.clone(), by },
+            "traffic rollout abort" => Command::Abort { run: rollout?.run.clone(), by, reason: reason() },
             "drill" if line.has("--end") => {
                 let drill = known.and_then(|it| it.drill()).ok_or("no drill is in progress")?;
                 Command::Abort { run: drill.run.clone(), by, reason: reason() }
@@ -125,9 +125,9 @@ impl Simulation {
             }
             "freeze" => Command::Freeze { service: named.map(service_id), until: in_an_hour, by, reason: reason() },
             "unfreeze" => Command::Unfreeze { service: named.map(service_id), by },
-            "ack" => Command::Acknowledge { service, by },
-            "notices test" => Command::TestNotices { service, by },
-            "notices ack" => Command::AcknowledgeNotices { service, by },
+            "service reset-cooldown" => Command::Acknowledge { service, by },
+            "alert test" => Command::TestNotices { service, by },
+            "alert ack" => Command::AcknowledgeNotices { service, by },
             other => return self.administer(other, &line),
         };
         self.commit(command)
@@ -147,7 +147,7 @@ impl Simulation {
             return Ok(());
         }
         let despite_freeze = Cause::DespiteFreeze { reason: "a reason".to_owned() };
-        self.start(plan, BY, if line.has("--despite-freeze") { despite_freeze } else { Cause::Asked })
+        self.start(plan, BY, if line.has("--override-freeze") { despite_freeze } else { Cause::Asked })
     }
 
     fn workflow(&mut self, line: &Line<'_>, workflow: Workflow) -> Result<(), String> {
@@ -167,7 +167,7 @@ impl Simulation {
         self.sign(&run.id.clone(), &subject)
     }
 
-    /// Signs what the run asks for, as `meshctl approve` does.
+    /// Signs what the run asks for, as `meshctl run approve` does.
     fn approve(&mut self, run: &Run, line: &Line<'_>) -> Result<(), String> {
         let (id, hash) = (&run.id, &run.plan_hash);
         let held_at = match &run.state {

@@ -72,7 +72,13 @@ impl Simulation {
                 simulation.register(simulation.agents.len() - 1);
             }
         }
-        for line in ["keys enroll ann", "keys enroll bob", "apply orders", "arm orders", "traffic setup orders"] {
+        for line in [
+            "admin key enroll ann",
+            "admin key enroll bob",
+            "apply orders",
+            "service enable orders",
+            "traffic init orders",
+        ] {
             simulation.command(line).unwrap_or_else(|refusal| panic!("{line}: {refusal}"));
         }
         simulation.wait(10 * SECOND);

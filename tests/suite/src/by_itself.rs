@@ -76,7 +76,7 @@ impl Rig {
              record: {WEB_NAME}\n    active:\n{active}{policy}"
         );
         self.adopt(WEB, &yaml).await;
-        self.ctl(&["traffic", "setup", "--service", WEB, "--yes"]).await.expect(0);
+        self.ctl(&["traffic", "init", "--service", WEB, "--yes"]).await.expect(0);
         self.until_judged(WEB, "every region is healthy", |judged| {
             judged["regions"].as_object().is_some_and(|all| all.values().all(|one| one["verdict"] == "healthy"))
         })
@@ -96,11 +96,11 @@ impl Rig {
         network.unwrap_or_else(|failure| panic!("{failure}"))
     }
 
-    /// Polls `why-not` until `reached`, through leader changes.
+    /// Polls `why` until `reached`, through leader changes.
     pub async fn until_judged(&self, service: &str, what: &str, mut reached: impl FnMut(&Value) -> bool) -> Value {
         let deadline = Instant::now() + LONG;
         loop {
-            let said = self.ctl(&["--json", "why-not", service]).await;
+            let said = self.ctl(&["--json", "why", service]).await;
             let judged = if said.code == 0 { said.json() } else { Value::Null };
             if reached(&judged) {
                 return judged;
@@ -134,7 +134,7 @@ impl Rig {
             }
             tokio::time::sleep(POLL).await;
         }
-        let said = self.ctl(&["why-not", service]).await;
+        let said = self.ctl(&["why", service]).await;
         panic!("{service} did not move {nth} times: {}{}", said.stdout, said.stderr);
     }
 
@@ -154,7 +154,7 @@ impl Rig {
         let deadline = Instant::now() + LONG;
         while self.leader().await != format!("coordinator-{node}") {
             assert!(Instant::now() < deadline, "coordinator-{node} never led");
-            self.ctl(&["coordinator", "transfer", &node.to_string(), "--yes"]).await;
+            self.ctl(&["admin", "cluster", "transfer-leader", &node.to_string(), "--yes"]).await;
             tokio::time::sleep(POLL).await;
         }
     }

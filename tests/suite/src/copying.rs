@@ -1,4 +1,4 @@
-//! An AWS double in this process, and the real `meshctl copy` and `meshctl check` against it. No mesh is needed.
+//! An AWS double in this process, and the real `meshctl tools copy` and `meshctl tools check` against it. No mesh is needed.
 
 use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr};

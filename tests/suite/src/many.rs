@@ -96,7 +96,7 @@ impl Rig {
         let rig = Self::raise_in(&world(services).to_string()).await;
         let port = mesh_demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
         let names: Vec<String> = (1..=services).map(name).collect();
-        let mut setup = vec!["traffic".to_owned(), "setup".to_owned(), "--yes".to_owned()];
+        let mut setup = vec!["traffic".to_owned(), "init".to_owned(), "--yes".to_owned()];
         for service in &names {
             rig.adopt(service, &manifest(service, port)).await;
             setup.extend(["--service".to_owned(), service.clone()]);

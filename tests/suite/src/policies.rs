@@ -36,7 +36,7 @@ pub async fn limit(rig: &Rig, files: &[&str]) {
     }
 }
 
-/// From here on each agent may do what `meshctl iam` prints for the manifest, and nothing else.
+/// From here on each agent may do what `meshctl generate iam` prints for the manifest, and nothing else.
 pub async fn limit_to_manifest(rig: &Rig, manifest: &str) {
     limit_to_manifests(rig, &[manifest.to_owned()]).await;
 }
@@ -46,7 +46,7 @@ pub async fn limit_to_manifests(rig: &Rig, manifests: &[String]) {
     for (agent, region) in AGENTS {
         let mut statements = Vec::new();
         for manifest in manifests {
-            let args = ["--json", "iam", manifest, "--region", region, "--account", ACCOUNT];
+            let args = ["--json", "generate", "iam", manifest, "--region", region, "--account", ACCOUNT];
             let policy = rig.ctl(&args).await.expect(0).json();
             statements.extend(policy.get("Statement").and_then(Value::as_array).expect("statements").clone());
         }

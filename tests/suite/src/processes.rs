@@ -66,6 +66,7 @@ impl Rig {
         let pki = self.stand.layout.dir.join("pki");
         let text = |path: &std::path::Path| path.display().to_string();
         let issue = [
+            "admin",
             "pki",
             "issue",
             "--dir",
@@ -107,7 +108,7 @@ impl Rig {
             let file =
                 self.path(&format!("{person}-{}.approval", subject.replace([' ', ':'], "-"))).display().to_string();
             let key = self.stand.layout.key(person).display().to_string();
-            let sign = ["approval", "sign", "--subject", subject, "--key", &key, "-o", &file, "--yes"];
+            let sign = ["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"];
             // A signature holds for exactly this, until it expires.
             if !std::path::Path::new(&file).exists() {
                 self.ctl_as(person, &sign).await.expect(0);

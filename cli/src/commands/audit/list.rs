@@ -1,4 +1,4 @@
-//! `audit list`: the records of an exported file, a line each.
+//! `admin audit list`: the records of an exported file, a line each.
 
 use std::fs::File;
 use std::io::BufReader;

@@ -1,4 +1,4 @@
-//! `audit redact`: a copy of an exported file without the content of some records.
+//! `admin audit redact`: a copy of an exported file without the content of some records.
 
 use std::collections::BTreeSet;
 use std::fs::File;

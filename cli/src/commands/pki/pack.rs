@@ -40,10 +40,11 @@ pub fn pack(context: &Context, paths: &[PathBuf]) -> Outcome {
 pub fn unpack(context: &Context, variable: &str, out: &Path) -> Outcome {
     let text = std::env::var(variable).map_err(|_| {
         Failure::usage(format!("{variable} is not set"))
-            .hint("give the container the output of `meshctl pki pack` in it")
+            .hint("give the container the output of `meshctl admin pki pack` in it")
     })?;
-    let packed: Files = serde_json::from_str(&text)
-        .map_err(|error| Failure::usage(format!("{variable} is not the output of `meshctl pki pack`: {error}")))?;
+    let packed: Files = serde_json::from_str(&text).map_err(|error| {
+        Failure::usage(format!("{variable} is not the output of `meshctl admin pki pack`: {error}"))
+    })?;
     let (written, kept) = write(&packed, out)?;
     let value = json!({ "written": written, "kept": kept });
     context.output.either(&value, || {

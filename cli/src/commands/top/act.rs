@@ -149,7 +149,7 @@ async fn offer(context: &Context, mesh: &Mesh, action: &OperatorAction) -> Resul
     Ok(offer?)
 }
 
-/// The key that `meshctl approve` uses without `--key`.
+/// The key that `meshctl run approve` uses without `--key`.
 fn signer(context: &Context) -> Result<Signer, Failure> {
     let named = std::env::var_os("MESH_KEY").map(std::path::PathBuf::from);
     Signer::load(&approval_key(context, named.as_deref())?)

@@ -72,7 +72,7 @@ fn the_terminal_and_the_page_state_the_same_about_a_service() {
         "protected: us-west-2 could take over",
         "by ann (operator): a release",
         "restored from a backup",
-        "meshctl ack maip ends it",
+        "meshctl service reset-cooldown maip ends it",
     ] {
         assert_stated(&formats, fact);
     }

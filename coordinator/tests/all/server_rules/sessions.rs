@@ -483,7 +483,7 @@ async fn an_agents_name_stands_for_one_journal_and_one_process() {
     emptied.say(hello_with(2, 2)).await;
     let status = emptied.ending().await;
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
-    assert!(status.message().contains("meshctl agents replace use1-a"), "{status}");
+    assert!(status.message().contains("meshctl admin cluster replace-agent use1-a"), "{status}");
     assert_eq!(world.shared.commands().len(), commands, "however often it asks, nothing is committed");
 
     first.say(Say::Ping(v1::Ping { nonce: 1, ..Default::default() })).await;

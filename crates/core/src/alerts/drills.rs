@@ -71,7 +71,7 @@ fn overdue(service: &Service, now: Timestamp) -> Option<Item> {
         ),
         remedies: vec![
             Remedy::new("Start one", format!("meshctl drill {id}{rehearse}")),
-            Remedy::new("See the earlier ones", format!("meshctl drills {id}")),
+            Remedy::new("See the earlier ones", format!("meshctl run list {id} --drills")),
         ],
     })
 }

@@ -57,9 +57,10 @@ pub fn displaced(service: &Service, run: &Run, now: Timestamp) -> Option<Item> {
         true => {
             Remedy::new("Or roll the migration back", format!("meshctl migrate rollback {name} --reason \"moved\""))
         }
-        false => {
-            Remedy::new("Or end the migration, and remove nothing", format!("meshctl abort {id} --reason \"moved\""))
-        }
+        false => Remedy::new(
+            "Or end the migration, and remove nothing",
+            format!("meshctl run abort {id} --reason \"moved\""),
+        ),
     };
     let remedies = vec![Remedy::new(format!("Move {name} to {expected}, then retry the migration"), back), end];
     Some(about(run, Kind::Decision, format!("{id}/{step}"), text, remedies, now))
@@ -81,9 +82,9 @@ fn half_moved(run: &Run, now: Timestamp) -> Option<Item> {
         run.plan.service,
         run.plan.to
     );
-    let skip = format!("meshctl approve {} --skip {}", run.id, step.id);
+    let skip = format!("meshctl run approve {} --skip {}", run.id, step.id);
     let remedies = vec![
-        Remedy::new("See what it waits for", format!("meshctl report {}", run.id)),
+        Remedy::new("See what it waits for", format!("meshctl run show {}", run.id)),
         Remedy::new("Or continue without this step (two people run the command)", skip),
     ];
     Some(about(run, Kind::Decision, format!("{}/{}", run.id, step.id), text, remedies, now))
@@ -115,7 +116,7 @@ pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
                 true => {
                     Remedy::new("Or go back", format!("meshctl migrate rollback {service} --reason \"not approved\""))
                 }
-                false => Remedy::new("Or end it", format!("meshctl abort {id} --reason \"not approved\"")),
+                false => Remedy::new("Or end it", format!("meshctl run abort {id} --reason \"not approved\"")),
             });
             about(run, Kind::Approval, format!("{id}/{step}"), text, remedies, now)
         }
@@ -127,15 +128,15 @@ pub fn held(run: &Run, now: Timestamp) -> Option<Item> {
                  Expected loss: {}.",
                 run.loss.in_words()
             );
-            let approve = Remedy::new("Approve it", format!("meshctl approve {id}"));
+            let approve = Remedy::new("Approve it", format!("meshctl run approve {id}"));
             about(run, Kind::Approval, format!("{id}/{step}"), text, vec![approve, back(run)], now)
         }
         Need::Discard { step, region, .. } => {
             let text = format!("{id} is held before step {step}: {}. Their number is not known.", quoted(reason));
             let does = format!("Copy what you need from {region}, then give up the rest (two people run the command)");
-            let end = format!("meshctl abort {id} --reason \"keep the data of {region}\"");
+            let end = format!("meshctl run abort {id} --reason \"keep the data of {region}\"");
             let remedies = vec![
-                Remedy::new(does, format!("meshctl approve {id}")),
+                Remedy::new(does, format!("meshctl run approve {id}")),
                 Remedy::new(format!("Or keep {region} as it is"), end),
             ];
             about(run, Kind::Approval, format!("{id}/{step}"), text, remedies, now)
@@ -184,10 +185,10 @@ fn second_writer(run: &Run, step: &StepId, reason: &str, now: Timestamp) -> Item
     let target = run.plan.step(step).map_or(&run.plan.to, |step| &step.region);
     let mut remedies = Vec::new();
     let text = if run.unwind.is_some() && can_be_skipped(run, step) {
-        remedies.push(Remedy::new(format!("Read {target} again"), format!("meshctl retry {id}")));
+        remedies.push(Remedy::new(format!("Read {target} again"), format!("meshctl run retry {id}")));
         let does =
             format!("Or, if you know that {target} accepts no writes, reopen {from} (two people run the command)");
-        remedies.push(Remedy::new(does, format!("meshctl approve {id} --skip {step}")));
+        remedies.push(Remedy::new(does, format!("meshctl run approve {id} --skip {step}")));
         format!(
             "{id} is held: it is not known whether the database in {target} is still a replica ({}). {from} stays fenced, \
              so nobody can write {service}.",
@@ -199,9 +200,9 @@ fn second_writer(run: &Run, step: &StepId, reason: &str, now: Timestamp) -> Item
             format!("meshctl failover {service} --to {target}"),
         ));
         let next = if run.unwind.is_some() {
-            format!("meshctl retry {id}")
+            format!("meshctl run retry {id}")
         } else {
-            format!("meshctl abort {id} --reason \"stay in {from}\"")
+            format!("meshctl run abort {id} --reason \"stay in {from}\"")
         };
         remedies.push(Remedy::new(
             format!("Or save the writes of {target}, stop its database, and return to {from}"),
@@ -252,25 +253,25 @@ fn foreseen(fleet: &Fleet, service: &Service, run: &Run, step: &Step, stall: &St
 }
 
 fn accept(run: &Run) -> Remedy {
-    Remedy::new("Accept this (two people run the command)", format!("meshctl approve {}", run.id))
+    Remedy::new("Accept this (two people run the command)", format!("meshctl run approve {}", run.id))
 }
 
 fn retry(run: &Run) -> Remedy {
-    Remedy::new(format!("Try again to close {}", run.plan.from), format!("meshctl retry {}", run.id))
+    Remedy::new(format!("Try again to close {}", run.plan.from), format!("meshctl run retry {}", run.id))
 }
 
 fn back(run: &Run) -> Remedy {
-    let command = format!("meshctl abort {} --reason \"{} stays in {}\"", run.id, run.plan.service, run.plan.from);
+    let command = format!("meshctl run abort {} --reason \"{} stays in {}\"", run.id, run.plan.service, run.plan.from);
     Remedy::new("Go back", command)
 }
 
 fn decide(run: &Run, step: &StepId) -> Vec<Remedy> {
     let mut remedies = vec![
-        Remedy::new("See what failed", format!("meshctl report {}", run.id)),
-        Remedy::new("Fix the cause, then try again", format!("meshctl retry {}", run.id)),
+        Remedy::new("See what failed", format!("meshctl run show {}", run.id)),
+        Remedy::new("Fix the cause, then try again", format!("meshctl run retry {}", run.id)),
     ];
     if run.unwind.is_none() && can_be_skipped(run, step) {
-        let command = format!("meshctl approve {} --skip {step}", run.id);
+        let command = format!("meshctl run approve {} --skip {step}", run.id);
         remedies.push(Remedy::new("Or continue without this step (two people run the command)", command));
     }
     if run.unwind.is_some() && run.plan.kind.moves() {
@@ -283,7 +284,7 @@ fn decide(run: &Run, step: &StepId) -> Vec<Remedy> {
             Some(_) => ("Or end the run and leave the rest as it is", format!("{step} cannot be undone")),
             None => ("Or end the run", format!("{step} failed")),
         };
-        remedies.push(Remedy::new(does, format!("meshctl abort {} --reason \"{reason}\"", run.id)));
+        remedies.push(Remedy::new(does, format!("meshctl run abort {} --reason \"{reason}\"", run.id)));
     }
     remedies
 }

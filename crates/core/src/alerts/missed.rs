@@ -11,7 +11,7 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
     let (id, to) = (&service.manifest.service, &scheduled.to);
     // A failback can fail to make its standby long before its time.
     let (verb, remedy) = if now < scheduled.at {
-        ("will", Remedy::new("Fix the cause, then retry it", format!("meshctl retry {}", scheduled.run)))
+        ("will", Remedy::new("Fix the cause, then retry it", format!("meshctl run retry {}", scheduled.run)))
     } else {
         ("did", Remedy::new("Start it now", format!("meshctl switchover {id} --to {to}")))
     };

@@ -242,7 +242,7 @@ impl Noted<'_> {
         let every = notice.and_then(|notice| notice.repeat).filter(|_| self.kind.needs_a_person_now());
         let id = &self.service.manifest.service;
         every.map_or_else(String::new, |every| {
-            format!("\nStop the reminders, which come every {}:\n  meshctl notices ack {id}", words(every))
+            format!("\nStop the reminders, which come every {}:\n  meshctl alert ack {id}", words(every))
         })
     }
 

@@ -6,19 +6,19 @@ use crate::state::alert::Episode;
 
 pub(super) fn remedies(service: &Service, alert: &Episode) -> Vec<Remedy> {
     let (id, active, to) = (&service.manifest.service, &service.active, &alert.to);
-    let mut remedies = vec![Remedy::new("See the result of each check", format!("meshctl why-not {id}"))];
+    let mut remedies = vec![Remedy::new("See the result of each check", format!("meshctl why {id}"))];
     if let Some(run) = &service.current_run {
-        remedies.push(Remedy::new("Follow the run in progress", format!("meshctl watch {run}")));
+        remedies.push(Remedy::new("Follow the run in progress", format!("meshctl run watch {run}")));
     } else if alert.subjects().any(|region| region == active.as_str()) {
         let failover = Remedy::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));
         remedies.extend((to != active && service.armed).then_some(failover));
     } else if service.rolling().is_some() {
-        let abort = format!("meshctl rollout abort {id} --reason \"{} fails\"", alert.subject);
+        let abort = format!("meshctl traffic rollout abort {id} --reason \"{} fails\"", alert.subject);
         remedies.insert(0, Remedy::new("Roll the traffic back", abort));
     } else if !service.shares.is_empty() && service.armed {
         remedies.insert(
             0,
-            Remedy::new(format!("Send all clients to {active}"), format!("meshctl shift {id} {active}=100")),
+            Remedy::new(format!("Send all clients to {active}"), format!("meshctl traffic shift {id} {active}=100")),
         );
     }
     remedies
@@ -26,10 +26,11 @@ pub(super) fn remedies(service: &Service, alert: &Episode) -> Vec<Remedy> {
 
 pub(super) fn of_blocked_rollback(service: &Service) -> Vec<Remedy> {
     let id = &service.manifest.service;
-    let mut remedies = vec![Remedy::new("See its checks and its traffic", format!("meshctl rollout status {id}"))];
+    let mut remedies = vec![Remedy::new("See its checks and its traffic", format!("meshctl status {id} --rollout"))];
     if service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some() || rollout.held) {
-        remedies.push(Remedy::new("Let the traffic go back", format!("meshctl rollout resume {id}")));
+        remedies.push(Remedy::new("Let the traffic go back", format!("meshctl traffic rollout resume {id}")));
     }
-    remedies.extend(service.current_run.iter().map(|run| Remedy::new("See the run", format!("meshctl report {run}"))));
+    remedies
+        .extend(service.current_run.iter().map(|run| Remedy::new("See the run", format!("meshctl run show {run}"))));
     remedies
 }

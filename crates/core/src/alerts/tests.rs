@@ -100,12 +100,15 @@ fn a_region_that_does_not_answer_asks_for_consent_long_before_the_fence_has_used
     let [item] = items.as_slice() else { panic!("{items:?}") };
     assert_eq!((item.kind, item.since), (Kind::Consent, at(10)));
     assert!(item.text.starts_with("us-east-1 does not answer (connection refused)"), "{}", item.text);
-    assert_eq!(item.remedies[0].command, "meshctl approve maip-g1");
+    assert_eq!(item.remedies[0].command, "meshctl run approve maip-g1");
     let waits = waits(&fleet, &fleet.runs[&id()], at(60));
     let said: Vec<String> = waits.iter().map(|wait| wait.sentence(&id(), at(60))).collect();
     let [sentence] = said.as_slice() else { panic!("{said:?}") };
     assert!(sentence.starts_with("us-east-1 does not answer (connection refused). In 4:"), "{sentence}");
-    assert!(sentence.ends_with("this run will need two approvals. Sign now: `meshctl approve maip-g1`"), "{sentence}");
+    assert!(
+        sentence.ends_with("this run will need two approvals. Sign now: `meshctl run approve maip-g1`"),
+        "{sentence}"
+    );
 }
 
 #[test]
@@ -208,7 +211,10 @@ fn from_the_silence_of_a_region_to_the_hold_is_one_episode_with_one_notification
     apply(&mut fleet, 11, ask);
     let job = notification::jobs(&fleet, at(11)).remove(0).1;
     let crate::plan::Action::SnsNotify { message, .. } = &job.action else { panic!("{job:?}") };
-    assert!(message.contains("us-east-1 does not answer") && message.contains("meshctl approve maip-g1"), "{message}");
+    assert!(
+        message.contains("us-east-1 does not answer") && message.contains("meshctl run approve maip-g1"),
+        "{message}"
+    );
     // The fence's time is over; the run is held for the same consent.
     let (step, seq) = open(&fleet).remove(0);
     let outcome = outcome(OutcomeResult::Refused { retry: false }, "out of time");
@@ -272,7 +278,7 @@ fn a_held_run_suggests_only_what_would_be_accepted() {
         assert_eq!(suggests("--skip"), skippable, "{failing}: {item:?}");
         let abort = Command::Abort { run: id(), by: "ann".to_owned(), reason: "enough".to_owned() };
         let accepted = !matches!(fleet.clone().apply(at(61), &abort).reply, Reply::Refused(_));
-        assert_eq!(suggests("meshctl abort"), accepted, "{failing}: {item:?}");
+        assert_eq!(suggests("meshctl run abort"), accepted, "{failing}: {item:?}");
     }
 }
 

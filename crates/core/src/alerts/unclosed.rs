@@ -31,7 +31,7 @@ fn item(fleet: &Fleet, service: &Service, region: &RegionId, closing: &Closing, 
             closing.since,
             refused.unwrap_or_default()
         ),
-        remedies: vec![Remedy::new("See why it is not closed yet", format!("meshctl watch {}", closing.run))],
+        remedies: vec![Remedy::new("See why it is not closed yet", format!("meshctl run watch {}", closing.run))],
     }
 }
 

@@ -15,8 +15,9 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
         return None;
     }
     let id = &service.manifest.service;
-    let says =
-        |region: &RegionId| Remedy::new(format!("If it is {region}"), format!("meshctl arm {id} --writer {region}"));
+    let says = |region: &RegionId| {
+        Remedy::new(format!("If it is {region}"), format!("meshctl service enable {id} --writer {region}"))
+    };
     let reason = reason(service.newer.as_ref());
     let find = match service.manifest.writer {
         WriterMode::Single => "Find out which region's database accepts writes now.",
@@ -27,7 +28,7 @@ pub(super) fn item(service: &Service, now: Timestamp) -> Option<Item> {
         let text = format!(
             "{writer} was named as the writer of {id}. It may write when every old lease of the other regions has \
              ended: one to two minutes, if all agents answer. Retire agents that are gone for good with `meshctl \
-             agents retire`."
+             admin cluster retire-agent`."
         );
         let look = Remedy::new("See which agents do not answer", "meshctl status");
         (text, vec![look])
@@ -62,7 +63,7 @@ fn unheard(service: &Service, now: Timestamp) -> Option<Item> {
             "{active} may not write {id}: {}. This ends when they reach the coordinators.",
             unheard.in_words()
         ),
-        remedies: vec![Remedy::new("If nobody has moved it", format!("meshctl arm {id} --writer {active}"))],
+        remedies: vec![Remedy::new("If nobody has moved it", format!("meshctl service enable {id} --writer {active}"))],
     })
 }
 

@@ -9,7 +9,7 @@ pub(super) fn remedies(service: &ServiceId, cause: &str) -> Vec<Remedy> {
     let look = Remedy::new("See what prevents it", format!("meshctl doctor {service}"));
     match Cause::from_name(cause) {
         Some(Cause::Replica) => {
-            vec![Remedy::new("Make a replica that can take over", format!("meshctl protect {service}")), look]
+            vec![Remedy::new("Make a replica that can take over", format!("meshctl service reprotect {service}")), look]
         }
         Some(Cause::Unclosed | Cause::Lag | Cause::Capacity | Cause::Names | Cause::Manifest) | None => vec![look],
     }

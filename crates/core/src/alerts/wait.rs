@@ -46,7 +46,7 @@ pub enum Then {
 }
 
 impl Wait {
-    /// `us-east-1 does not answer. In 4:10 this run will need 2 approvals. Sign now: meshctl approve maip-g1`
+    /// `us-east-1 does not answer. In 4:10 this run will need 2 approvals. Sign now: meshctl run approve maip-g1`
     pub fn sentence(&self, run: &crate::model::ids::RunId, now: Timestamp) -> String {
         let left = self.until.map(|until| until.since(now)).filter(|left| !left.is_zero()).map(countdown);
         let then = match (self.then, left) {
@@ -54,7 +54,7 @@ impl Wait {
             (Then::NeedsConsent { people }, left) => {
                 let when = left.map_or_else(|| "Now".to_owned(), |left| format!("In {left}"));
                 let approvals = approvals(people);
-                format!(" {when} this run will need {approvals}. Sign now: `meshctl approve {run}`")
+                format!(" {when} this run will need {approvals}. Sign now: `meshctl run approve {run}`")
             }
             (Then::NeedsDecision, Some(left)) => {
                 format!(" If it takes longer than another {left}, the run is held and a person decides.")

@@ -26,7 +26,7 @@ impl Fleet {
         let of_coordinator = holder.role.is_none_or(|role| role == Role::Coordinator);
         if let Some(id) = self.member_named(&holder.name).filter(|_| of_coordinator) {
             return Err(precondition(format!(
-                "{} is coordinator {id}: `meshctl coordinator remove {id}` ends its vote and refuses its certificate",
+                "{} is coordinator {id}: `meshctl admin cluster remove {id}` ends its vote and refuses its certificate",
                 holder.name
             )));
         }

@@ -14,9 +14,10 @@ impl Fleet {
             (None, _) => Ok(false),
             (Some(known), Some(journal)) if known == journal => Ok(true),
             (Some(known), _) => Err(precondition(format!(
-                "agent {agent} is registered with another journal ({known}). If the agent with that journal still runs, stop \
-                 this one, or give it a name of its own. If its data directory is lost: `meshctl agents replace {agent}` \
-                 lets this one take its place, and says when only a new name is safe"
+                "agent {agent} is registered with another journal ({known}). If the agent with that journal still \
+                 runs, stop this one, or give it a name of its own. If its data directory is lost: \
+                 `meshctl admin cluster replace-agent {agent}` lets this one take its place, and says when only a new \
+                 name is safe"
             ))),
         }
     }
@@ -54,9 +55,9 @@ impl Fleet {
         self.check_has_no_step(agent)?;
         if let Some(service) = self.asks(agent) {
             return Err(precondition(format!(
-                "agent {agent} may have promised that no other region writes {service}, and the promise is lost with its \
-                 journal. Give the new agent another name, with a certificate of its own, and then `meshctl agents retire \
-                 {agent}`"
+                "agent {agent} may have promised that no other region writes {service}, and the promise is lost with \
+                 its journal. Give the new agent another name, with a certificate of its own, and then \
+                 `meshctl admin cluster retire-agent {agent}`"
             )));
         }
         if let Some(record) = self.agents.get_mut(agent) {

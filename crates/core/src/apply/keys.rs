@@ -55,7 +55,7 @@ impl Fleet {
 
     pub(super) fn revoke_key(&mut self, id: &KeyId, approvals: &[Approval]) -> Outcome {
         if !self.keys.contains_key(id) {
-            return Err(not_found(format!("no key {id}: `meshctl keys list`")));
+            return Err(not_found(format!("no key {id}: `meshctl admin key list`")));
         }
         self.require_two(&auth::revoke_subject(id), approvals)?;
         self.keys.remove(id);
@@ -133,7 +133,7 @@ impl Fleet {
         Err(refuse(
             RefusalCode::NeedsApproval,
             format!(
-                "{subject:?} needs approvals of {} people, and has {}: `meshctl approval sign`",
+                "{subject:?} needs approvals of {} people, and has {}: `meshctl admin key sign`",
                 auth::APPROVALS_NEEDED,
                 owners.len()
             ),

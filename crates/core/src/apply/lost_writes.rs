@@ -58,7 +58,7 @@ impl Fleet {
             .iter_mut()
             .flat_map(|(service, known)| known.left_behind.iter_mut().map(|left| (service.clone(), left)));
         let Some((service, left)) = entries.find(|(_, left)| left.run == *id) else {
-            return Err(not_found(format!("run {id} left no writes behind: see `meshctl reconcile`")));
+            return Err(not_found(format!("run {id} left no writes behind: see `meshctl run resolve`")));
         };
         if let Some(known) = &left.reconciled {
             return Err(precondition(format!("{} already closed this entry at {}", known.by, known.at)));

@@ -114,7 +114,7 @@ impl Fleet {
         changes.into_iter().find(|(differs, _)| *differs).map_or(Ok(()), |(_, change)| {
             Err(conflict(format!(
                 "the new manifest {change}, but migration {} of {id} still needs it for its cutover or rollback: apply \
-                 the manifest when the migration has ended (`meshctl migrate status {id}`)",
+                 the manifest when the migration has ended (`meshctl status {id} --migration`)",
                 run.id
             )))
         })
@@ -289,13 +289,14 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
     match run.map(|run| &run.id) {
         Some(run) if !is_held => {
             return Err(conflict(format!(
-                "run {run} of {id} is still in progress: apply the manifest when it has ended (`meshctl watch {run}`)"
+                "run {run} of {id} is still in progress: apply the manifest when it has ended \
+                 (`meshctl run watch {run}`)"
             )));
         }
         Some(run) if !keeps => {
             return Err(conflict(format!(
                 "run {run} of {id} is held: until it ends, `regions`, `resources` and `fence` cannot change, and \
-                 `migration.data` cannot be removed. `meshctl report {run}` shows what it waits for"
+                 `migration.data` cannot be removed. `meshctl run show {run}` shows what it waits for"
             )));
         }
         Some(_) | None => {}
@@ -319,15 +320,15 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
         let goes_on = |new: &RolloutSpec| new.to == spec.to && shares(new) == shares(spec);
         if !manifest.rollout(&rollout.name).is_some_and(goes_on) {
             return Err(conflict(format!(
-                "rollout {name} of {id} is still in progress: only its soak times, gates and rollback checks can change now. \
-                 `meshctl rollout abort {id}` ends it",
+                "rollout {name} of {id} is still in progress: only its soak times, gates and rollback checks can \
+                 change now. `meshctl traffic rollout abort {id}` ends it",
                 name = rollout.name
             )));
         }
         if !goes_back_alike(rollout, service, manifest) {
             return Err(conflict(format!(
-                "rollout {name} of {id} is still in progress, and with the new manifest it could not be rolled back: the \
-                 records for {before} cannot change until it ends. `meshctl rollout abort {id}` ends it",
+                "rollout {name} of {id} is still in progress, and with the new manifest it could not be rolled back: \
+                 the records for {before} cannot change until it ends. `meshctl traffic rollout abort {id}` ends it",
                 name = rollout.name,
                 before = rollout.before
             )));
@@ -335,8 +336,8 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
     }
     if let Err(why) = shift::check(manifest, &service.active, &service.shares_now()) {
         return Err(precondition(format!(
-            "the traffic of {id} goes to {}, which the new manifest does not allow: {why}. `meshctl shift {id} {}=100` \
-             sends it to the active region again",
+            "the traffic of {id} goes to {}, which the new manifest does not allow: {why}. \
+             `meshctl traffic shift {id} {}=100` sends it to the active region again",
             service.shares_now(),
             service.active
         )));

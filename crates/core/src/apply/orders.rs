@@ -185,13 +185,13 @@ impl Fleet {
         let run = self.live_run(id)?;
         if essential_left(run) {
             let next = match run.state {
-                RunState::Held { .. } => format!("fix the cause, then run `meshctl retry {id}`"),
-                _ if run.paused.is_some() => format!("`meshctl resume {id}` continues it"),
+                RunState::Held { .. } => format!("fix the cause, then run `meshctl run retry {id}`"),
+                _ if run.paused.is_some() => format!("`meshctl run resume {id}` continues it"),
                 RunState::Running
                 | RunState::Unwinding
                 | RunState::Done
                 | RunState::Compensated
-                | RunState::Refused { .. } => format!("`meshctl watch {id}` follows it"),
+                | RunState::Refused { .. } => format!("`meshctl run watch {id}` follows it"),
             };
             return Err(precondition(format!(
                 "step {one_way} of {id} cannot be undone, so the run can only go forward: {next}"
@@ -248,8 +248,8 @@ impl Fleet {
         let run = self.live_run(id)?;
         if let Some(check) = unanswered_recheck(run) {
             return Err(precondition(format!(
-                "{} would stay fenced, and nobody could write. When {} answers, run `meshctl retry {id}`. If you know \
-                 that it accepts no writes, two people run `meshctl approve {id} --skip {}`",
+                "{} would stay fenced, and nobody could write. When {} answers, run `meshctl run retry {id}`. If you \
+                 know that it accepts no writes, two people run `meshctl run approve {id} --skip {}`",
                 run.plan.from, check.region, check.id
             )));
         }
@@ -409,7 +409,10 @@ impl Fleet {
     /// Checks that an approval is still valid, and returns the owner of its key.
     pub(super) fn check_approval(&self, approval: &Approval) -> Result<String, crate::state::Refusal> {
         let key = self.keys.get(&approval.key).ok_or_else(|| {
-            refuse(RefusalCode::NeedsApproval, format!("key {} is not enrolled: `meshctl keys list`", approval.key))
+            refuse(
+                RefusalCode::NeedsApproval,
+                format!("key {} is not enrolled: `meshctl admin key list`", approval.key),
+            )
         })?;
         if approval.expires_at <= self.now {
             return Err(refuse(RefusalCode::NeedsApproval, format!("the approval by {} has expired", approval.key)));
@@ -513,7 +516,7 @@ fn refuse_to_stop(run: &Run) -> Result<(), Refusal> {
     if run.is_endless(Direction::Forward) {
         return Err(precondition(format!(
             "run {} closes {}, which may still accept writes, so it cannot be paused or aborted. If a database there \
-             is gone for good, two people can skip its step: `meshctl approve {} --skip STEP`",
+             is gone for good, two people can skip its step: `meshctl run approve {} --skip STEP`",
             run.id, run.plan.from, run.id
         )));
     }

@@ -136,7 +136,7 @@ impl Fleet {
                 return Ok(());
             }
             (Cause::Asked, Some(frozen)) => {
-                return Err(precondition(format!("{frozen}; `--despite-freeze REASON` starts it anyway")));
+                return Err(precondition(format!("{frozen}; `--override-freeze REASON` starts it anyway")));
             }
             (Cause::Automatic { .. }, Some(frozen)) => return Err(precondition(frozen)),
             (Cause::Automatic { judgement }, None) => judgement,
@@ -199,7 +199,7 @@ impl Fleet {
                 Some(why) if !overridden => {
                     let message = format!(
                         "safety rule {} (`{}`) does not hold: {why}. Two people can set it aside for this plan alone: \
-                         `meshctl approval sign --subject {subject:?}`",
+                         `meshctl admin key sign --subject {subject:?}`",
                         rule.name, rule.rule
                     );
                     return Err(super::refuse(RefusalCode::NeedsApproval, message));

@@ -111,7 +111,7 @@ impl Fleet {
         let own = self.own_move(id);
         match moving.filter(|run| run.plan.kind.moves() && !run.has_moved() && own.as_ref() != Some(&run.id)) {
             Some(run) => Err(precondition(format!(
-                "run {} is moving the service: `meshctl watch {}`. Decide about {id} when it has ended",
+                "run {} is moving the service: `meshctl run watch {}`. Decide about {id} when it has ended",
                 run.id, run.id
             ))),
             None => Ok(()),
@@ -187,7 +187,7 @@ pub(super) fn ask(run: &mut Run, now: Timestamp) {
 pub(super) fn check_asked(run: &Run, id: &StepId, owner: &str) -> Result<(), Refusal> {
     let Some((_, question)) = questions(run).find(|(step, _)| *step == id) else {
         return Err(precondition(format!(
-            "{} does not ask for an answer to {id} now: `meshctl watch {}` shows what it is doing",
+            "{} does not ask for an answer to {id} now: `meshctl run watch {}` shows what it is doing",
             run.id, run.id
         )));
     };

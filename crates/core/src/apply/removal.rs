@@ -44,7 +44,7 @@ fn may_leave(service: &Service, now: Timestamp) -> Result<(), Refusal> {
     if let Some(left) = service.unreconciled().next() {
         return Err(precondition(format!(
             "the list of writes that {} left behind in {} would be lost: deal with them, close the entry with `meshctl \
-             reconcile {}`, then remove {id}",
+             run resolve {}`, then remove {id}",
             left.run, left.region, left.run
         )));
     }

@@ -126,7 +126,7 @@ impl Fleet {
         let Some(writer) = writer else {
             return Err(precondition(format!(
                 "the mesh does not know which region writes {id}, since it was restored or somebody else changed the \
-                 service: find out, then run `meshctl arm {id} --writer REGION`"
+                 service: find out, then run `meshctl service enable {id} --writer REGION`"
             )));
         };
         if !service.manifest.regions.contains_key(writer) {

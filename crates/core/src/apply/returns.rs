@@ -176,7 +176,7 @@ impl Fleet {
             | RunState::Compensated
             | RunState::Refused { .. } => format!("{region} is being reopened"),
         };
-        Err(precondition(format!("{why}: try again when run {} is done (`meshctl watch {}`)", run.id, run.id)))
+        Err(precondition(format!("{why}: try again when run {} is done (`meshctl run watch {}`)", run.id, run.id)))
     }
 }
 

@@ -55,11 +55,11 @@ impl Fleet {
                 return Err(conflict(current.blocks_others()));
             }
         }
-        // `arm` refuses a service without a standby, so the usual advice would lead in a circle.
+        // `service enable` refuses a service without a standby, so the usual advice would lead in a circle.
         if !service.armed && matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) {
             return Err(precondition(format!(
-                "{id} is not armed, so the mesh cannot make a standby for it: run `meshctl arm {id} --despite-problems`, \
-                 then repeat this command"
+                "{id} is not armed, so the mesh cannot make a standby for it: run \
+                 `meshctl service enable {id} --force`, then repeat this command"
             )));
         }
         check_armed(service)?;
@@ -70,7 +70,7 @@ impl Fleet {
             && rollout.wanted(spec).as_ref() != Some(&plan.shares)
         {
             return Err(conflict(format!(
-                "rollout {} of {id} controls its traffic: `meshctl rollout abort {id}` ends it",
+                "rollout {} of {id} controls its traffic: `meshctl traffic rollout abort {id}` ends it",
                 rollout.name
             )));
         }
@@ -279,7 +279,7 @@ impl Fleet {
     }
 
     pub(super) fn live_run(&mut self, id: &RunId) -> Result<&mut Run, Refusal> {
-        let run = self.runs.get_mut(id).ok_or_else(|| not_found(format!("no run {id}: see `meshctl history`")))?;
+        let run = self.runs.get_mut(id).ok_or_else(|| not_found(format!("no run {id}: see `meshctl run list`")))?;
         if run.state.is_terminal() {
             return Err(precondition(format!("run {id} has ended: {}", run.state.name())));
         }
@@ -291,8 +291,8 @@ pub(super) fn check_armed(service: &Service) -> Result<(), Refusal> {
     let id = &service.manifest.service;
     if !service.armed {
         return Err(precondition(format!(
-            "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl arm \
-             {id}`"
+            "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run \
+             `meshctl service enable {id}`"
         )));
     }
     Ok(())

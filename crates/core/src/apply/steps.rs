@@ -94,7 +94,7 @@ impl Fleet {
             )));
         }
         if run.awaits_release(step) {
-            return Err(precondition(format!("{} waits for an approval: `meshctl approve {id}`", step.id)));
+            return Err(precondition(format!("{} waits for an approval: `meshctl run approve {id}`", step.id)));
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ impl Fleet {
         if *writer != service.active {
             return Err(precondition(format!(
                 "no agent has reported that an emergency order moved {id} to {writer}. Let the agents of {writer} \
-                 reach the coordinators, then run `meshctl arm {id} --writer {writer}` again"
+                 reach the coordinators, then run `meshctl service enable {id} --writer {writer}` again"
             )));
         }
         if let Some(unheard) = &mut service.unheard {

@@ -86,7 +86,10 @@ impl Fleet {
             Workflow::ScheduledSwitchover { .. } | Workflow::Failback { .. } => self.moving(service).map(|run| &run.id),
         };
         if let Some(Run { id: run, plan, .. }) = other.and_then(|run| self.runs.get(run)) {
-            return Err(conflict(format!("run {run} of {id} ({}) has not ended: `meshctl watch {run}`", plan.what())));
+            return Err(conflict(format!(
+                "run {run} of {id} ({}) has not ended: `meshctl run watch {run}`",
+                plan.what()
+            )));
         }
         if plan.rollback_shares().is_some_and(|before| *before != service.shares_now()) {
             return Err(conflict(format!("the traffic of {id} has shifted since the plan was made: make it again")));

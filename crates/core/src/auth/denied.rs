@@ -43,7 +43,7 @@ pub fn refusal(denied: &Denied, identity: &Identity) -> Option<String> {
     let of = |role| denied.get(&Holder { name: identity.name.clone(), role });
     let denial = of(None).or_else(|| of(Some(identity.role)))?;
     Some(format!(
-        "the certificate of {} {} is refused: {}. Issue one with another name: `meshctl pki issue`",
+        "the certificate of {} {} is refused: {}. Issue one with another name: `meshctl admin pki issue`",
         identity.role, identity.name, denial.reason
     ))
 }

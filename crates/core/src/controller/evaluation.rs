@@ -1,6 +1,6 @@
 //! The decision to act: replicated state, verdicts and evidence in; a judgement, rule by rule, and commands out.
 //!
-//! Every rule is evaluated every time, even while nothing is wrong, so that `why-not` can report what would block a
+//! Every rule is evaluated every time, even while nothing is wrong, so that `why` can report what would block a
 //! failover. A leader's decision is checked again when it is committed ([`crate::apply`]), as far as the replicated
 //! state allows. Every blocking condition is either in that state and expires, or is evidence that a new leader gathers
 //! itself. So a leader that fails together with the primary does not block the failover.

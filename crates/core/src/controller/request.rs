@@ -141,7 +141,8 @@ fn advice(service: &Service, plan: &Plan, seen: &health::Evidence) -> Result<Vec
     let is_down = verdicts.get(&plan.to).is_some_and(|target| target.verdict == health::Verdict::Down);
     let failing = (is_down && plan.kind.moves()).then(|| {
         format!(
-            "{} fails its health checks now, and the move sends clients there anyway: `meshctl why-not {}` shows the checks",
+            "{} fails its health checks now, and the move sends clients there anyway: `meshctl why {}` shows the \
+             checks",
             plan.to, plan.service
         )
     });

@@ -138,9 +138,9 @@ pub fn needs_agents(service: &Service, run: Option<&Run>) -> Option<String> {
     (to != primary).then(|| {
         format!(
             "clients of {id} reach {to} only while its agents answer the health checks of {provider}: without them, \
-             {provider} sends the clients to {primary}. Move {id} there first: `meshctl switchover {id} --to {primary}`. \
-             If {primary} is lost for good, make {to} the `primary` in the manifest, and run `meshctl traffic setup \
-             {id}`"
+             {provider} sends the clients to {primary}. Move {id} there first: \
+             `meshctl switchover {id} --to {primary}`. If {primary} is lost for good, make {to} the `primary` in the \
+             manifest, and run `meshctl traffic init {id}`"
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Buckets and tables that a team's own tools deploy, in environments with accounts of their own: `meshctl check` compares them
+//! Buckets and tables that a team's own tools deploy, in environments with accounts of their own: `meshctl tools check` compares them
 //! with AWS.
 
 use schemars::JsonSchema;

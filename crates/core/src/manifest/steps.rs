@@ -106,7 +106,7 @@ pub enum OnFailure {
     Continue,
 }
 
-/// A runbook other than a failover: `meshctl run SERVICE PROCEDURE`.
+/// A runbook other than a failover: `meshctl run start SERVICE PROCEDURE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Procedure {
     /// Its key in the manifest.

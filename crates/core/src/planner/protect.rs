@@ -66,7 +66,7 @@ pub(super) fn lost_writes(service: &Service, region: &RegionId) -> Vec<String> {
     open.map(|left| {
         format!(
             "{region} may have accepted writes that {} lacks, and this plan does not bring them back: `meshctl \
-             reconcile {}` shows where they are",
+             run resolve {}` shows where they are",
             service.active, left.run
         )
     })

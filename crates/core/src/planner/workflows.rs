@@ -65,7 +65,7 @@ impl<'s> Sequence<'s> {
         if before.weights().keys().filter(|destination| **destination != spec.to).count() > 1 {
             return Err(unfit(format!(
                 "the traffic of {id} goes to {before}, and a rollout can start from one destination only: send all \
-                 traffic to one region first, with `meshctl shift {id} {active}=100`"
+                 traffic to one region first, with `meshctl traffic shift {id} {active}=100`"
             )));
         }
         let shift = |to: &RegionId, shares: Shares| Action::OtherRun { kind: PlanKind::Shift, to: to.clone(), shares };

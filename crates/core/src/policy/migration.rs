@@ -106,8 +106,8 @@ pub fn answer(run: &Run, step: &StepId) -> String {
     match step.as_str() {
         CUTOVER if run.plan.is_migration() => format!("meshctl migrate cutover {service}"),
         FINISH if run.plan.is_migration() => format!("meshctl migrate finish {service}"),
-        _ if questions(run).count() > 1 => format!("meshctl approve {id} --step {step}"),
-        _ => format!("meshctl approve {id}"),
+        _ if questions(run).count() > 1 => format!("meshctl run approve {id} --step {step}"),
+        _ => format!("meshctl run approve {id}"),
     }
 }
 

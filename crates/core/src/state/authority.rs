@@ -92,7 +92,7 @@ impl Service {
         self.unconfirmed && self.named
     }
 
-    /// Whether `meshctl arm --writer` has something to decide.
+    /// Whether `meshctl service enable --writer` has something to decide.
     pub fn awaits_writer(&self) -> bool {
         self.unconfirmed || self.unheard.as_ref().is_some_and(|unheard| !unheard.ruled_out)
     }

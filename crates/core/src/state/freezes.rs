@@ -43,7 +43,7 @@ impl Fleet {
         if let Some(newer) = self.services.get(service).and_then(|service| service.newer.as_ref()) {
             return Some(format!(
                 "agent {} has seen generation {} of {service}, but this mesh knows only {}: name the region that \
-                 writes now with `meshctl arm {service} --writer REGION`",
+                 writes now with `meshctl service enable {service} --writer REGION`",
                 newer.agent, newer.generation, newer.known
             ));
         }

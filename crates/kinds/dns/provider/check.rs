@@ -91,7 +91,7 @@ pub(crate) fn observe(ours: Token, record: &str, wanted: &[RecordSet], seen: &Se
         Ok(None) if retried => without_token = true,
         Ok(None) => reasons.push(Problem::new(
             format!("{record} has no fencing token, so late changes cannot be refused"),
-            "before a run `meshctl traffic setup` creates it, in a held run `meshctl retry` does",
+            "before a run `meshctl traffic init` creates it, in a held run `meshctl run retry` does",
         )),
         Err(reason) => reasons.push(reason),
     }

@@ -35,8 +35,8 @@ pub(crate) fn replace(ours: Token, record: &str, wanted: &[RecordSet], listing: 
         Ok(None) if retried => return adopt(wanted, listing),
         Ok(None) => {
             return blocked(format!(
-                "{record} has no fencing token, so late changes cannot be refused: before a run `meshctl traffic setup` creates it, \
-                 in a held run `meshctl retry` does"
+                "{record} has no fencing token, so late changes cannot be refused: before a run \
+                 `meshctl traffic init` creates it, in a held run `meshctl run retry` does"
             ));
         }
         Err(reason) => return blocked(reason),
@@ -90,7 +90,7 @@ pub(super) fn the_token<'a>(record: &str, tokens: &'a [TxtSet]) -> Result<Option
     let odd = || {
         Problem::new(
             format!("the TXT record _mesh.{record} is not one token GENERATION.INTENT: someone else wrote there"),
-            "restore or delete it, then run `meshctl traffic setup`",
+            "restore or delete it, then run `meshctl traffic init`",
         )
     };
     match tokens {

@@ -115,12 +115,12 @@ fn token(subject: &str, record: &str, examination: &Examination, listing: &Listi
         Ok(None) if !examination.armed => Finding::warning(
             subject,
             "has no fencing token yet",
-            format!("meshctl arm {service}, then: meshctl traffic setup --service {service}"),
+            format!("meshctl service enable {service}, then: meshctl traffic init --service {service}"),
         ),
         Ok(None) => Finding::problem(
             subject,
             "has no fencing token, so a failover would be held at this record",
-            format!("meshctl traffic setup --service {service}"),
+            format!("meshctl traffic init --service {service}"),
         ),
         Ok(Some((_, token))) => Finding::ok(subject, format!("carries the fencing token {token}")),
         Err(problem) => Finding::problem(subject, &problem.message, problem.hint_or("")),

@@ -137,7 +137,7 @@ impl StepSpec for DnsStep {
             }
             Self::Route53CreateToken { .. } => "the zone exists and the name has records",
             Self::Route53SetUp { .. } => "its health checks exist and see what the agents answer",
-            Self::SteerMove { .. } => "the failover sets of `meshctl traffic setup` are there",
+            Self::SteerMove { .. } => "the failover sets of `meshctl traffic init` are there",
             Self::DnsCreateToken { .. } => "the name has records in the zone",
             Self::MeshDnsAnswer { .. } => "agents answer the zone",
         }

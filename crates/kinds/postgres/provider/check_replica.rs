@@ -52,7 +52,7 @@ pub(super) fn observe(seen: &Seen, promoted_ok: bool) -> Observation {
         let reason = Problem::new(
             "cannot tell which primary the target replicates from: its primary does not answer, this agent \
              never heard of it, and the target's primary_conninfo names another address",
-            "compare pg_control_system() of both; a held run continues with `meshctl retry`",
+            "compare pg_control_system() of both; a held run continues with `meshctl run retry`",
         );
         return match found.in_recovery {
             true => Observation::blocked(reason),

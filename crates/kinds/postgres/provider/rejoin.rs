@@ -151,7 +151,7 @@ fn with_copies(read_back: &str, copies: &Copies) -> String {
     let of_kept = kept.iter().map(|path| {
         Problem::new(
             format!("the server may have had writes that the source lacks: they are kept in {path}"),
-            "see `meshctl reconcile`",
+            "see `meshctl run resolve`",
         )
     });
     let of_replaced = replaced

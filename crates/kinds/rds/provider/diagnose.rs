@@ -21,7 +21,7 @@ use super::client::{Instance, Rds, Settings, replica_lag};
 const RDS_S_OWN: &str = "default.";
 
 const LEAVE_FENCED: &str = "leave it closed: another region serves, and if opened it would accept writes, too. \
-                            `meshctl protect` makes a new replica in its place";
+                            `meshctl service reprotect` makes a new replica in its place";
 
 /// The expected configuration of an instance in this region.
 struct Expected<'a> {
@@ -114,7 +114,7 @@ fn judge(subject: &str, found: &Instance, expected: &Expected<'_>) -> Vec<Findin
             Defect::OtherSource | Defect::Standalone => {
                 let hint = match source.as_ref().filter(|_| !has(Defect::Fenced)) {
                     Some(source) => how_to_replicate(source, expected.region),
-                    None => format!("make it a standby again: meshctl protect {}", expected.service),
+                    None => format!("make it a standby again: meshctl service reprotect {}", expected.service),
                 };
                 Finding::problem(subject, text, hint)
             }
@@ -280,7 +280,7 @@ mod tests {
         let mut left = instance(None);
         left.security_groups = BTreeMap::from([("sg-closed".to_owned(), "active".to_owned())]);
         let (level, text) = worst(&left, true);
-        assert!(level == Level::Problem && text.contains("meshctl protect maip"), "{text}");
+        assert!(level == Level::Problem && text.contains("meshctl service reprotect maip"), "{text}");
     }
 
     #[test]

@@ -144,7 +144,7 @@ impl Records {
                 if is_private(url) {
                     let reason = format!(
                         "no health check asks {url}, and the mesh creates none for a private address; \
-                         `meshctl traffic private-checks FILE` prints the commands that do"
+                         `meshctl generate health-checks FILE` prints the commands that do"
                     );
                     return Ok(Observation::blocked(reason));
                 }

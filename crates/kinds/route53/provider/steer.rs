@@ -160,7 +160,7 @@ fn set_up(
 ) -> Result<&'static str, Observation> {
     match listed {
         Some(Ok(listing)) => match health::differs(record, &sets.iter().collect::<Vec<_>>(), &listing) {
-            Some(reason) => Err(Observation::blocked(format!("{reason}: `meshctl traffic setup` creates them"))),
+            Some(reason) => Err(Observation::blocked(format!("{reason}: `meshctl traffic init` creates them"))),
             None => Ok("its failover sets exist"),
         },
         // The control plane answered with an error, so it is unknown whether the name was ever set up.

@@ -63,7 +63,7 @@ fn check_set(set: &RecordSet, path: &str, found: &mut Problems) {
         set.routing == Routing::Simple,
         path,
         "weights or roles beside `steer: route53-health`",
-        "leave out weight, failover and set-identifier: `meshctl traffic setup` gives each region its role",
+        "leave out weight, failover and set-identifier: `meshctl traffic init` gives each region its role",
     );
     let by_target = matches!(set.data, RecordData::Alias { evaluate_target_health: true, .. });
     found.unless(

@@ -65,8 +65,8 @@ fn health_check(about: &RegionId, url: String, passes: bool) -> Draft {
 fn warnings(urls: impl Iterator<Item = String>) -> Vec<String> {
     let (private, public): (Vec<String>, Vec<String>) = urls.partition(|url| is_private(url));
     let by_hand = (!private.is_empty()).then(|| {
-        "the mesh does not create health checks of private addresses. Create them first: `meshctl traffic private-checks FILE` \
-         prints the commands"
+        "the mesh does not create health checks of private addresses. Create them first: \
+         `meshctl generate health-checks FILE` prints the commands"
             .to_owned()
     });
     price(public.len()).into_iter().chain(by_hand).collect()

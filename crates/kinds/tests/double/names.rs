@@ -60,7 +60,7 @@ fn west() -> Vec<RecordSet> {
     vec![RecordSet { kind: RecordKind::A, set_identifier: None, routing: Routing::Simple, health_check_id: None, data }]
 }
 
-/// As `meshctl traffic setup` does.
+/// As `meshctl traffic init` does.
 async fn set_up(rig: &Rig, zone: &str, record: &str) {
     let action = Action::Resource(ResourceStep::Dns(DnsStep::Route53CreateToken {
         zone_id: zone.to_owned(),

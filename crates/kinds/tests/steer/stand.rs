@@ -106,7 +106,7 @@ impl Stand {
         found.map(|found| found.iter().map(ToString::to_string).collect()).unwrap_or_default()
     }
 
-    /// As `meshctl traffic setup` does.
+    /// As `meshctl traffic init` does.
     pub async fn set_up(&self) {
         let (zone, record) = (self.zone.clone(), self.record.clone());
         let action = match self.server {

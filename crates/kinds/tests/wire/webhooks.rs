@@ -38,7 +38,7 @@ fn notice(payload: Payload, closes: bool) -> Job {
     let alert = Alert {
         service: ServiceId::new("maip").expect("a name"),
         subject: "maip is down & not moved".to_owned(),
-        message: "a <freeze>\nEvery rule:\n  meshctl why-not maip".to_owned(),
+        message: "a <freeze>\nEvery rule:\n  meshctl why maip".to_owned(),
         key: "maip/blocked/1700000000000".to_owned(),
         closes,
         pages: true,
@@ -69,7 +69,7 @@ async fn slack_gets_a_text_for_phones_and_blocks_without_orders() {
     assert_eq!(body["blocks"][0]["text"]["type"], "plain_text");
     assert_eq!(body["blocks"][1]["text"]["type"], "mrkdwn");
     let text = body["blocks"][1]["text"]["text"].as_str().expect("a text");
-    assert!(text.starts_with("a &lt;freeze&gt;\n") && text.contains("meshctl why-not maip"), "{text}");
+    assert!(text.starts_with("a &lt;freeze&gt;\n") && text.contains("meshctl why maip"), "{text}");
 }
 
 #[tokio::test]

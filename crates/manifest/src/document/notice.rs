@@ -16,7 +16,7 @@ pub(super) struct NoticeKeys {
     /// page: only what needs a person now. info: everything. Default: page for PagerDuty and Opsgenie, info for all
     /// others.
     severity: Option<Severity>,
-    /// Repeats what needs a person now at this interval, until `meshctl notices ack SERVICE`.
+    /// Repeats what needs a person now at this interval, until `meshctl alert ack SERVICE`.
     repeat: Option<Duration>,
 }
 

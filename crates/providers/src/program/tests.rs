@@ -141,7 +141,7 @@ async fn after_a_lost_agent_nothing_runs_blind() {
     let blind = host.program("true", "", None);
     assert!(matches!(host.after_lost(&blind, 10).await, Observation::Pending { .. }), "it may still run");
     let Observation::Ambiguous { reason } = host.after_lost(&blind, 61).await else { panic!("nobody can tell") };
-    assert!(reason.contains("meshctl retry"), "{reason}");
+    assert!(reason.contains("meshctl run retry"), "{reason}");
     let repeatable = Program { repeatable: true, ..blind };
     assert!(matches!(host.after_lost(&repeatable, 10).await, Observation::Ready { .. }));
 

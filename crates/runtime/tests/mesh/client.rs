@@ -137,7 +137,7 @@ async fn nobody_waits_for_what_waiting_does_not_mend() {
     let failed = client.with_limits(limits).call(ask).await.expect_err("refused");
     let CallError::Unavailable { attempts, .. } = &failed else { panic!("{failed}") };
     assert!(matches!(attempts[0].connect, Some(ConnectError::OwnCertificateExpired { .. })), "{failed}");
-    assert!(failed.hint().is_some_and(|hint| hint.contains("meshctl pki issue")));
+    assert!(failed.hint().is_some_and(|hint| hint.contains("meshctl admin pki issue")));
 }
 
 #[tokio::test]

@@ -101,7 +101,7 @@ async fn a_client_whose_own_certificate_expired_is_told_so_before_it_connects() 
     let status = ask(server.channel(&expired)).await.expect_err("refused");
     assert!(matches!(cause(&status), ConnectError::OwnCertificateExpired { .. }), "{status}");
     assert!(status.message().starts_with("our certificate expired "), "{}", status.message());
-    assert!(cause(&status).hint().contains("meshctl pki issue"));
+    assert!(cause(&status).hint().contains("meshctl admin pki issue"));
 }
 
 #[tokio::test]

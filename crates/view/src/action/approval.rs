@@ -115,7 +115,7 @@ fn consent(run: &Run) -> Result<Offer, NotNow> {
         | RunState::Compensated
         | RunState::Refused { .. }) => {
             let message = format!("{} is {}: it does not wait for consent", run.id, state.name());
-            let hint = Some(format!("`meshctl report {}` shows what it waits for", run.id));
+            let hint = Some(format!("`meshctl run show {}` shows what it waits for", run.id));
             return Err(NotNow { hint, ..NotNow::new(message) });
         }
     };

@@ -164,7 +164,7 @@ fn statement(form: &Confirmation<'_>) -> Markup {
         }
         pre #statement { (String::from_utf8_lossy(&message)) }
         (key_state(form.mesh, form.signer))
-        p #help hidden { a href="/key" { "Set up a key for this browser" } ", or use " code { "meshctl approve" } "." }
+        p #help hidden { a href="/key" { "Set up a key for this browser" } ", or use " code { "meshctl run approve" } "." }
         input type="hidden" name="key";
         input type="hidden" name="signature";
     }

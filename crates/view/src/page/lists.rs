@@ -10,7 +10,7 @@ use crate::mark::Mark;
 use crate::notifications::{Line, State};
 use crate::text;
 
-/// The newest notices; `meshctl notices` lists all.
+/// The newest notices; `meshctl alert list` lists all.
 const NOTICES_MAX: usize = 200;
 /// Longest text of one record.
 const TEXT_MAX: usize = 600;
@@ -63,7 +63,7 @@ pub fn notices(lines: &[Line], now: Timestamp) -> Markup {
             h1 { "Notices" }
             @if lines.is_empty() {
                 p.quiet { "Nobody was notified of anything yet." }
-                (command("Try every channel", "meshctl notices test SERVICE"))
+                (command("Try every channel", "meshctl alert test SERVICE"))
             } @else {
                 table {
                     thead { tr { th { "When" } th { "Service" } th { "Notice" } th { "Channel" } th { "Result" } } }
@@ -77,7 +77,7 @@ pub fn notices(lines: &[Line], now: Timestamp) -> Markup {
                         }
                     }
                 }
-                (super::left_out(lines.len().saturating_sub(NOTICES_MAX), "meshctl notices"))
+                (super::left_out(lines.len().saturating_sub(NOTICES_MAX), "meshctl alert list"))
             }
         }
     }
@@ -105,7 +105,7 @@ pub fn audit(records: &[AuditRecord], older: Option<u64>, now: Timestamp) -> Mar
                 }
             }
             @if let Some(older) = older { p { a href={ "/audit?before=" (older) } { "Older records" } } }
-            (command("Verify the whole chain", "meshctl audit verify"))
+            (command("Verify the whole chain", "meshctl admin audit verify"))
         }
     }
 }

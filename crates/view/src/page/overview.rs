@@ -135,8 +135,8 @@ pub(super) fn need(item: &Item, now: Timestamp, rights: Rights) -> Markup {
 /// The approval that a remedy asks for. Skipping a step is left to `meshctl`.
 fn approval(remedy: &Remedy) -> Option<OperatorAction> {
     match remedy.command.split(' ').collect::<Vec<_>>().as_slice() {
-        ["meshctl", "approve", run] => Some(OperatorAction::Approve(run.parse().ok()?, None)),
-        ["meshctl", "approve", run, "--step", step] => {
+        ["meshctl", "run", "approve", run] => Some(OperatorAction::Approve(run.parse().ok()?, None)),
+        ["meshctl", "run", "approve", run, "--step", step] => {
             Some(OperatorAction::Approve(run.parse().ok()?, Some(step.parse().ok()?)))
         }
         _ => None,

@@ -18,7 +18,7 @@ const GRAPH_WIDTH: usize = 1000;
 const BAR_MIN: usize = 6;
 /// Longest reason of one step.
 const REASON_MAX: usize = 400;
-/// The newest lines of a timeline; `meshctl report` has all.
+/// The newest lines of a timeline; `meshctl run show` has all.
 const TIMELINE_MAX: usize = 300;
 
 /// On the first page and on that of its service: what the run does now.
@@ -104,7 +104,7 @@ fn progress(seen: &RunView, now: Timestamp) -> Markup {
             }
             @if let Some(pause) = &run.paused { ". " b { "Paused" } " by " (person(&pause.by)) }
         }
-        @if run.paused.is_some() { (command("Go on", &format!("meshctl resume {}", run.id))) }
+        @if run.paused.is_some() { (command("Go on", &format!("meshctl run resume {}", run.id))) }
         @for sentence in wait_reasons(run, &seen.waits, now) { p.wait { (Mark::Watch.sign()) (words(&sentence)) } }
     }
 }

@@ -16,7 +16,7 @@ use crate::run::RunView;
 use crate::status::{self, ServiceView, View};
 use crate::text;
 
-/// Observations of one service; `meshctl why-not` has all.
+/// Observations of one service; `meshctl why` has all.
 const SIGNALS_MAX: usize = 200;
 const REASON_MAX: usize = 300;
 
@@ -110,7 +110,7 @@ fn seen(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup {
                         }
                     }
                 }
-                (left_out(sorted.len().saturating_sub(SIGNALS_MAX), &format!("meshctl why-not {id}")))
+                (left_out(sorted.len().saturating_sub(SIGNALS_MAX), &format!("meshctl why {id}")))
             }
         }
     }

@@ -5,7 +5,7 @@
   const state = byId('state'), form = byId('confirm'), { mesh, owner } = state.dataset, slot = `${mesh}/${owner}`;
   const say = text => { state.textContent = text; };
   const hex = bytes => [...new Uint8Array(bytes)].map(byte => byte.toString(16).padStart(2, '0')).join('');
-  const fail = error => say(`This browser cannot keep or use an Ed25519 key (${error.name}). Use meshctl approve.`);
+  const fail = error => say(`This browser cannot keep or use an Ed25519 key (${error.name}). Use meshctl run approve.`);
 
   const stored = (mode, use) => new Promise((done, failed) => {
     const opening = indexedDB.open('mesh', 1);
@@ -62,9 +62,9 @@
     byId('make').onclick = () => make().catch(fail);
     if (!pair || name) return;
     const key = `browser-${publicKey.slice(0, 12)}`, [sign, enroll] = byId('enroll').querySelectorAll('code');
-    sign.textContent = `meshctl approval sign --subject "enroll-key ${key} ${owner} ${publicKey}" --key MY.key -o FIRST.approval`;
+    sign.textContent = `meshctl admin key sign --subject "enroll-key ${key} ${owner} ${publicKey}" --key MY.key --file FIRST.approval`;
     enroll.textContent = `printf 'key = "${key}"\\nowner = "${owner}"\\npublic_key = "${publicKey}"\\n' > ${key}.pub\n`
-      + `meshctl keys enroll ${key}.pub --approval FIRST.approval --approval SECOND.approval`;
+      + `meshctl admin key enroll ${key}.pub --approval FIRST.approval --approval SECOND.approval`;
     byId('enroll').hidden = false;
   };
 

@@ -96,7 +96,7 @@ impl Report {
 
     fn omitted(&self) -> Vec<Block> {
         let missing = format!("{} of the oldest attempts and lines are missing here. See ", self.left_out);
-        let note = Block::Paragraph(spans![missing, Code("meshctl audit export".to_owned())]);
+        let note = Block::Paragraph(spans![missing, Code("meshctl admin audit export".to_owned())]);
         if self.left_out > 0 { vec![note] } else { Vec::new() }
     }
 
@@ -111,8 +111,10 @@ impl Report {
     }
 
     fn audit(&self) -> Vec<Block> {
-        let lines =
-            self.head.iter().flat_map(|it| [it.hash.to_string(), format!("meshctl audit verify --head {}", it.hash)]);
+        let lines = self
+            .head
+            .iter()
+            .flat_map(|it| [it.hash.to_string(), format!("meshctl admin audit verify --head {}", it.hash)]);
         section("Audit head", lines.map(|line| spans![Code(line)]))
     }
 }

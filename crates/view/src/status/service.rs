@@ -84,7 +84,8 @@ impl<'a> ServiceView<'a> {
         }
         let to = left_standing(service, &self.evaluation?.regions)?;
         // A failover of a service that is only observed is refused.
-        let arm = Remedy::new("The mesh only observes it. Let the mesh move it", format!("meshctl arm {id}"));
+        let arm =
+            Remedy::new("The mesh only observes it. Let the mesh move it", format!("meshctl service enable {id}"));
         let go = Remedy::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));
         let problem = format!("{} is down, and {id} moves only if you start a failover", service.active);
         Some((problem, (!service.armed).then_some(arm).into_iter().chain([go]).collect()))
@@ -95,11 +96,11 @@ impl<'a> ServiceView<'a> {
         let Self { view, id, service, .. } = self;
         let mut notes = Vec::new();
         for left in service.unreconciled() {
-            let command = Code(format!("meshctl reconcile {}", left.run));
+            let command = Code(format!("meshctl run resolve {}", left.run));
             notes.push(spans![format!("writes that {} accepted may be missing: ", left.region), command]);
         }
         if let Some(run) = service.pending_move() {
-            let command = Code(format!("meshctl abort {run}"));
+            let command = Code(format!("meshctl run abort {run}"));
             notes.push(spans![format!("a failback or switchover is pending as run {run} ("), command, " cancels it)"]);
         }
         if service.unconfirmed {
@@ -119,10 +120,10 @@ impl<'a> ServiceView<'a> {
                 WriterMode::Single => "no region may write until you name the one that does",
                 WriterMode::Multi => "its names stay as they are until you name the region that serves",
             };
-            notes.push(spans![because, ": ", until, " (", Code(format!("meshctl arm {id}")), ")"]);
+            notes.push(spans![because, ": ", until, " (", Code(format!("meshctl service enable {id}")), ")"]);
         }
         if let Some(until) = cool_down_until(service).filter(|until| *until > view.now) {
-            let command = Code(format!("meshctl ack {id}"));
+            let command = Code(format!("meshctl service reset-cooldown {id}"));
             notes.push(spans!["cool-down until ", Time(until), " after an automatic move (", command, " ends it)"]);
         }
         for reason in self.drift() {

@@ -30,7 +30,7 @@ variable "operator_networks" {
 }
 
 variable "service_policies" {
-  description = "What `meshctl iam FILE --account NUMBER` prints, by the name of the service. Without any the agents can only observe."
+  description = "What `meshctl generate iam FILE --account NUMBER` prints, by the name of the service. Without any the agents can only observe."
   type        = map(string)
   default     = {}
 }

@@ -14,7 +14,7 @@ use crate::scratch;
 use crate::target::{Shape, Target};
 
 pub fn target() -> Target {
-    let reads = "exported audit files, as `meshctl audit verify` reads them";
+    let reads = "exported audit files, as `meshctl admin audit verify` reads them";
     let target = Target::new("audit", reads, Shape::Messages, || vec![GOOD.0.clone()], check);
     target.inputs(8_000).bytes_max(256 * 1024)
 }

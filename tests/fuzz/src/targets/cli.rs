@@ -29,15 +29,15 @@ pub fn plan_file() -> Target {
 const LINES: &[&str] = &[
     "status --stale --json",
     "failover --to us-west-2 --from us-east-1 --service maip --yes --no-wait",
-    "plan failover --to us-west-2 --save plan.bin",
+    "failover --to us-west-2 --save-plan plan.bin",
     "freeze maip --for 90m --reason x",
-    "approve maip-g7 --key ann.key --minutes 15 --skip step-1",
-    "audit verify audit.bin --head 0000000000000000000000000000000000000000000000000000000000000000",
-    "history --limit 20 --timeout 600",
-    "why-not maip --to us-west-2",
-    "coordinator status",
-    "pki init",
-    "keys generate ann-1",
+    "run approve maip-g7 --key ann.key --minutes 15 --skip step-1",
+    "admin audit verify audit.bin --head 0000000000000000000000000000000000000000000000000000000000000000",
+    "run list --limit 20 --timeout 600",
+    "why maip --to us-west-2",
+    "admin cluster members",
+    "admin pki init",
+    "admin key generate ann-1",
 ];
 
 const WORDS: &[&str] =

@@ -23,7 +23,8 @@ pub fn entities() -> Target {
 
 pub fn snapshot() -> Target {
     let seeds = || vec![body(&snapshot_file(None)), body(&snapshot_file(Some("demo")))];
-    let reads = "snapshots and backups with a right checksum: by the coordinator, and by `meshctl backup verify`";
+    let reads =
+        "snapshots and backups with a right checksum: by the coordinator, and by `meshctl admin cluster verify-backup`";
     let target = Target::new("snapshot", reads, Shape::Messages, seeds, check);
     target.inputs(400).words(super::domain::WORDS).bytes_max(256 * 1024).allocates(BUFFERS, 1024)
 }
@@ -66,7 +67,7 @@ fn check(input: &[u8]) -> bool {
     })
 }
 
-/// What `meshctl backup verify` finds good is what a coordinator restores: a person relies on it.
+/// What `meshctl admin cluster verify-backup` finds good is what a coordinator restores: a person relies on it.
 fn both_agree(path: &Path) -> bool {
     let restored = backup::read(path, |_| Ok(()));
     let verified = meshctl::backup_file::verify(path);

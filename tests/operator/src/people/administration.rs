@@ -17,32 +17,34 @@ use crate::simulation::Simulation;
 impl Simulation {
     pub(super) fn administer(&mut self, verb: &str, line: &Line<'_>) -> Result<(), String> {
         let (service, by) = (service_id(line.service), BY.to_owned());
-        let name = line.words.get(2).copied().unwrap_or("eve");
+        let name = line.words.get(3).copied().unwrap_or("eve");
         let key = || KeyId::new(name).expect("a name");
         let command = match verb {
             "apply" => return self.apply(line),
-            "arm" => return self.arm(line),
-            "agents retire" | "agents replace" => return self.replace_agent(line, verb == "agents retire"),
-            "disarm" => Command::SetArmed { service, armed: false, writer: None, by },
-            "remove" => Command::RemoveService { service, by },
-            "keys enroll" => {
+            "service enable" => return self.arm(line),
+            "admin cluster retire-agent" | "admin cluster replace-agent" => {
+                return self.replace_agent(line, verb == "admin cluster retire-agent");
+            }
+            "service disable" => Command::SetArmed { service, armed: false, writer: None, by },
+            "service delete" => Command::RemoveService { service, by },
+            "admin key enroll" => {
                 let public_key = format!("{name:.<32}").into_bytes();
                 let hex: String = public_key.iter().map(|byte| format!("{byte:02x}")).collect();
                 let approvals = self.signatures(&auth::enroll_subject(&key(), name, &hex));
                 Command::EnrollKey { key: key(), owner: name.to_owned(), public_key, approvals, by }
             }
-            "keys revoke" => {
+            "admin key revoke" => {
                 Command::RevokeKey { key: key(), approvals: self.signatures(&auth::revoke_subject(&key())), by }
             }
-            "pki deny" => {
+            "admin pki revoke" => {
                 Command::DenyIdentity { holder: Holder::of_role(Role::Operator, name), reason: "left".to_owned(), by }
             }
-            "audit erase" => {
+            "admin audit erase" => {
                 let records = BTreeSet::from([1]);
                 let approvals = self.signatures(&auth::erase_subject(&records));
                 Command::Erase { records, runs: BTreeSet::new(), approvals, by }
             }
-            "coordinator remove" => {
+            "admin cluster remove" => {
                 let text = "remove 4".to_owned();
                 let approvals = self.signatures(&auth::membership_subject(&text));
                 self.commit(Command::NoteCoordinator { id: 4, name: "fourth".to_owned() })?;
@@ -87,7 +89,7 @@ impl Simulation {
             return self.commit(Command::SetArmed { service, armed: true, writer: line.region.map(region_id), by });
         };
         let writer = region_id(named);
-        if line.has("--despite-problems") {
+        if line.has("--force") {
             let approvals = self.signatures(&auth::writer_subject(&service, &writer));
             self.commit(Command::AcceptWriter { service, writer, approvals, by })?;
             self.world.regions.iter_mut().enumerate().for_each(|(region, state)| state.given_up = region != named);
@@ -98,7 +100,7 @@ impl Simulation {
             };
             if !(0..setup.regions()).all(|region| is_seen(region) && self.world.is_open(region) == (region == named)) {
                 return Err(format!(
-                    "two people can name it: `meshctl arm {service} --writer {writer} --despite-problems`"
+                    "two people can name it: `meshctl service enable {service} --writer {writer} --force`"
                 ));
             }
             self.commit(Command::SetArmed { service, armed: true, writer: Some(writer), by })?;

@@ -8,41 +8,46 @@ use super::Line;
 use crate::simulation::Simulation;
 
 /// Commands that have subcommands.
-const GROUPS: [&str; 10] =
-    ["migrate", "rollout", "traffic", "keys", "agents", "pki", "coordinator", "notices", "audit", "approval"];
-
-/// Advice that changes nothing in the mesh.
-const READ_ONLY: [&str; 20] = [
-    "status",
-    "doctor",
-    "watch",
-    "report",
-    "why",
-    "why-not",
-    "history",
-    "drills",
-    "plan",
-    "explain",
-    "check",
-    "import",
+const GROUPS: [&str; 13] = [
+    "admin",
+    "admin audit",
+    "admin cluster",
+    "admin key",
+    "admin pki",
+    "alert",
+    "generate",
+    "migrate",
+    "run",
     "service",
-    "notices",
-    "keys list",
-    "approval sign",
-    "rollout status",
-    "migrate plan",
-    "migrate status",
-    "pki issue",
+    "tools",
+    "traffic",
+    "traffic rollout",
 ];
 
-/// The first word of a line, with the subcommand if it has one.
+/// Advice that changes nothing in the mesh.
+const READ_ONLY: [&str; 13] = [
+    "status",
+    "doctor",
+    "why",
+    "run watch",
+    "run show",
+    "run list",
+    "explain",
+    "import",
+    "tools check",
+    "alert list",
+    "admin key list",
+    "admin key sign",
+    "admin pki issue",
+];
+
+/// The first word of a line, with its subcommands.
 pub fn verb(line: &str) -> &str {
-    let mut words = line.split(' ');
-    let first = words.next().unwrap_or_default();
-    match words.next().filter(|second| GROUPS.contains(&first) && !crate::setup::SERVICES.contains(second)) {
-        Some(second) => &line[..first.len() + 1 + second.len()],
-        None => first,
-    }
+    line.match_indices(' ').map(|(end, _)| &line[..end]).find(|start| !GROUPS.contains(start)).unwrap_or(line)
+}
+
+fn is_read_only(command: &str) -> bool {
+    READ_ONLY.contains(&verb(command)) || command.contains("--show-plan") || command.contains("--dry-run")
 }
 
 impl Simulation {
@@ -61,7 +66,7 @@ impl Simulation {
                 command.split(' ').map(|word| if word == "REGION" { region.to_owned() } else { self.role_of(word) });
             format!("meshctl {}", words.collect::<Vec<_>>().join(" "))
         };
-        commands.filter(|command| !READ_ONLY.contains(&verb(command))).map(line).collect()
+        commands.filter(|command| !is_read_only(command)).map(line).collect()
     }
 
     /// The role of the run that has this id. Any other word stays as it is.
@@ -79,7 +84,7 @@ impl Simulation {
 
     pub(super) fn run_of(&self, line: &Line<'_>) -> Result<&Run, &'static str> {
         let service = self.service(line.service).ok_or("no such service")?;
-        let id = match line.words.get(1).and_then(|word| word.split(':').next()) {
+        let id = match line.words.get(2).and_then(|word| word.split(':').next()) {
             Some("PROCEDURE") => service.procedure.as_ref(),
             Some("WORKFLOW") => service.workflows.last(),
             Some("FENCE") => service.closing.values().next().map(|closing| &closing.run),

@@ -3,24 +3,22 @@
 use crate::orders::SERVICE;
 
 /// These change nothing, or need files that a sequence does not have.
-const LEFT_OUT: [&str; 16] = [
+const LEFT_OUT: [&str; 13] = [
     "status",
-    "service",
-    "watch",
     "why",
-    "why-not",
-    "report",
-    "history",
+    "run watch",
+    "run show",
+    "run list",
+    "alert list",
     "doctor",
-    "drills",
-    "plan",
     "explain",
     "top",
     "ui",
     "apply",
     "emergency",
-    "approval",
+    "admin key sign",
 ];
+const READ_ONLY_FLAGS: [&str; 3] = ["--dry-run", "--show-plan", "--save-plan"];
 /// Those that [`super::Action::Meshctl`] replaces itself.
 const KNOWN_PLACEHOLDERS: [&str; 3] = ["RUN", "ACTIVE", "STANDBY"];
 
@@ -36,6 +34,12 @@ pub fn commands(text: &str) -> Vec<String> {
     found
 }
 
+/// The command's name, with its subcommand if it has one.
+pub fn verb(arguments: &str) -> String {
+    let is_group = ["run ", "service ", "traffic ", "alert "].iter().any(|group| arguments.starts_with(group));
+    arguments.split(' ').take(if is_group { 2 } else { 1 }).collect::<Vec<_>>().join(" ")
+}
+
 fn filled(command: &str) -> Option<String> {
     // Every second part is in quotes: a reason or a note.
     let parts = command.split('"').enumerate().map(|(nth, part)| if nth % 2 == 0 { part } else { "TEXT" });
@@ -48,19 +52,19 @@ fn filled(command: &str) -> Option<String> {
     };
     let words: Vec<&str> = command.split_whitespace().map(fill).collect();
     let is_blank = |word: &&str| word.chars().all(|it| it.is_ascii_uppercase()) && !KNOWN_PLACEHOLDERS.contains(word);
-    let only_reads = match words.as_slice() {
-        [] | ["reconcile"] | ["notices"] | ["notices", SERVICE] => true,
-        [verb, ..] => LEFT_OUT.contains(verb) || words.contains(&"--dry-run"),
-    };
-    (!only_reads && !words.iter().any(is_blank)).then(|| words.join(" "))
+    let line = words.join(" ");
+    let only_reads = matches!(line.as_str(), "" | "run resolve")
+        || LEFT_OUT.iter().any(|verb| line.starts_with(verb))
+        || words.iter().any(|word| READ_ONLY_FLAGS.contains(word));
+    (!only_reads && !words.iter().any(is_blank)).then_some(line)
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn only_complete_commands_that_change_something_are_advice() {
-        let text = "see `meshctl report orders-g2`, then `meshctl retry orders-g2`\n  \
-                    meshctl abort RUN --reason \"no way\"   undoes it\n`meshctl approve orders-g2 --skip STEP`";
-        assert_eq!(super::commands(text), ["retry orders-g2", "abort RUN --reason advised"]);
+        let text = "see `meshctl run show orders-g2`, then `meshctl run retry orders-g2`\n  \
+                    meshctl run abort RUN --reason \"no way\"   undoes it\n`meshctl run approve orders-g2 --skip STEP`";
+        assert_eq!(super::commands(text), ["run retry orders-g2", "run abort RUN --reason advised"]);
     }
 }

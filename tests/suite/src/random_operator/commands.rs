@@ -16,7 +16,7 @@ const WATCHED_FOR: Duration = Duration::from_secs(30);
 const SHORT_FREEZE: Duration = Duration::from_secs(10);
 const ADMIN: &str = "profile";
 /// They ask nothing, and refuse `--yes`.
-const WITHOUT_YES: [&str; 2] = ["reconcile", "notices"];
+const WITHOUT_YES: [&str; 3] = ["run resolve", "alert ack", "alert test"];
 const HELD: i32 = 6;
 
 struct Output {
@@ -42,12 +42,12 @@ impl Testbed {
             words.push(filled);
         }
         let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let verb = words[0];
-        if !WITHOUT_YES.contains(&verb) && !words.contains(&"--yes") {
+        let verb = advice::verb(arguments);
+        if !WITHOUT_YES.contains(&verb.as_str()) && !words.contains(&"--yes") {
             words.push("--yes");
         }
         let (began, mut is_accepted) = (self.observers.log.now(), false);
-        let people: &[&str] = if verb == "approve" { &APPROVERS } else { &[ADMIN] };
+        let people: &[&str] = if verb == "run approve" { &APPROVERS } else { &[ADMIN] };
         for person in people {
             let Output { code, stdout, stderr } = self.meshctl(person, &words).await?;
             self.last_output = format!("{stderr}{stdout}");
@@ -57,12 +57,12 @@ impl Testbed {
         if is_accepted {
             self.count(&format!("meshctl {verb}"));
             self.observers.log.with(|history| match words.as_slice() {
-                ["approve", ..] => history.approvals.push(began),
+                ["run", "approve", ..] => history.approvals.push(began),
                 ["freeze", ..] => {
                     let until = if words.contains(&"10s") { history.now + SHORT_FREEZE } else { Duration::MAX };
                     history.reprieves.insert(format!("freeze at {began:?}"), (began, until));
                 }
-                ["reconcile", run, ..] => {
+                ["run", "resolve", run, ..] => {
                     history.moves.iter_mut().filter(|done| done.run == *run).for_each(|done| done.is_listed = true);
                 }
                 _ => {}
@@ -100,7 +100,7 @@ impl Testbed {
 
     /// The newest first; none without a quorum.
     pub(super) async fn runs(&self) -> Result<Vec<Value>, String> {
-        Ok(self.json(&["history", SERVICE, "-n", "100"]).await?.as_array().cloned().unwrap_or_default())
+        Ok(self.json(&["run", "list", SERVICE, "-n", "100"]).await?.as_array().cloned().unwrap_or_default())
     }
 
     async fn run_where(&self, wanted: fn(&Value) -> bool, or_newest: bool) -> Result<Option<String>, String> {

@@ -15,7 +15,7 @@ use crate::orders::REGIONS;
 /// Below the directory of the pair.
 const COPY_DEPTH_MAX: usize = 3;
 const NO_LOSS: &str = "lost no accepted write";
-/// With this text `meshctl reconcile` announces an entry for a region that is not fenced yet.
+/// With this text `meshctl run resolve` announces an entry for a region that is not fenced yet.
 const NOT_LISTED_YET: &str = "may still accept writes";
 
 impl Testbed {
@@ -42,13 +42,13 @@ impl Testbed {
                 ended,
                 is_automatic_failover: run["kind"] == "failover" && run["requested_by"] == "mesh",
                 lost_rows: span.map_or(0, |span| span.rows.iter().filter(|row| !kept.contains(row)).count()),
-                reports_no_loss: self.read(&["report", name]).await?.contains(NO_LOSS),
+                reports_no_loss: self.read(&["run", "show", name]).await?.contains(NO_LOSS),
                 is_listed: false,
             };
             log.with(|history| history.moves.push(done));
         }
         if log.with(|history| history.moves.iter().any(|done| done.lost_rows > 0 && !done.is_listed)) {
-            let listed = self.read(&["reconcile"]).await?;
+            let listed = self.read(&["run", "resolve"]).await?;
             let is_listed = |done: &Move| listed.contains(&done.run) || listed.contains(NOT_LISTED_YET);
             log.with(|history| history.moves.iter_mut().for_each(|done| done.is_listed |= is_listed(done)));
         }

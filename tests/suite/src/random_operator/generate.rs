@@ -24,7 +24,7 @@ const ALWAYS: Choices = &[
     (1, "policy protect automatic"),
     (1, "meshctl freeze orders --for 10s --reason test"),
     (1, "meshctl unfreeze orders"),
-    (1, "meshctl ack orders"),
+    (1, "meshctl service reset-cooldown orders"),
     (2, "move-record standby; wait"),
     (2, "stop-database active; wait"),
     (2, "stop-database standby"),
@@ -44,8 +44,8 @@ const WITH_A_STANDBY: Choices = &[
     (4, "promote standby"),
 ];
 const DURING_A_RUN: Choices = &[
-    (20, "meshctl pause RUN"),
-    (14, "meshctl abort RUN --reason test; wait"),
+    (20, "meshctl run pause RUN"),
+    (14, "meshctl run abort RUN --reason test; wait"),
     (14, "promote standby"),
     (6, "reopen-fence active"),
     (6, "kill-leader"),
@@ -57,31 +57,31 @@ const DURING_A_RUN: Choices = &[
     (2, "meshctl drill orders --end test"),
 ];
 const WITH_A_STOPPED_RUN: Choices = &[
-    (8, "meshctl resume RUN; wait"),
-    (6, "meshctl retry RUN; wait"),
-    (16, "meshctl abort RUN --reason test; wait"),
-    (8, "meshctl approve RUN; wait"),
+    (8, "meshctl run resume RUN; wait"),
+    (6, "meshctl run retry RUN; wait"),
+    (16, "meshctl run abort RUN --reason test; wait"),
+    (8, "meshctl run approve RUN; wait"),
     (10, "advice 0; wait"),
     (8, "promote standby"),
     (8, "reopen-fence active"),
     (5, "wait"),
 ];
 const WITHOUT_THE_ACTIVE_REGION: Choices =
-    &[(40, "meshctl failover orders --to STANDBY; meshctl approve RUN; wait"), (6, "meshctl failover orders")];
+    &[(40, "meshctl failover orders --to STANDBY; meshctl run approve RUN; wait"), (6, "meshctl failover orders")];
 const AFTER_A_MOVE: Choices = &[
-    (8, "meshctl protect orders"),
-    (3, "meshctl protect orders --no-wait"),
+    (8, "meshctl service reprotect orders"),
+    (3, "meshctl service reprotect orders --no-wait"),
     (8, "meshctl failback orders"),
-    (5, "meshctl rejoin STANDBY"),
+    (5, "meshctl service reprotect --postgresql-only --in STANDBY"),
     (10, "reopen-fence standby; wait"),
-    (2, "meshctl reconcile FAILOVER --note test"),
+    (2, "meshctl run resolve FAILOVER --note test"),
     (2, "meshctl failover orders --to STANDBY"),
 ];
 const AFTER_A_PROMOTION_BY_HAND: Choices = &[
     (8, "meshctl failover orders --to STANDBY"),
     (8, "meshctl switchover orders --to STANDBY"),
     (8, "stop-database standby"),
-    (12, "meshctl rejoin STANDBY"),
+    (12, "meshctl service reprotect --postgresql-only --in STANDBY"),
 ];
 const AFTER_A_FAULT: Choices = &[(25, "recover; wait")];
 const WITH_A_STOPPED_DATABASE: Choices =
@@ -141,14 +141,14 @@ impl Guess {
         match action {
             Action::Meshctl(arguments) => {
                 self.run_in_progress = arguments.ends_with("--no-wait");
-                match arguments.split(' ').next().unwrap_or_default() {
+                match super::advice::verb(arguments).as_str() {
                     "failover" | "switchover" | "failback" => {
                         self.run_stopped |= self.promoted_by_hand || self.stopped_databases > 0;
                         self.no_standby = true;
                     }
-                    "protect" | "rejoin" => self.no_standby = false,
-                    "abort" => (self.run_stopped, self.no_standby) = (false, false),
-                    "resume" | "retry" | "approve" => self.run_stopped = false,
+                    "service reprotect" => self.no_standby = false,
+                    "run abort" => (self.run_stopped, self.no_standby) = (false, false),
+                    "run resume" | "run retry" | "run approve" => self.run_stopped = false,
                     _ => {}
                 }
             }

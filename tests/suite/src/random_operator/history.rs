@@ -76,7 +76,7 @@ pub struct Move {
     /// Rows that the old server had acknowledged, and that the new one lacks.
     pub lost_rows: usize,
     pub reports_no_loss: bool,
-    /// `meshctl reconcile` has named the run, or a person has resolved it.
+    /// `meshctl run resolve` has named the run, or a person has resolved it.
     pub is_listed: bool,
 }
 

@@ -141,7 +141,7 @@ impl Judge<'_> {
                 self.violate(Rule::Truthful, format!("{run} lost {lost} rows, and its report states no loss"));
             }
             if lost > 0 && !done.is_listed {
-                let what = format!("{run} lost {lost} rows, and `meshctl reconcile` did not list it");
+                let what = format!("{run} lost {lost} rows, and `meshctl run resolve` did not list it");
                 self.require(Rule::Truthful, since_end, can_fence_both, &what);
             }
             if done.is_automatic_failover {

@@ -75,8 +75,8 @@ impl Testbed {
         orders.until_well().await?;
         for person in APPROVERS {
             let key = orders.layout.key(person).display().to_string();
-            orders.ctl(&["keys", "generate", "--name", person, "--owner", person, "-o", &key]).await?;
-            orders.ctl(&["--timeout", "60", "keys", "enroll", &format!("{key}.pub"), "--yes"]).await?;
+            orders.ctl(&["admin", "key", "generate", "--name", person, "--owner", person, "--file", &key]).await?;
+            orders.ctl(&["--timeout", "60", "admin", "key", "enroll", &format!("{key}.pub"), "--yes"]).await?;
         }
         let mut testbed = Self {
             observers: Observers::start(&orders, leased, name_server.address).map_err(|error| error.to_string())?,
@@ -97,7 +97,7 @@ impl Testbed {
         if !testbed.apply().await? {
             return Err(testbed.last_output.clone());
         }
-        testbed.orders.ctl(&["--timeout", "60", "traffic", "setup", SERVICE, "--yes"]).await?;
+        testbed.orders.ctl(&["--timeout", "60", "traffic", "init", SERVICE, "--yes"]).await?;
         testbed.orders.until_well().await?;
         testbed.fired.clear();
         testbed.notes.clear();
@@ -150,9 +150,9 @@ impl Testbed {
     }
 
     pub async fn finish(mut self) -> Result<Outcome, String> {
-        for arguments in [["status"], ["history"], ["reconcile"]] {
-            let output = self.read(&arguments).await?;
-            self.note(format!("at the end, meshctl {}\n{output}", arguments[0]));
+        for arguments in [&["status"][..], &["run", "list"], &["run", "resolve"]] {
+            let output = self.read(arguments).await?;
+            self.note(format!("at the end, meshctl {}\n{output}", arguments.join(" ")));
         }
         if let Some(ended) = self.orders.processes.first_ended() {
             return Err(format!("{} ended by itself: {}", ended.name, ended.tail().join("\n")));

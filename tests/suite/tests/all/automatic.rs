@@ -44,7 +44,7 @@ async fn a_region_s_death_moves_the_service_without_a_command() {
     rig.lead_from(WITNESS).await;
     rig.lose(LOST).await;
     moves(&rig, 1, NEW).await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn notify_only_tells() {
     tokio::time::sleep(QUIET).await;
     assert!(rig.failovers(WEB).await.is_empty());
     assert_eq!(rig.applied().await, before, "something was changed");
-    let shown = rig.ctl(&["service", WEB]).await.expect(0);
+    let shown = rig.ctl(&["status", WEB]).await.expect(0);
     assert!(shown.stdout.contains("meshctl failover web --to us-west-2"), "{}", shown.stdout);
 }
 
@@ -151,6 +151,6 @@ async fn a_cool_down_survives_a_restart_of_all_coordinators_and_ends_with_a_pers
     assert_eq!(blocking(&judged), ["cool-down"], "{judged}");
     tokio::time::sleep(QUIET).await;
     assert_eq!(rig.failovers(WEB).await.len(), 1, "it moved within its cool-down");
-    rig.ctl(&["ack", WEB]).await.expect(0);
+    rig.ctl(&["service", "reset-cooldown", WEB]).await.expect(0);
     moves(&rig, 2, LOST).await;
 }

@@ -1,11 +1,11 @@
-//! `meshctl copy` and `meshctl check` follow AWS's standard settings. `AWS_ENDPOINT_URL` is not set here, so a call that
+//! `meshctl tools copy` and `meshctl tools check` follow AWS's standard settings. `AWS_ENDPOINT_URL` is not set here, so a call that
 //! ignores a setting does not reach the double.
 
 use mesh_suite::copying::{EAST, FROM, Site, TABLE, TO, WEST};
 use serde_json::json;
 
-const COPY_TABLE: [&str; 7] = ["copy", "table", TABLE, "--from", EAST, "--to", WEST];
-const COPY_BUCKET: [&str; 4] = ["copy", "bucket", FROM, TO];
+const COPY_TABLE: [&str; 8] = ["tools", "copy", "table", TABLE, "--from", EAST, "--to", WEST];
+const COPY_BUCKET: [&str; 5] = ["tools", "copy", "bucket", FROM, TO];
 const MANIFEST: &str = r#"
 apiVersion: mesh/v1
 service: site-data
@@ -31,11 +31,11 @@ async fn each_service_is_called_at_the_endpoint_that_its_variable_names() {
     run(&["DYNAMODB", "DYNAMODB_STREAMS"], &COPY_TABLE).await;
     run(&["S3"], &COPY_BUCKET).await;
     assert!(site.differing().is_empty(), "{:?}", site.differing());
-    run(&["SECRETS_MANAGER"], &["copy", "secrets", "--from", EAST, "--to", WEST]).await;
+    run(&["SECRETS_MANAGER"], &["tools", "copy", "secrets", "--from", EAST, "--to", WEST]).await;
 
     let manifest = site.home().join("site-data.yaml").display().to_string();
     std::fs::write(&manifest, MANIFEST).expect("it can be written");
-    run(&["STS", "ACCOUNT", "DYNAMODB"], &["check", &manifest, "--read-only"]).await;
+    run(&["STS", "ACCOUNT", "DYNAMODB"], &["tools", "check", &manifest, "--read-only"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

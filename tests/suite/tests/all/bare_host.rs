@@ -18,6 +18,6 @@ async fn run(command: &str) -> (Option<i32>, String) {
 
 #[tokio::test]
 async fn meshctl_names_the_missing_certificates() {
-    let (code, said) = run("meshctl copy verify table orders --from us-east-1 --to us-west-2").await;
+    let (code, said) = run("meshctl tools copy verify table orders --from us-east-1 --to us-west-2").await;
     assert!(code == Some(1) && said.contains(NO_CERTIFICATES), "{code:?}: {said}");
 }

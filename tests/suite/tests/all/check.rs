@@ -1,4 +1,4 @@
-//! `meshctl check`: what is wrong is mended by the command beside it, and what could not be looked at is unknown.
+//! `meshctl tools check`: what is wrong is mended by the command beside it, and what could not be looked at is unknown.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
@@ -49,7 +49,7 @@ async fn what_is_wrong_is_mended_by_the_command_beside_it_and_what_is_denied_is_
     std::fs::write(site.home().join("site-data.yaml"), MANIFEST).expect("it can be written");
     std::fs::write(site.home().join("replication.json"), REPLICATION).expect("it can be written");
 
-    let check = "meshctl check site-data.yaml -e prod --json";
+    let check = "meshctl tools check site-data.yaml -e prod --json";
     let first = findings(&site.shell(check).await.expect(1).json(), "problem");
     let wrong = |what: &str| first.iter().any(|(subject, _)| subject.ends_with(what));
     assert!(["versioning", "public access", "replication", "billing"].into_iter().all(wrong), "{first:?}");
@@ -68,7 +68,7 @@ async fn what_is_wrong_is_mended_by_the_command_beside_it_and_what_is_denied_is_
     let differing = site.double().world(|world| mesh_double::control::data::differing_objects(world, FROM, TO));
     assert_eq!(differing.expect("both are there"), [""; 0], "older objects are there, and no test object is left");
 
-    let role = format!("meshctl check site-data.yaml -e staging --mfa {DEVICE} --json --mfa-code");
+    let role = format!("meshctl tools check site-data.yaml -e staging --mfa {DEVICE} --json --mfa-code");
     assert_eq!(findings(&site.shell(&format!("{role} 000000")).await.expect(2).json(), "unknown").len(), 1);
     site.shell(&format!("{role} 123456")).await.expect(0);
 
@@ -87,7 +87,7 @@ async fn a_region_that_the_account_has_not_opted_in_to_is_a_problem() {
     let manifest = MANIFEST.split("  buckets:").next().expect("it has a beginning");
     let manifest = format!("{manifest}  tables: [{{ name: orders }}]\n");
     std::fs::write(site.home().join("site-data.yaml"), manifest).expect("it can be written");
-    let check = "meshctl check site-data.yaml -e prod --json";
+    let check = "meshctl tools check site-data.yaml -e prod --json";
     let enable = (format!("region {WEST}"), format!("aws account enable-region --region-name {WEST}"));
     assert_eq!(findings(&site.shell(check).await.expect(1).json(), "problem"), [enable]);
     site.double().world(|world| world.settings.disabled_regions.clear());

@@ -7,7 +7,7 @@ async fn leadership_moves_when_it_is_told_to_and_the_audit_verifies() {
     let rig = Rig::raise().await;
     let leader = rig.leader().await;
     let target = (1..=3).find(|node| format!("coordinator-{node}") != leader).expect("another node").to_string();
-    rig.ctl(&["coordinator", "transfer", &target, "--yes"]).await.expect(0);
+    rig.ctl(&["admin", "cluster", "transfer-leader", &target, "--yes"]).await.expect(0);
     let mesh = rig.mesh();
     let deadline = std::time::Instant::now() + mesh_suite::rig::LONG;
     while rig.leader().await != format!("coordinator-{target}") {
@@ -16,16 +16,16 @@ async fn leadership_moves_when_it_is_told_to_and_the_audit_verifies() {
     }
     assert!(mesh.status(false).await.is_ok());
 
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     let file = rig.path("audit.bin");
     let path = file.display().to_string();
-    rig.ctl(&["audit", "export", "-o", &path]).await.expect(0);
-    rig.ctl(&["audit", "verify", &path]).await.expect(0);
+    rig.ctl(&["admin", "audit", "export", "--file", &path]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify", &path]).await.expect(0);
     let mut bytes = std::fs::read(&file).expect("the export");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 0x01;
     std::fs::write(&file, &bytes).expect("a changed export");
-    rig.ctl(&["audit", "verify", &path]).await.expect(1);
+    rig.ctl(&["admin", "audit", "verify", &path]).await.expect(1);
 }
 
 /// What two people sign, as options of the command that needs it.
@@ -34,7 +34,7 @@ async fn signed(rig: &Rig, subject: &str) -> Vec<String> {
     for person in ["ann", "bob"] {
         let file = rig.path(&format!("{person} {subject}.approval")).display().to_string();
         let key = rig.stand.layout.key(person).display().to_string();
-        let sign = ["approval", "sign", "--subject", subject, "--key", &key, "-o", &file, "--yes"];
+        let sign = ["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"];
         rig.ctl_as(person, &sign).await.expect(0);
         options.extend(["--approval".to_owned(), file]);
     }
@@ -58,13 +58,13 @@ async fn an_erasure_and_a_removal_need_two_people_once_keys_are_enrolled() {
     rig.adopt("maip", &format!("{manifest}# swordfish\n")).await;
     let index_of_last = async |file: &str| {
         let path = rig.path(file).display().to_string();
-        rig.ctl(&["audit", "export", "-o", &path]).await.expect(0);
-        let records = rig.ctl(&["--json", "audit", "list", &path, "--service", "maip"]).await.expect(0).json();
+        rig.ctl(&["admin", "audit", "export", "--file", &path]).await.expect(0);
+        let records = rig.ctl(&["--json", "admin", "audit", "list", &path, "--service", "maip"]).await.expect(0).json();
         let applied = records.as_array().expect("records").iter().filter(|record| record["kind"] == "apply-manifest");
         applied.filter_map(|record| record["index"].as_u64()).next_back().expect("it was applied").to_string()
     };
     let index = index_of_last("before").await;
-    let erase = ["audit", "erase", "--index", &index, "--yes"];
+    let erase = ["admin", "audit", "erase", "--index", &index, "--yes"];
     let in_force = rig.ctl(&erase).await;
     assert!(in_force.code != 0 && in_force.stderr.contains("in force"), "{in_force:?}");
     rig.adopt("maip", &manifest).await;
@@ -73,11 +73,12 @@ async fn an_erasure_and_a_removal_need_two_people_once_keys_are_enrolled() {
     let says_it =
         |file: &str| String::from_utf8_lossy(&std::fs::read(rig.path(file)).expect("read")).contains("swordfish");
     assert!(says_it("before") && !says_it("after"));
-    rig.ctl(&["audit", "verify"]).await.expect(0).says("1 of them have no content");
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0).says("1 of them have no content");
 
     let leader = rig.leader().await;
     let other = (1..=3).find(|node| format!("coordinator-{node}") != leader).expect("another node").to_string();
-    with_two_people(&rig, &format!("membership remove {other}"), &["coordinator", "remove", &other, "--yes"]).await;
+    with_two_people(&rig, &format!("membership remove {other}"), &["admin", "cluster", "remove", &other, "--yes"])
+        .await;
     let status = rig.mesh().membership().await.expect("a membership");
     assert_eq!(status.members.len(), 2, "{status:?}");
 }

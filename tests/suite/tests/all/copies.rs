@@ -1,4 +1,4 @@
-//! `meshctl copy`: whatever is written meanwhile and whenever it is killed, the target ends as the source is, and nothing that
+//! `meshctl tools copy`: whatever is written meanwhile and whenever it is killed, the target ends as the source is, and nothing that
 //! somebody else has written there is lost.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
@@ -26,8 +26,8 @@ const POLL: Duration = Duration::from_millis(50);
 /// Three minutes.
 const POLLS_MAX: usize = 3600;
 
-const COPY_TABLE: [&str; 9] = ["copy", "table", TABLE, "--from", EAST, "--to", WEST, "--share", "100"];
-const COPY_BUCKET: [&str; 6] = ["copy", "bucket", FROM, TO, "--part-size", "5"];
+const COPY_TABLE: [&str; 10] = ["tools", "copy", "table", TABLE, "--from", EAST, "--to", WEST, "--share", "100"];
+const COPY_BUCKET: [&str; 7] = ["tools", "copy", "bucket", FROM, TO, "--part-size", "5"];
 
 fn with<'a>(command: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [command, more].concat()
@@ -93,13 +93,13 @@ async fn a_table_and_a_bucket_arrive_whole_while_they_are_written_and_the_copy_i
     site.run(&COPY_BUCKET).await.expect(0);
     assert!(site.differing().is_empty(), "seed {seed}: {:?}", site.differing());
 
-    let verify = ["copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST, "--share", "100"];
+    let verify = ["tools", "copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST, "--share", "100"];
     site.run(&verify).await.expect(0).says("is equal");
-    site.run(&["copy", "verify", "bucket", FROM, TO]).await.expect(0).says("are equal");
+    site.run(&["tools", "copy", "verify", "bucket", FROM, TO]).await.expect(0).says("are equal");
     site.write(WEST, "item-7", Some("other"));
     write_object(&site.double(), TO, "large", None);
     site.run(&verify).await.expect(1).says("item-7");
-    site.run(&["copy", "verify", "bucket", FROM, TO]).await.expect(1).says("large: missing in the target");
+    site.run(&["tools", "copy", "verify", "bucket", FROM, TO]).await.expect(1).says("large: missing in the target");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -186,7 +186,7 @@ async fn what_cannot_be_copied_is_named_and_nobody_waits_for_it() {
 async fn a_copy_keeps_to_its_share_names_a_missing_permission_and_has_a_way_back() {
     let site = Site::raise(Some((1000, 100)), &json!({})).await;
     site.fill(300, 0);
-    let half = ["copy", "table", TABLE, "--from", EAST, "--to", WEST, "--share", "50"];
+    let half = ["tools", "copy", "table", TABLE, "--from", EAST, "--to", WEST, "--share", "50"];
     let now_ms = || site.double().world(|world| world.now_ms);
     let began_ms = now_ms();
     site.run(&half).await.expect(0);
@@ -200,7 +200,7 @@ async fn a_copy_keeps_to_its_share_names_a_missing_permission_and_has_a_way_back
     assert!(used >= 300.0 && used <= 50.0 * seconds + two_batches, "{used} units in {seconds} s");
 
     // The service has moved: the old region is kept as the new one is.
-    let back = ["copy", "table", TABLE, "--from", WEST, "--to", EAST, "--only-changes", "--share", "100"];
+    let back = ["tools", "copy", "table", TABLE, "--from", WEST, "--to", EAST, "--only-changes", "--share", "100"];
     site.run(&with(&back, &["--begin"])).await.expect(0);
     site.write(WEST, "item-1", Some("after the cutover"));
     site.write(WEST, "item-2", None);
@@ -213,7 +213,7 @@ async fn a_copy_keeps_to_its_share_names_a_missing_permission_and_has_a_way_back
     let allow = json!({ "Effect": "Allow", "Action": ["dynamodb:DescribeTable"], "Resource": "*" });
     let policy = json!({ "Version": "2012-10-17", "Statement": [allow] });
     site.double().world(|world| world.access_keys.get_mut("test").expect("it is there").policy = Some(policy));
-    let denied = site.run(&["copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST]).await.expect(4);
+    let denied = site.run(&["tools", "copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST]).await.expect(4);
     assert!(denied.stderr.contains("need the permission dynamodb:Scan"), "{denied:?}");
 }
 
@@ -246,8 +246,8 @@ async fn a_bucket_has_a_way_back_although_its_copies_have_other_etags() {
     let site = Site::raise(None, &json!({})).await;
     site.fill(0, 3);
     site.run(&with(&COPY_BUCKET, &["--kms-key", "alias/west"])).await.expect(0);
-    site.run(&["copy", "bucket", TO, FROM]).await.expect(3).says("another object of that name");
-    let back = ["copy", "bucket", TO, FROM, "--only-changes"];
+    site.run(&["tools", "copy", "bucket", TO, FROM]).await.expect(3).says("another object of that name");
+    let back = ["tools", "copy", "bucket", TO, FROM, "--only-changes"];
     site.run(&with(&back, &["--begin"])).await.expect(0).says("0 objects copied");
     write_object(&site.double(), TO, "folder-0/object-0", Some("new"));
     write_object(&site.double(), TO, "folder-1/object-1", None);
@@ -260,7 +260,7 @@ async fn a_bucket_has_a_way_back_although_its_copies_have_other_etags() {
     let lost = site.run(&with(&back, &["--state", &elsewhere])).await.expect(3);
     assert!(lost.stderr.contains("no saved progress"), "{lost:?}");
     site.run(&with(&back, &["--state", &elsewhere, "--begin"])).await.expect(3).says("folder-0/object-0");
-    site.run(&["copy", "verify", "bucket", TO, FROM]).await.expect(1).says("another content");
+    site.run(&["tools", "copy", "verify", "bucket", TO, FROM]).await.expect(1).says("another content");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -302,8 +302,8 @@ async fn equal_contents_with_other_settings_are_not_equal() {
         let bucket = world.s3.buckets.get_mut(TO).expect("it is there");
         bucket.settings.insert("LifecycleConfiguration", Node::map().with("Rule", rule));
     });
-    let table = ["copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST];
-    let bucket = ["copy", "verify", "bucket", FROM, TO];
+    let table = ["tools", "copy", "verify", "table", TABLE, "--from", EAST, "--to", WEST];
+    let bucket = ["tools", "copy", "verify", "bucket", FROM, TO];
     for (verify, named) in [(&table[..], "time to live differs: attribute expires"), (&bucket[..], "Days(30)")] {
         let said = site.run(verify).await.expect(1).says(named);
         let partly = site.run(&with(verify, &["--ignore-settings"])).await.expect(0).says("not compared");
@@ -327,8 +327,8 @@ async fn only_a_secret_that_the_copy_has_created_and_nobody_has_changed_is_delet
         let is_deleted = |name: &&str| call(region, "DescribeSecret", named(name)).get("DeletedDate").is_some();
         names.into_iter().filter(is_deleted).collect()
     };
-    let copy = ["copy", "secrets", "--from", EAST, "--to", WEST];
-    let verify = ["copy", "verify", "secrets", "--from", EAST, "--to", WEST];
+    let copy = ["tools", "copy", "secrets", "--from", EAST, "--to", WEST];
+    let verify = ["tools", "copy", "verify", "secrets", "--from", EAST, "--to", WEST];
     site.run(&copy).await.expect(0);
     call(
         EAST,
@@ -389,7 +389,7 @@ async fn a_secret_arrives_without_being_written_or_shown() {
     put(EAST, "CreateSecret", "prod/api", 3, "\"quoted\" \\ é");
     put(WEST, "CreateSecret", "prod/api", 4, "theirs");
 
-    let copy = ["copy", "secrets", "--from", EAST, "--to", WEST, "--prefix", "prod/"];
+    let copy = ["tools", "copy", "secrets", "--from", EAST, "--to", WEST, "--prefix", "prod/"];
     let said = site.run(&copy).await.expect(1).says("created").says("has a value that was not copied");
     assert_eq!((value(WEST, "prod/db").as_str(), value(WEST, "prod/api").as_str()), (VALUE, "theirs"));
     let seen = format!("{}{}", said.stdout, said.stderr);
@@ -402,8 +402,8 @@ async fn a_secret_arrives_without_being_written_or_shown() {
     put(EAST, "PutSecretValue", "prod/db", 6, "rotated again");
     site.run(&copy).await.expect(0).says("updated");
     assert_eq!(value(WEST, "prod/db"), "rotated again");
-    site.run(&["copy", "verify", "secrets", "--from", EAST, "--to", WEST]).await.expect(1).says("missing");
-    let all = ["copy", "secrets", "--from", EAST, "--to", WEST, "--replicate"];
+    site.run(&["tools", "copy", "verify", "secrets", "--from", EAST, "--to", WEST]).await.expect(1).says("missing");
+    let all = ["tools", "copy", "secrets", "--from", EAST, "--to", WEST, "--replicate"];
     site.run(&all).await.expect(0).says("a replica");
     assert_eq!(value(WEST, "test/db"), VALUE);
 }

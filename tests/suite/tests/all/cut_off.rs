@@ -86,7 +86,7 @@ async fn a_leader_is_cut_off(cut: impl Fn(&Relays, &str, &str)) {
     relays.heal();
     rig.until_replicas_agree().await;
     rig.until_whole().await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     rig.judge_failover(&done).await;
 }
 

@@ -27,7 +27,7 @@ const RULES: &str = "safety:\n  - { name: same-items, rule: items-equal(merchant
                      - { name: fresh, rule: lag(database) < 20s }\n  - { name: others-on, rule: regions-on >= 1 }\n  \
                      - { name: database-first, rule: traffic after promotion }\n";
 
-/// The rule as `why-not` has it: its state, and its text.
+/// The rule as `why` has it: its state, and its text.
 fn rule(judged: &Value, name: &str) -> Option<(String, String)> {
     let rules = judged["rules"].as_array()?;
     let text = |rule: &Value| rule["text"].as_str().unwrap_or_default().to_owned();
@@ -44,7 +44,7 @@ async fn until_rule(rig: &Rig, name: &str, state: &str, words: &str) -> String {
 /// A plan as two people would look at it: its file, and its hash.
 async fn plan(rig: &Rig, name: &str) -> (String, String) {
     let file = rig.path(name).display().to_string();
-    let args = ["--json", "plan", "failover", "--to", NEW, "--service", SERVICE, "--save", &file];
+    let args = ["--json", "failover", "--to", NEW, "--service", SERVICE, "--save-plan", &file];
     let said = rig.ctl(&args).await.expect(0).json();
     let hash = said["plans"][0]["hash"].as_str().unwrap_or_else(|| panic!("no hash: {said}")).to_owned();
     (file, hash)
@@ -58,7 +58,8 @@ impl People<'_> {
         let (path, key) =
             (self.0.path(file).display().to_string(), self.0.stand.layout.key(person).display().to_string());
         let subject = format!("override-rule {rule} {SERVICE} {hash}");
-        let args = ["approval", "sign", "--subject", &subject, "--key", &key, "--minutes", "30", "-o", &path, "--yes"];
+        let args =
+            ["admin", "key", "sign", "--subject", &subject, "--key", &key, "--minutes", "30", "--file", &path, "--yes"];
         self.0.ctl_as(person, &args).await.expect(0);
         path
     }
@@ -129,9 +130,9 @@ async fn counts_that_differ_hold_a_failover_back_until_two_people_set_the_rule_a
     let done = rig.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert_eq!(done.overrides.iter().collect::<Vec<_>>(), ["same-items"]);
-    let report = rig.ctl(&["report", run.as_str()]).await.expect(0).stdout;
+    let report = rig.ctl(&["run", "show", run.as_str()]).await.expect(0).stdout;
     assert!(report.contains("safety rule same-items, by two people"), "{report}");
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 #[tokio::test]

@@ -75,11 +75,12 @@ async fn a_disk_is_full(leads: bool) {
         let deadline = Instant::now() + LONG;
         while rig.leader().await != name {
             assert!(Instant::now() < deadline, "{name} never led");
-            let said = rig.ctl(&["coordinator", "transfer", node, "--yes"]).await;
+            let said = rig.ctl(&["admin", "cluster", "transfer-leader", node, "--yes"]).await;
             assert!([0, 3, 5].contains(&said.code), "{said:?}");
         }
         // It would take the room that the log needs.
-        let backup = rig.ctl(&["coordinator", "backup", "-o", &rig.path("backup").display().to_string()]).await;
+        let backup =
+            rig.ctl(&["admin", "cluster", "backup", "--file", &rig.path("backup").display().to_string()]).await;
         assert!(backup.code != 0 && backup.stderr.contains("make room"), "{backup:?}");
     }
     let ballast = fill(disk.at());
@@ -97,7 +98,7 @@ async fn a_disk_is_full(leads: bool) {
     rig.until_replicas_agree().await;
     rig.kill(&followers(&name)[0]);
     rig.leader().await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     rig.kill(&name);
     drop(disk);
 }
@@ -155,7 +156,7 @@ async fn a_node_whose_log_was_cut_short_says_so_and_does_not_vote() {
     assert_eq!(alone.code, 5, "a node whose log was cut short has voted: {alone:?}");
     rig.restart(&gone);
     rig.leader().await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 fn garble(path: &Path) {
@@ -202,7 +203,7 @@ async fn the_stored_state_is_built_anew_whatever_became_of_its_files() {
     let deadline = Instant::now() + LONG;
     while rig.leader().await != name {
         assert!(Instant::now() < deadline, "{name} never led");
-        rig.ctl(&["coordinator", "transfer", &node, "--yes"]).await;
+        rig.ctl(&["admin", "cluster", "transfer-leader", &node, "--yes"]).await;
     }
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }

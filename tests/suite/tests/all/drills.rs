@@ -50,15 +50,15 @@ async fn a_drill_moves_a_service_out_and_home_and_no_client_loses_a_write() {
     let kept = list(&address(OLD)).await.expect("the database lists its writes");
     assert_eq!((lost_writes(&accepted, OLD, &kept), lost_writes(&accepted, NEW, &kept)), (0, 0));
     assert!(rig.writes(OLD).await && !rig.writes(NEW).await, "one region writes, and it is {OLD}");
-    rig.ctl(&["drills", "maip"]).await.expect(0).says("passed");
+    rig.ctl(&["run", "list", "maip", "--drills"]).await.expect(0).says("passed");
 
     let first = runs[0].as_str().expect("a run");
     let page = rig.path("report.html");
-    rig.ctl(&["report", first, "-o", &page.display().to_string()]).await.expect(0);
+    rig.ctl(&["run", "show", first, "--file", &page.display().to_string()]).await.expect(0);
     let page = std::fs::read_to_string(page).expect("the report");
     assert!(page.contains("maip moved from us-east-1 to us-west-2"), "{page}");
     let head = page.split("audit verify --head ").nth(1).and_then(|rest| rest.get(..64)).expect("the audit's head");
-    rig.ctl(&["audit", "verify", "--head", head]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify", "--head", head]).await.expect(0);
 
     let (mesh, failover) = (rig.mesh(), rig.begin_failover().await);
     let pace = pace_of(&mesh, &failover).await.expect("the earlier runs");

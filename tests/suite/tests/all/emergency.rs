@@ -61,7 +61,7 @@ async fn ctl(rig: &Rig, person: &str, args: Vec<String>) -> Said {
 }
 
 fn plan(agent: &str, file: &str) -> Vec<String> {
-    ["emergency", "plan", "maip", "--to", TARGET, "--agent", agent, "-o", file].map(str::to_owned).to_vec()
+    ["emergency", "plan", "maip", "--to", TARGET, "--agent", agent, "--file", file].map(str::to_owned).to_vec()
 }
 
 fn sign(file: &str) -> Vec<String> {
@@ -86,7 +86,7 @@ async fn carried_out(rig: &Rig, agent: &str, file: &str) -> Value {
 
 /// The old region's database is still open, so that takes two people.
 async fn name_target(rig: &Rig) {
-    let alone = ["arm", "maip", "--writer", TARGET, "--despite-problems", "--yes"].map(str::to_owned).to_vec();
+    let alone = ["service", "enable", "maip", "--writer", TARGET, "--force", "--yes"].map(str::to_owned).to_vec();
     ctl(rig, "operator", alone.clone()).await.expect(REFUSED);
     let approvals = rig.approvals(&format!("name-writer maip {TARGET}")).await;
     ctl(rig, "operator", [alone, approvals].concat()).await.expect(0);
@@ -209,7 +209,7 @@ async fn where_leases_decide_the_region_that_took_over_writes_alone_also_when_ev
         rig.restart(&format!("agent-{agent}"));
     }
     until_asked(&rig, "have not reported").await;
-    rig.ctl(&["arm", "maip", "--writer", lost, "--despite-problems", "--yes"]).await.expect(REFUSED);
+    rig.ctl(&["service", "enable", "maip", "--writer", lost, "--force", "--yes"]).await.expect(REFUSED);
     assert_eq!(writers.accepted_in(lost), before, "the old region got no lease");
     signal(&rig, Signal::CONT);
     until_asked(&rig, "has seen generation").await;

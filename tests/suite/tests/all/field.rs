@@ -110,7 +110,7 @@ async fn of_two_zones_with_one_name_the_one_that_the_world_asks_is_told_before_t
     assert!(text.contains("is not answered from zone ZELDER000000000, but from another"), "{said}");
 
     rig.ctl(&["apply", "-f", &path.display().to_string(), "--yes"]).await.expect(0);
-    rig.ctl(&["traffic", "setup", "maip", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "maip", "--yes"]).await.expect(0);
     Foreign::new(&rig).await.remove_token(&rig, RECORD).await;
     let refusal = "BLOCKED: api.maip.example.com is not answered from zone ZELDER000000000";
     until_said(&rig, &["failover", "--to", NEW, "--dry-run"], refusal).await.expect(3);
@@ -129,8 +129,8 @@ async fn the_dry_run_and_the_report_name_what_a_failover_leaves_at_the_old_regio
         let said = until_said(&rig, command, "exists in the private zone ZPRIVATE, too").await;
         assert!(words(&said).contains("has an SVCB record"), "{said:?}");
     }
-    rig.ctl(&["disarm", "maip", "--yes"]).await.expect(0);
-    let refused = words(&rig.ctl(&["arm", "maip", "--yes"]).await.expect(3));
+    rig.ctl(&["service", "disable", "maip", "--yes"]).await.expect(0);
+    let refused = words(&rig.ctl(&["service", "enable", "maip", "--yes"]).await.expect(3));
     assert!(refused.contains("`accepted-risks: [other-dns-zone]`"), "{refused}");
     let stored = std::fs::read_to_string(rig.stand.layout.manifest()).expect("the rig's manifest");
     rig.adopt("maip", &format!("{stored}\naccepted-risks: [other-dns-zone]\n")).await;
@@ -138,8 +138,8 @@ async fn the_dry_run_and_the_report_name_what_a_failover_leaves_at_the_old_regio
     assert!(!accepted.contains("accepted-risks"), "{accepted}");
     let run = rig.begin_failover().await;
     assert_eq!(rig.until_settled(&run).await.state, RunState::Done);
-    for format in [&[][..], &["--format", "md"], &["--format", "html"]] {
-        let report = words(&rig.ctl(&[&["report", run.as_str()], format].concat()).await.expect(0));
+    for format in [&[][..], &["-o", "md"], &["-o", "html"]] {
+        let report = words(&rig.ctl(&[&["run", "show", run.as_str()], format].concat()).await.expect(0));
         assert!(report.contains(&format!("route53-check-api: {RECORD} has an SVCB record")), "{report}");
         assert!(report.contains("private zone ZPRIVATE") || report.contains("may be in other zones"), "{report}");
     }
@@ -188,10 +188,10 @@ async fn every_command_says_that_no_name_moves_for_a_single_service_without_traf
         "{doctor}"
     );
     rig.ctl(&["apply", "-f", &path, "--yes"]).await.expect(0);
-    rig.ctl(&["disarm", "maip", "--yes"]).await.expect(0);
-    let armed = words(&rig.ctl(&["arm", "maip", "--yes", "--despite-problems"]).await.expect(0));
-    assert!(armed.contains("the manifest names no DNS record") && !armed.contains("traffic setup"), "{armed}");
-    let plan = words(&rig.ctl(&["plan", "failover", "--to", NEW]).await.expect(0));
+    rig.ctl(&["service", "disable", "maip", "--yes"]).await.expect(0);
+    let armed = words(&rig.ctl(&["service", "enable", "maip", "--yes", "--force"]).await.expect(0));
+    assert!(armed.contains("the manifest names no DNS record") && !armed.contains("traffic init"), "{armed}");
+    let plan = words(&rig.ctl(&["failover", "--show-plan", "--to", NEW]).await.expect(0));
     assert!(plan.contains(&format!("no DNS name is changed: clients continue to use {OLD}")), "{plan}");
     let run = rig.begin_failover().await;
     assert_eq!(rig.until_settled(&run).await.state, RunState::Done);
@@ -213,7 +213,7 @@ async fn a_topic_that_is_gone_leaves_a_moved_service_where_it_is() {
     let run = rig.begin_failover().await;
     let done = rig.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
-    let report = rig.ctl(&["report", run.as_str()]).await.expect(0).stdout;
+    let report = rig.ctl(&["run", "show", run.as_str()]).await.expect(0).stdout;
     assert!(report.contains("nobody may have been notified"), "{report}");
 }
 
@@ -230,7 +230,7 @@ async fn a_name_that_is_an_alias_in_one_region_and_a_cname_in_the_other_moves_bo
         OLD_ALB.0, OLD_ALB.1, NEW_ALB.1
     );
     rig.adopt("www", &manifest).await;
-    rig.ctl(&["traffic", "setup", "--service", "www", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", "www", "--yes"]).await.expect(0);
     for (to, kind) in [(NEW, "CNAME"), (OLD, "A")] {
         rig.ctl(&["failover", "www", "--to", to, "--yes"]).await.expect(0);
         let records = rig.records(NAME).await;
@@ -279,7 +279,7 @@ async fn who_gives_up_the_region_of_route_53_s_control_plane_is_told_that_no_cli
     let deadline = Instant::now() + LONG;
     loop {
         // Without `--yes` and a terminal nothing is signed.
-        let said = rig.ctl_as("ann", &["approve", run.as_str()]).await;
+        let said = rig.ctl_as("ann", &["run", "approve", run.as_str()]).await;
         let text = said.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
         if text.contains(&format!("{RECORD} cannot be changed now: clients stay at {OLD} until DNS can be changed")) {
             break;
@@ -344,17 +344,18 @@ async fn a_mesh_whose_certificates_have_all_ended_is_brought_back_by_the_documen
     let pki = rig.stand.layout.dir.join("pki").display().to_string();
     let issue = async |role: &str, region: &str, name: &str, out: &std::path::Path| {
         let out = out.display().to_string();
-        let words = ["pki", "issue", "--dir", &pki, "--role", role, "--region", region, "--name", name, "--out", &out];
+        let words =
+            ["admin", "pki", "issue", "--dir", &pki, "--role", role, "--region", region, "--name", name, "--out", &out];
         rig.ctl(&words).await
     };
     let people = rig.stand.layout.dir.join("people");
     let status = rig.ctl(&["--timeout", "3", "status"]).await;
-    assert!(status.code != 0 && status.stderr.contains("meshctl pki issue"), "{status:?}");
+    assert!(status.code != 0 && status.stderr.contains("meshctl admin pki issue"), "{status:?}");
     let refused = issue("admin", "eu-central-1", "admin", &people).await;
-    assert!(refused.code != 0 && refused.stderr.contains("meshctl pki renew --dir"), "{refused:?}");
+    assert!(refused.code != 0 && refused.stderr.contains("meshctl admin pki renew --dir"), "{refused:?}");
 
     // Coordinators renew their own with the new pair; agents have nobody whom they could ask.
-    rig.ctl(&["pki", "renew", "--dir", &pki]).await.expect(0);
+    rig.ctl(&["admin", "pki", "renew", "--dir", &pki]).await.expect(0);
     issue("admin", "eu-central-1", "admin", &people).await.expect(0);
     for (program, stem) in programs.iter().filter(|(_, stem)| *stem == "agent") {
         let home = rig.stand.layout.dir.join(program);

@@ -61,7 +61,7 @@ async fn examined(rig: &Rig, service: &str) -> Said {
 async fn imported(rig: &Rig, file: &str) -> Said {
     let deadline = Instant::now() + LONG;
     loop {
-        let said = rig.ctl(&["import", "--service", "maip", "-o", file]).await;
+        let said = rig.ctl(&["import", "--service", "maip", "--file", file]).await;
         if said.code == 0 && !said.stderr.contains("not seen") || Instant::now() > deadline {
             return said;
         }
@@ -98,13 +98,13 @@ async fn a_healthy_mesh_has_nothing_wrong_and_each_thing_that_is_broken_is_named
     until_connected(&rig, 5).await;
     let broken = rig.ctl(&["--json", "doctor", "maip"]).await.expect(1).json();
     let problems = of_level(&broken, "problem");
-    holds(&problems, &["no fencing token", "meshctl traffic setup --service maip"]);
+    holds(&problems, &["no fencing token", "meshctl traffic init --service maip"]);
     holds(&problems, &["the manifest says for us-west-2", "us-east-1 is the active region"]);
     holds(&problems, &["coordinator 127.", "start it"]);
     let warnings = of_level(&broken, "warning");
     holds(&warnings, &["us-west-2 agents", "one is connected"]);
     let text = rig.ctl(&["doctor", "maip"]).await.expect(1).stdout;
-    assert!(text.contains("✗") && text.contains("→ meshctl traffic setup --service maip"), "{text}");
+    assert!(text.contains("✗") && text.contains("→ meshctl traffic init --service maip"), "{text}");
 }
 
 #[tokio::test]
@@ -162,14 +162,14 @@ async fn agents_connect_to_the_databases_of_a_draft_only_for_who_may_apply_it() 
 async fn from_import_to_a_failover_that_nothing_would_stop() {
     let rig = Rig::raise_empty().await;
     let report = rig.ctl(&["--json", "doctor"]).await.expect(1).json();
-    holds(&of_level(&report, "problem"), &["approval keys", "meshctl keys generate"]);
+    holds(&of_level(&report, "problem"), &["approval keys", "meshctl admin key generate"]);
     holds(&of_level(&report, "warning"), &["services", "meshctl import"]);
 
     let path = rig.path("drafted.yaml");
     let file = path.display().to_string();
     let said = imported(&rig, &file).await.expect(0);
     assert!(said.stdout.contains("3 blanks to fill"), "{} {}", said.stdout, said.stderr);
-    rig.ctl(&["import", "--service", "maip", "-o", &file]).await.expect(2);
+    rig.ctl(&["import", "--service", "maip", "--file", &file]).await.expect(2);
     let draft = std::fs::read_to_string(&path).expect("the draft");
     let open = rig.ctl(&["--json", "validate", "-f", &file]).await.expect(1).json();
     let diagnostics = open["diagnostics"].as_array().expect("diagnostics");
@@ -186,24 +186,24 @@ async fn from_import_to_a_failover_that_nothing_would_stop() {
     std::fs::write(&path, &filled).expect("the manifest");
     rig.ctl(&["validate", "-f", &file]).await.expect(0);
     let applied = rig.ctl(&["apply", "-f", &file, "--yes"]).await.expect(0);
-    assert!(applied.stderr.contains("meshctl arm maip"), "{}", applied.stderr);
+    assert!(applied.stderr.contains("meshctl service enable maip"), "{}", applied.stderr);
     assert!(rig.ctl(&["status"]).await.expect(0).stdout.contains("observing"));
-    rig.ctl(&["traffic", "setup", "--service", "maip", "--yes"]).await.expect(3);
+    rig.ctl(&["traffic", "init", "--service", "maip", "--yes"]).await.expect(3);
     let records = rig.records(RECORD).await;
 
     let report = rig.ctl(&["--json", "doctor", "maip"]).await.json();
-    holds(&of_level(&report, "warning"), &["observing", "meshctl arm maip"]);
+    holds(&of_level(&report, "warning"), &["observing", "meshctl service enable maip"]);
     let of_service: Vec<String> =
         of_level(&report, "problem").into_iter().filter(|finding| !finding.contains("approval keys")).collect();
     assert_eq!(of_service, Vec::<String>::new(), "{filled}");
-    rig.ctl(&["arm", "maip"]).await.expect(2);
-    let armed = rig.ctl(&["--json", "arm", "maip", "--yes"]).await.expect(0).json();
+    rig.ctl(&["service", "enable", "maip"]).await.expect(2);
+    let armed = rig.ctl(&["--json", "service", "enable", "maip", "--yes"]).await.expect(0).json();
     assert_eq!((&armed["armed"], &armed["changed"]), (&Value::Bool(true), &Value::Bool(true)));
-    rig.ctl(&["traffic", "setup", "--service", "maip", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", "maip", "--yes"]).await.expect(0);
     assert_eq!(rig.records(RECORD).await, records, "adoption changes no record");
     let dry = rig.ctl(&["--json", "failover", "--to", "us-west-2", "--dry-run"]).await;
     assert_eq!(dry.code, 0, "{}\n{}", dry.stdout, dry.stderr);
-    rig.ctl(&["disarm", "maip", "--yes"]).await.expect(0);
+    rig.ctl(&["service", "disable", "maip", "--yes"]).await.expect(0);
     rig.ctl(&["failover", "--to", "us-west-2", "--yes"]).await.expect(3);
 }
 
@@ -212,28 +212,28 @@ async fn a_stranger_without_a_profile_is_told_the_first_step() {
     let nowhere = tempfile::tempdir().expect("a directory");
     let said = mesh_suite::ctl::meshctl(&nowhere.path().join("none.toml"), &["--json", "doctor"]).await.expect(1);
     let report = said.json();
-    holds(&of_level(&report, "problem"), &["profile", "meshctl pki init"]);
+    holds(&of_level(&report, "problem"), &["profile", "meshctl admin pki init"]);
 }
 
 #[tokio::test]
 async fn a_removed_service_keeps_its_history_and_is_armed_again_only_if_it_could_fail_over() {
     let rig = Rig::raise().await;
     let run = rig.begin_failover().await;
-    let during = rig.ctl(&["remove", "maip", "--yes"]).await.expect(3);
+    let during = rig.ctl(&["service", "delete", "maip", "--yes"]).await.expect(3);
     assert!(during.stderr.contains(run.as_str()), "{}", during.stderr);
     rig.until_settled(&run).await;
-    rig.ctl(&["remove", "maip"]).await.expect(2);
-    rig.ctl(&["remove", "maip", "--yes"]).await.expect(0);
+    rig.ctl(&["service", "delete", "maip"]).await.expect(2);
+    rig.ctl(&["service", "delete", "maip", "--yes"]).await.expect(0);
     let status = rig.ctl(&["--json", "status"]).await.expect(0).json();
     assert_eq!(status["services"], Value::Array(Vec::new()));
-    let history = rig.ctl(&["--json", "history", "maip", "-n", "1"]).await.expect(0).json();
+    let history = rig.ctl(&["--json", "run", "list", "maip", "-n", "1"]).await.expect(0).json();
     assert_eq!(history[0]["run"], run.as_str(), "{history}");
 
     // Its file still names the region that it has left as the primary.
     let file = rig.stand.layout.manifest().display().to_string();
     let applied = rig.ctl(&["--json", "apply", &file, "--yes"]).await.expect(0).json();
     assert!(applied["version"].as_u64() > Some(1), "{applied}");
-    let refused = rig.ctl(&["arm", "maip", "--yes"]).await.expect(3);
-    assert!(refused.stderr.contains("--despite-problems"), "{}", refused.stderr);
-    rig.ctl(&["arm", "maip", "--yes", "--despite-problems"]).await.expect(0);
+    let refused = rig.ctl(&["service", "enable", "maip", "--yes"]).await.expect(3);
+    assert!(refused.stderr.contains("--force"), "{}", refused.stderr);
+    rig.ctl(&["service", "enable", "maip", "--yes", "--force"]).await.expect(0);
 }

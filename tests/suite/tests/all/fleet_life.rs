@@ -55,8 +55,10 @@ async fn until_connected(rig: &Rig, agent: &str, connected: bool) {
 async fn replace(rig: &mut Rig) {
     let (old, new) = (format!("agent-{OLD_AGENT}"), format!("agent-{NEW_AGENT}"));
     let (pki, home) = (rig.path("pki").display().to_string(), rig.path(&new).display().to_string());
-    let issue =
-        ["pki", "issue", "--dir", &pki, "--role", "agent", "--region", LOST, "--name", NEW_AGENT, "--out", &home];
+    let issue = [
+        "admin", "pki", "issue", "--dir", &pki, "--role", "agent", "--region", LOST, "--name", NEW_AGENT, "--out",
+        &home,
+    ];
     rig.ctl(&issue).await.expect(0);
     let config = std::fs::read_to_string(rig.path(&old).join("agent.toml")).expect("its configuration");
     let renamed = config.lines().map(|line| match line.contains("secret") {
@@ -115,7 +117,7 @@ async fn plan_until(rig: &Rig, file: &str, wanted: impl Fn(&PredictedLoss) -> bo
         if is_wanted(&made.planned[0].plan.loss) {
             let path = rig.path(file);
             let _ = std::fs::remove_file(&path);
-            rig.ctl(&["plan", "failover", SERVICE, "--to", NEW, "--save", &path.display().to_string()]).await.expect(0);
+            rig.ctl(&["failover", SERVICE, "--to", NEW, "--save-plan", &path.display().to_string()]).await.expect(0);
             let plan = plan_file::load(&path, None, &[]).expect("a plan").planned.remove(0).plan;
             if is_wanted(&plan.loss) {
                 return plan;
@@ -132,7 +134,9 @@ async fn approved_by(rig: &Rig, people: [&str; 2], subject: &str, command: &[&st
     for person in people {
         let file = rig.path(&format!("{person}-{}.approval", subject.replace(' ', "-"))).display().to_string();
         let key = rig.stand.layout.key(person).display().to_string();
-        rig.ctl(&["approval", "sign", "--subject", subject, "--key", &key, "-o", &file, "--yes"]).await.expect(0);
+        rig.ctl(&["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"])
+            .await
+            .expect(0);
         files.push(file);
     }
     rig.ctl(&[command, &["--approval", &files[0], "--approval", &files[1], "--yes"]].concat()).await
@@ -140,27 +144,27 @@ async fn approved_by(rig: &Rig, people: [&str; 2], subject: &str, command: &[&st
 
 async fn a_stolen_key_approves_nothing_once_it_is_revoked(rig: &Rig) {
     let key = rig.stand.layout.key("cat").display().to_string();
-    rig.ctl(&["keys", "generate", "--name", "cat", "--owner", "cat", "-o", &key]).await.expect(0);
+    rig.ctl(&["admin", "key", "generate", "--name", "cat", "--owner", "cat", "--file", &key]).await.expect(0);
     let file = format!("{key}.pub");
     let (public, _) = signing::load_public(file.as_ref()).expect("a public key");
     let subject = enroll_subject(&public.key, &public.owner, &public.public_key);
-    approved_by(rig, ["ann", "bob"], &subject, &["keys", "enroll", &file]).await.expect(0);
+    approved_by(rig, ["ann", "bob"], &subject, &["admin", "key", "enroll", &file]).await.expect(0);
 
-    rig.ctl(&["pki", "deny", "ann", "--reason", "laptop stolen", "--yes"]).await.expect(0);
-    let alone = rig.ctl(&["keys", "revoke", "ann", "--yes"]).await;
+    rig.ctl(&["admin", "pki", "revoke", "ann", "--reason", "laptop stolen", "--yes"]).await.expect(0);
+    let alone = rig.ctl(&["admin", "key", "revoke", "ann", "--yes"]).await;
     assert!(alone.code != 0 && alone.stderr.contains("revoke-key ann"), "it says what to sign: {alone:?}");
-    approved_by(rig, ["bob", "cat"], "revoke-key ann", &["keys", "revoke", "ann"]).await.expect(0);
-    let thief = approved_by(rig, ["ann", "cat"], "revoke-key bob", &["keys", "revoke", "bob"]).await;
+    approved_by(rig, ["bob", "cat"], "revoke-key ann", &["admin", "key", "revoke", "ann"]).await.expect(0);
+    let thief = approved_by(rig, ["ann", "cat"], "revoke-key bob", &["admin", "key", "revoke", "bob"]).await;
     assert!(thief.code != 0 && thief.stderr.contains("key ann is not enrolled"), "{thief:?}");
     let keys = rig.mesh().keys().await.expect("the mesh answers");
     assert_eq!(keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["bob", "cat"]);
 }
 
-/// `agents retire` and `agents replace` are refused while the agent may have a lease, or may have promised something.
+/// `admin cluster retire-agent` and `admin cluster replace-agent` are refused while the agent may have a lease, or may have promised something.
 async fn once_it_is_gone(rig: &Rig, verb: &str, agent: &str) {
     let deadline = Instant::now() + LONG;
     loop {
-        let said = rig.ctl(&["agents", verb, agent, "--yes"]).await;
+        let said = rig.ctl(&["admin", "cluster", verb, agent, "--yes"]).await;
         if said.code == 0 {
             return;
         }
@@ -188,7 +192,7 @@ async fn a_failover_waits_for_no_replaced_agent_and_takes_no_client_s_word_for_w
     let witness = format!("agent-{WITNESS}");
     rig.kill(&witness);
     std::fs::remove_dir_all(rig.path(&witness).join("data")).expect("a disk to lose");
-    rig.ctl(&["pki", "deny", OLD_AGENT, "--reason", "the host was broken into", "--yes"]).await.expect(0);
+    rig.ctl(&["admin", "pki", "revoke", OLD_AGENT, "--reason", "the host was broken into", "--yes"]).await.expect(0);
     until_connected(&rig, OLD_AGENT, false).await;
     rig.kill(&format!("agent-{OLD_AGENT}"));
     until_leased(&rig, 1).await;
@@ -213,15 +217,15 @@ async fn a_failover_waits_for_no_replaced_agent_and_takes_no_client_s_word_for_w
     assert!(rig.path(&format!("closed-{LOST}")).exists() && !rig.path(&format!("closed-{NEW}")).exists());
     until_written(&writers, NEW, WRITES).await;
 
-    once_it_is_gone(&rig, "retire", OLD_AGENT).await;
+    once_it_is_gone(&rig, "retire-agent", OLD_AGENT).await;
     let status = rig.mesh().status(false).await.expect("the mesh answers");
     assert!(status.agents.iter().all(|one| one.agent != OLD_AGENT), "{:?}", status.agents);
-    once_it_is_gone(&rig, "replace", WITNESS).await;
+    once_it_is_gone(&rig, "replace-agent", WITNESS).await;
     rig.restart(&witness);
     until_connected(&rig, WITNESS, true).await;
 
     until_written(&writers, NEW, WRITES).await;
     let accepted = writers.stop().await;
     assert_eq!(writers_max(&accepted, LOST, NEW), Some(1), "OneWriter");
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }

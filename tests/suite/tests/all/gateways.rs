@@ -75,7 +75,7 @@ async fn raise() -> Rig {
     let value = format!("{EAST}.example.net");
     Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(TTL.into(), &[&value]).build()).await;
     rig.adopt(SHOP, &manifest()).await;
-    rig.ctl(&["traffic", "setup", "--service", SHOP, "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", SHOP, "--yes"]).await.expect(0);
     rig
 }
 

@@ -79,7 +79,7 @@ async fn whatever_fails_one_order_explains_every_answer() {
         }
         total.refused_in_log += log.refused;
         rig.until_replicas_agree().await;
-        rig.ctl(&["audit", "verify"]).await.expect(0);
+        rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     }
     let Total { histories, tally, faults, leader_changes, refused_in_log } = total;
     println!(

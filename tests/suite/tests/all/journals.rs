@@ -29,7 +29,7 @@ async fn until_connected(rig: &Rig, connected: bool) {
 async fn an_agent_that_lost_its_data_directory_is_refused_and_one_that_restarts_is_not() {
     let mut rig = Rig::raise().await;
     rig.until_whole().await;
-    let nobody = rig.ctl(&["agents", "replace", "nobody", "--yes"]).await;
+    let nobody = rig.ctl(&["admin", "cluster", "replace-agent", "nobody", "--yes"]).await;
     assert!(nobody.code != 0 && nobody.stderr.contains("no agent nobody"), "{nobody:?}");
     rig.kill(PROCESS);
     rig.restart(PROCESS);
@@ -57,8 +57,8 @@ async fn an_agent_that_lost_its_data_directory_is_refused_and_one_that_restarts_
     std::fs::remove_dir_all(home.join("data")).expect("a disk to lose");
     rig.restart(PROCESS);
     rig.until_logged(PROCESS, REFUSED).await;
-    assert!(rig.log(PROCESS).contains("meshctl agents replace use1-a"), "it says what to do");
+    assert!(rig.log(PROCESS).contains("meshctl admin cluster replace-agent use1-a"), "it says what to do");
     until_connected(&rig, false).await;
-    let early = rig.ctl(&["agents", "replace", NAME, "--yes"]).await;
+    let early = rig.ctl(&["admin", "cluster", "replace-agent", NAME, "--yes"]).await;
     assert!(early.code != 0 && early.stderr.contains("may still have a lease"), "{early:?}");
 }

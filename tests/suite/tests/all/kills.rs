@@ -80,7 +80,7 @@ async fn all_coordinators_are_killed_and_come_back_in_the_middle_of_a_promotion(
     }
     let run = rig.until_settled(&run).await;
     rig.judge_failover(&run).await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 /// Every mutating call of the plan: (service, region, operation, action).

@@ -102,7 +102,7 @@ async fn give_up(rig: &Rig, run: &RunId) {
         assert!(Instant::now() < until, "two people's consent did not move the service");
         for person in ["ann", "bob"] {
             let key = rig.stand.layout.key(person).display().to_string();
-            let _ = rig.ctl_as(person, &["approve", run.as_str(), "--key", &key, "--yes"]).await;
+            let _ = rig.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         }
     }
 }
@@ -112,7 +112,7 @@ async fn a_service_moves_there_and_back_without_loss_and_with_loss_only_when_two
     let mut rig = Rig::raise_in(&world()).await;
     Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(30, &[BALANCERS[0]]).build()).await;
     rig.adopt(SHOP, &manifest()).await;
-    rig.ctl(&["traffic", "setup", "--service", SHOP, "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", SHOP, "--yes"]).await.expect(0);
     limit_to_manifest(&rig, &rig.path("shop.yaml").display().to_string()).await;
 
     move_to(&rig, WEST).await;
@@ -145,7 +145,7 @@ async fn a_service_moves_there_and_back_without_loss_and_with_loss_only_when_two
     let moved = rig.until_settled(&run).await;
     assert_eq!(moved.state, RunState::Done, "{}", describe(&moved));
     assert_served_from(&rig, WEST).await;
-    rig.ctl(&["reconcile"]).await.expect(0).says("rds:unplanned-global-failover-shop-east-");
+    rig.ctl(&["run", "resolve"]).await.expect(0).says("rds:unplanned-global-failover-shop-east-");
 
     let effects = rig.get("effects").await;
     let denied = |one: &&Value| one["error"].as_str().is_some_and(|error| error.contains("Denied"));
@@ -155,5 +155,5 @@ async fn a_service_moves_there_and_back_without_loss_and_with_loss_only_when_two
             || of("operation").contains("Cluster") && of("service") == "rds"
     };
     let denied: Vec<&Value> = effects.as_array().expect("effects").iter().filter(denied).filter(ours).collect();
-    assert!(denied.is_empty(), "what `meshctl iam` prints is enough: {denied:?}");
+    assert!(denied.is_empty(), "what `meshctl generate iam` prints is enough: {denied:?}");
 }

@@ -65,7 +65,7 @@ async fn a_late_change_of_records_is_refused_by_route_53() {
     foreign.upsert(set(RECORD, RrType::Cname).values(30, &[OLD_ALB.1]).build()).await;
     let port = mesh_demo::maip::app_port(&rig.stand.ready).expect("the double runs applications");
     rig.adopt("late", &manifest(port)).await;
-    rig.ctl(&["traffic", "setup", "--service", "late", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", "late", "--yes"]).await.expect(0);
 
     let late = rig.fault("route53", OLD, "ChangeResourceRecordSets", "hold-before").await;
     let there = rig.ctl(&["failover", "--to", NEW, "--service", "late", "--yes"]).await;
@@ -81,7 +81,7 @@ async fn a_late_change_of_records_is_refused_by_route_53() {
     assert_eq!(packet["operation"], "ChangeResourceRecordSets", "{packet}");
     assert_eq!((&packet["outcome"], &packet["error"]), (&"refused".into(), &"InvalidChangeBatch".into()), "{packet}");
     assert_eq!((rig.records(RECORD).await, rig.token(RECORD).await), (records, token), "nothing of it came through");
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 /// RDS compares nothing with what it finds, so the un-fencing of the newer generation is not sent while a closing call
@@ -103,7 +103,7 @@ async fn a_late_closing_of_a_security_group_is_waited_out_before_the_group_is_op
     });
     fenced.await;
     assert!(!rig.writes(OLD).await, "the old database is closed");
-    rig.ctl(&["abort", run.as_str(), "--reason", "a rehearsal", "--yes"]).await.expect(0);
+    rig.ctl(&["run", "abort", run.as_str(), "--reason", "a rehearsal", "--yes"]).await.expect(0);
 
     // The older generation's packet is out, the newer one's opening must wait: before the packet arrives and after.
     let opened = async || {

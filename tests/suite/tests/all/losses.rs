@@ -110,7 +110,7 @@ async fn assert_moves_once(loss: &Loss) {
     wide.rig.until_whole().await;
     wide.rig.until_replicas_agree().await;
     assert_eq!(wide.rig.failovers(SERVICE).await.len(), 1, "{}: it moved again when the region came back", loss.name);
-    wide.rig.ctl(&["audit", "verify"]).await.expect(0);
+    wide.rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     eprintln!("{}: the fault met {fired}; {:?} in all", loss.name, began.elapsed());
 }
 

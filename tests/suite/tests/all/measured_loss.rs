@@ -103,13 +103,13 @@ async fn a_lost_region_s_report_states_predicted_and_measured_loss_and_the_judge
     let objective = Duration::from_secs(30);
     assert!(outage.since(*through) <= objective, "more than the objective was let go: {:?}", done.measured);
 
-    let report = rig.ctl(&["report", run.as_str()]).await.expect(0).stdout;
+    let report = rig.ctl(&["run", "show", run.as_str()]).await.expect(0).stdout;
     for words in
         ["predicted loss", "ReplicaLag of database", "measured loss", "not measurable exactly", "everything up to"]
     {
         assert!(report.contains(words), "{words}: {report}");
     }
-    let report = rig.ctl(&["--json", "report", run.as_str()]).await.expect(0).json();
+    let report = rig.ctl(&["--json", "run", "show", run.as_str()]).await.expect(0).json();
     assert_eq!(report["measured_loss"]["kind"], "after", "{report}");
     assert_eq!(report["predicted_loss"]["kind"], "lag", "{report}");
     let why = rig.ctl(&["why", run.as_str()]).await.expect(0).stdout;
@@ -137,7 +137,7 @@ fn waits_for_consent(run: &Run) -> bool {
 async fn approve(rig: &Rig, person: &str, run: &RunId) -> (u64, String) {
     let key = rig.stand.layout.key(person).display().to_string();
     for _ in 0..ROUNDS_MAX {
-        let said = rig.ctl_as(person, &["--json", "approve", run.as_str(), "--key", &key, "--yes"]).await;
+        let said = rig.ctl_as(person, &["--json", "run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         if said.code == 0 {
             return (said.json()["missing"].as_u64().expect("a number"), said.stderr);
         }

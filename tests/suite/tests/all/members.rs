@@ -40,7 +40,7 @@ fn followers(leader: &str) -> Vec<u64> {
 /// A change of membership with the approvals of two people; refused ones are given again while a node catches up.
 async fn change(rig: &Rig, words: &[&str], decision: &str) {
     let approvals = rig.approvals(&format!("membership {decision}")).await;
-    let mut args = vec!["coordinator"];
+    let mut args = vec!["admin", "cluster"];
     args.extend(words);
     args.extend(approvals.iter().map(String::as_str));
     args.push("--yes");
@@ -79,7 +79,7 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
 
     let region = REGIONS[usize::try_from(lost).expect("small") - 1];
     let address = rig.start_coordinator(4, region).await;
-    let unsigned = rig.ctl(&["coordinator", "add", "4", &address, "--region", region, "--yes"]).await;
+    let unsigned = rig.ctl(&["admin", "cluster", "add", "4", &address, "--region", region, "--yes"]).await;
     assert!(unsigned.code != 0 && unsigned.stderr.contains("approv"), "{unsigned:?}");
     change(&rig, &["add", "4", &address, "--region", region], &format!("add-learner 4 {address}")).await;
     let member = |id: u64| {
@@ -100,14 +100,14 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
     let deadline = Instant::now() + LONG;
     while rig.leader().await != "coordinator-4" {
         assert!(Instant::now() < deadline, "node 4 never led");
-        let said = rig.ctl(&["coordinator", "transfer", "4", "--yes"]).await;
+        let said = rig.ctl(&["admin", "cluster", "transfer-leader", "4", "--yes"]).await;
         assert!([0, 3, 5].contains(&said.code), "{said:?}");
     }
     rig.until_whole().await;
     let run = rig.begin_failover().await;
     let run = rig.until_settled(&run).await;
     rig.judge_failover(&run).await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 /// Turns one bit in the middle of what the file holds.
@@ -146,7 +146,7 @@ async fn a_node_with_a_damaged_log_refuses_to_start_and_the_others_go_on() {
     let run = rig.begin_failover().await;
     let run = rig.until_settled(&run).await;
     rig.judge_failover(&run).await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn a_leader_that_is_told_to_stop_hands_over_and_all_replicas_agree_afterwa
         }
         assert!(Instant::now() < deadline, "the replicas never stood at one index: {states:?}");
     }
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 fn restarted(addresses: &[(u64, String)], name: &str) -> Vec<String> {
@@ -244,14 +244,14 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_speaks_
         }
     }
     let approvals = rig.approvals(&format!("membership add-learner 4 {address}")).await;
-    let mut again = vec!["coordinator", "add", "4", &address, "--region", region, "--yes"];
+    let mut again = vec!["admin", "cluster", "add", "4", &address, "--region", region, "--yes"];
     again.extend(approvals.iter().map(String::as_str));
     let said = rig.ctl(&again).await;
     assert!(said.code != 0 && said.stderr.contains("another name"), "it says what to do: {said:?}");
     until_written(&writers, LOST, WRITES).await;
     let accepted = writers.stop().await;
     assert!(accepted.iter().all(|write| write.region == LOST), "only the active region has accepted writes");
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 /// Opens so many sessions at once as an agent; returns how many were refused for lack of a quorum.
@@ -355,7 +355,7 @@ async fn a_failover_goes_on_while_every_coordinator_and_agent_is_restarted_in_tu
     let done = rig.until_settled(&run).await;
     rig.judge_failover(&done).await;
     rig.until_replicas_agree().await;
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 /// `stem`: of certificate and key, below the mesh's directory. All programs and people share one file of authorities.
@@ -379,7 +379,7 @@ async fn issue_again(rig: &Rig, pki: &Path, tls: &TlsFiles) {
     let subject = mesh_runtime::pki::inspect(&chain).expect("a certificate");
     let (identity, dir) = (subject.identity, pki.display().to_string());
     let (role, region) = (identity.role.to_string(), identity.region.to_string());
-    let mut issue = vec!["pki", "issue", "--dir", &dir, "--role", &role, "--region", &region];
+    let mut issue = vec!["admin", "pki", "issue", "--dir", &dir, "--role", &role, "--region", &region];
     issue.extend(["--name", &identity.name, "--hours", "12"]);
     issue.extend(subject.names.iter().flat_map(|name| ["--san", name.as_str()]));
     rig.ctl(&issue).await.expect(0);
@@ -399,7 +399,7 @@ async fn the_root_authority_is_replaced_under_a_service_that_needs_its_lease() {
     let stem = |name: &String| format!("{name}/{}", name.split('-').next().expect("a kind"));
     let stems: Vec<String> = programs.iter().map(stem).chain(["people/admin".to_owned()]).collect();
 
-    rig.ctl(&["pki", "init", "--dir", &new.display().to_string(), "--mesh", "demo"]).await.expect(0);
+    rig.ctl(&["admin", "pki", "init", "--dir", &new.display().to_string(), "--mesh", "demo"]).await.expect(0);
     let reloads = |rig: &Rig, name: &str| rig.log(name).matches("certificate files reloaded").count();
     let before: Vec<usize> = programs.iter().map(|name| reloads(&rig, name)).collect();
     put(&old.join("ca.pem"), &[read(&old.join("ca.pem")), read(&new.join("ca.pem"))].concat());

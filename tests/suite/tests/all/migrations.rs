@@ -148,8 +148,8 @@ async fn raise(services: &[&str], watch: &str) -> Option<Rig> {
     rig.until_whole().await;
     for person in APPROVERS {
         let key = rig.stand.layout.key(person).display().to_string();
-        rig.ctl(&["keys", "generate", "--name", person, "--owner", person, "-o", &key]).await.expect(0);
-        rig.ctl(&["keys", "enroll", &format!("{key}.pub"), "--yes"]).await.expect(0);
+        rig.ctl(&["admin", "key", "generate", "--name", person, "--owner", person, "--file", &key]).await.expect(0);
+        rig.ctl(&["admin", "key", "enroll", &format!("{key}.pub"), "--yes"]).await.expect(0);
     }
     // Only of the new region: a gate that judged the old one would never pass.
     for metric in ["Count", "Latency"] {
@@ -171,9 +171,9 @@ async fn raise(services: &[&str], watch: &str) -> Option<Rig> {
         foreign.upsert(set(&name, RrType::Cname).values(300, &[&value]).build()).await;
         foreign.put_item(EAST, &table(service), "pk", "before").await;
         rig.adopt(service, &manifest(&rig, service, watch)).await;
-        rig.ctl(&["traffic", "setup", "--service", service, "--yes"]).await.expect(0);
+        rig.ctl(&["traffic", "init", "--service", service, "--yes"]).await.expect(0);
     }
-    // Every call of the migration has to be in what `meshctl iam` prints.
+    // Every call of the migration has to be in what `meshctl generate iam` prints.
     let path = |service: &&str| rig.path(&format!("{service}.yaml")).display().to_string();
     let manifests: Vec<String> = services.iter().map(path).collect();
     limit_to_manifests(&rig, &manifests).await;
@@ -181,7 +181,7 @@ async fn raise(services: &[&str], watch: &str) -> Option<Rig> {
 }
 
 async fn status(rig: &Rig, service: &str) -> Value {
-    rig.ctl(&["--json", "migrate", "status", service]).await.json()
+    rig.ctl(&["--json", "status", service, "--migration"]).await.json()
 }
 
 async fn until(rig: &Rig, service: &str, what: &str, reached: impl Fn(&Value) -> bool) -> Value {
@@ -213,7 +213,7 @@ async fn until_there(path: &Path) {
 async fn approve(rig: &Rig, person: &str, service: &str, step: &str) {
     let asked = until(rig, service, step, asks(step)).await;
     let run = asked["run"].as_str().expect("a run");
-    rig.ctl_as(person, &["approve", run, "--step", step, "--yes"]).await.expect(0);
+    rig.ctl_as(person, &["run", "approve", run, "--step", step, "--yes"]).await.expect(0);
 }
 
 async fn active(rig: &Rig, service: &str) -> String {
@@ -231,9 +231,9 @@ async fn kill_all(rig: &mut Rig) {
     names.iter().for_each(|name| rig.restart(name));
 }
 
-/// Kills the `meshctl copy KIND` that an agent of this mesh runs.
+/// Kills the `meshctl tools copy` that an agent of this mesh runs.
 fn kill_copy(rig: &Rig, kind: &str) {
-    let command = format!("{}\0copy\0{kind}\0", mesh_suite::binaries().join("meshctl").display());
+    let command = format!("{}\0tools\0copy\0{kind}\0", mesh_suite::binaries().join("meshctl").display());
     let state = format!("XDG_STATE_HOME={}\0", rig.path("state").display());
     let found = std::fs::read_dir("/proc").expect("processes").flatten().find_map(|process| {
         let read = |name: &str| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
@@ -385,7 +385,10 @@ async fn a_migration_goes_on_through_kills_and_can_be_taken_back_until_two_peopl
         approve(&rig, "ann", service, "test.load").await;
         until(&rig, service, "the cutover is asked for", asks("cutover.go")).await;
         assert_eq!(active(&rig, service).await, EAST);
-        rig.ctl(&["migrate", "status", service]).await.expect(0).says(&format!("meshctl migrate cutover {service}"));
+        rig.ctl(&["status", service, "--migration"])
+            .await
+            .expect(0)
+            .says(&format!("meshctl migrate cutover {service}"));
     }
 
     for service in [SHOP, STORE] {

@@ -43,7 +43,7 @@ async fn a_name_follows_a_failover_without_route_53_s_control_plane_and_stays_wh
     for region in [OLD, NEW] {
         assert!(doctor.contains(&format!("health check of {region}")), "{doctor}");
     }
-    assert!(!doctor.contains("traffic setup"), "nothing is left to set up: {doctor}");
+    assert!(!doctor.contains("traffic init"), "nothing is left to set up: {doctor}");
     let before = changes(&rig).await;
 
     let double = Double::new(&rig.stand.ready.aws).expect("it answers");
@@ -153,8 +153,8 @@ async fn a_name_on_another_server_follows_a_failover() {
     configure(&mut rig, &format!("credentials_dir = {credentials:?}"), |_| table.clone()).await;
     rig.adopt("web", &web("rfc2136", name_server::ZONE)).await;
     let before = rig.ctl(&["failover", "web", "--to", NEW, "--dry-run"]).await;
-    assert!(before.stdout.contains("traffic setup"), "{before:?}");
-    rig.ctl(&["traffic", "setup", "web", "--yes"]).await.expect(0);
+    assert!(before.stdout.contains("traffic init"), "{before:?}");
+    rig.ctl(&["traffic", "init", "web", "--yes"]).await.expect(0);
     let doctor = rig.ctl(&["--json", "doctor", "web"]).await.stdout;
     assert!(doctor.contains("takes updates from here"), "{doctor}");
     rig.ctl(&["failover", "web", "--to", NEW, "--yes"]).await.expect(0);
@@ -173,7 +173,7 @@ async fn agents_answer_a_name_as_committed_and_go_on_without_a_quorum() {
     configure(&mut rig, "", table).await;
     rig.adopt("web", &web("mesh-dns", ZONE)).await;
     let name = format!("api.{ZONE}");
-    rig.ctl(&["traffic", "setup", "web", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "web", "--yes"]).await.expect(0);
     for at in &addresses {
         until_answered(*at, &name, "192.0.2.1").await;
     }

@@ -54,7 +54,7 @@ async fn arrived(rig: &Rig) -> Vec<String> {
 async fn until_notified(rig: &Rig, kind: &str) -> Value {
     let deadline = Instant::now() + LONG;
     loop {
-        let judged = rig.ctl(&["--json", "why-not", WEB]).await;
+        let judged = rig.ctl(&["--json", "why", WEB]).await;
         let episode = if judged.code == 0 { judged.json()["episodes"][kind].clone() } else { Value::Null };
         if episode["told"]["sns-notify-oncall"]["state"] == "published" {
             return episode;
@@ -78,10 +78,10 @@ async fn mode_notify_publishes_once_and_moves_nothing() {
     assert!(arrived.len() == 1 && pages <= 2, "{pages}: {arrived:?}");
     assert!(arrived[0].contains("should be moved to us-west-2"), "{arrived:?}");
     assert!(rig.failovers(WEB).await.is_empty());
-    let said = rig.ctl(&["why-not", WEB]).await.expect(0).stdout;
+    let said = rig.ctl(&["why", WEB]).await.expect(0).stdout;
     assert!(said.contains("has published it to arn:aws:sns:us-west-2:"), "{said}");
     let file = rig.path("audit.bin");
-    rig.ctl(&["audit", "export", "-o", &file.display().to_string()]).await.expect(0);
+    rig.ctl(&["admin", "audit", "export", "--file", &file.display().to_string()]).await.expect(0);
     // Length-delimited protobuf, whose texts are as they are.
     let audit = std::fs::read(&file).expect("exported");
     assert!(String::from_utf8_lossy(&audit).contains("has published a notice about web"));
@@ -97,7 +97,7 @@ async fn what_a_freeze_blocks_is_told_and_so_is_the_move_that_follows() {
     // A person who knows of the freeze moves it all the same.
     let refused = rig.ctl(&["failover", "--to", NEW, "--service", WEB, "--yes"]).await;
     assert!(refused.code != 0 && refused.stderr.contains("meshctl unfreeze web"), "{}", refused.stderr);
-    let args = ["failover", "--to", NEW, "--service", WEB, "--yes", "--despite-freeze", "the region burns"];
+    let args = ["failover", "--to", NEW, "--service", WEB, "--yes", "--override-freeze", "the region burns"];
     rig.ctl(&args).await.expect(0);
     let run = rig.failovers(WEB).await.remove(0);
     let why = rig.ctl(&["why", run.as_str()]).await.expect(0).stdout;
@@ -130,8 +130,8 @@ async fn what_only_a_person_can_move_is_told_as_down_until_somebody_deals_with_i
         episode["text"].as_str().is_some_and(|text| text.contains("web moves only if a person starts a failover")),
         "{episode}"
     );
-    rig.ctl(&["notices", "ack", WEB]).await.expect(0);
-    let listed = rig.ctl(&["--json", "notices", WEB]).await;
+    rig.ctl(&["alert", "ack", WEB]).await.expect(0);
+    let listed = rig.ctl(&["--json", "alert", "list", WEB]).await;
     assert!(listed.json()["notices"].to_string().contains("acknowledged it"), "{}", listed.stdout);
 }
 
@@ -161,12 +161,12 @@ async fn an_outage_without_a_verdict_pages_and_a_dead_region_s_share_goes_back()
     rig.until_judged(WEB, "the standby is healthy", |judged| judged["regions"][NEW]["verdict"] == "healthy").await;
     assert!(!needs_a_person().await);
 
-    rig.ctl(&["shift", WEB, &format!("{LOST}=50"), &format!("{NEW}=50"), "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "shift", WEB, &format!("{LOST}=50"), &format!("{NEW}=50"), "--yes"]).await.expect(0);
     // A cut link would also drop the answers of the active region, which then is not healthy.
     rig.region(NEW, "down").await;
     until_notified(&rig, "traffic-reverted").await;
     let deadline = Instant::now() + LONG;
-    while rig.ctl(&["--json", "service", WEB]).await.expect(0).json()["shares"][LOST] != 100 {
+    while rig.ctl(&["--json", "status", WEB]).await.expect(0).json()["shares"][LOST] != 100 {
         assert!(Instant::now() < deadline, "{NEW} kept its share");
         tokio::time::sleep(POLL).await;
     }
@@ -181,8 +181,8 @@ async fn a_gate_without_data_is_a_warning_and_does_not_prevent_arming() {
     );
     let web = std::fs::read_to_string(rig.path("web.yaml")).expect("its manifest");
     rig.adopt(WEB, &web.replace("checks:\n", &gate)).await;
-    rig.ctl(&["disarm", WEB, "--yes"]).await.expect(0);
-    let armed = rig.ctl(&["arm", WEB, "--yes"]).await.expect(0);
+    rig.ctl(&["service", "disable", WEB, "--yes"]).await.expect(0);
+    let armed = rig.ctl(&["service", "enable", WEB, "--yes"]).await.expect(0);
     let warnings = armed.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(warnings.contains("check gate of us-west-2: not checked"), "{warnings}");
 }

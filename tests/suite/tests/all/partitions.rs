@@ -308,7 +308,7 @@ async fn go_through(wide: &Wide, rows: &[&Row], hold: Duration) {
     }
     let accepted = writers.stop().await;
     assert!(accepted.iter().all(|write| write.region == PRIMARY), "OneWriter");
-    wide.rig.ctl(&["audit", "verify"]).await.expect(0);
+    wide.rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 async fn go_through_all(rows: &'static [Row], clocks: Clocks) {

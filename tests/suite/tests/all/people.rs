@@ -28,7 +28,7 @@ async fn a_dead_region_moves_only_with_the_consent_of_two_people() {
         let key = rig.stand.layout.key(person).display().to_string();
         let rig = &rig;
         let run = run.to_string();
-        async move { rig.ctl_as(person, &["approve", &run, "--key", &key, "--yes"]).await }
+        async move { rig.ctl_as(person, &["run", "approve", &run, "--key", &key, "--yes"]).await }
     };
     approve("ann").await.expect(0);
     let still = rig.until_settled(&run).await;
@@ -45,7 +45,7 @@ async fn a_dead_region_moves_only_with_the_consent_of_two_people() {
     }
     assert_eq!(done.state, RunState::Done, "{}", mesh_suite::rig::describe(&done));
     assert!(rig.writes("us-west-2").await);
-    let report = rig.ctl(&["report", run.as_str()]).await.expect(0);
+    let report = rig.ctl(&["run", "show", run.as_str()]).await.expect(0);
     assert!(report.stdout.contains("ann") && report.stdout.contains("bob"), "{}", report.stdout);
 }
 
@@ -62,10 +62,10 @@ async fn an_abort_before_the_promotion_gives_the_old_region_back() {
     })
     .await;
     assert!(!rig.writes("us-east-1").await, "the old database is fenced by now");
-    let paused = rig.ctl(&["--json", "pause", run.as_str()]).await.expect(0).json();
+    let paused = rig.ctl(&["--json", "run", "pause", run.as_str()]).await.expect(0).json();
     assert_eq!(paused["unacknowledged"].as_array().map(Vec::len), Some(0), "{paused}");
-    rig.ctl(&["resume", run.as_str()]).await.expect(0);
-    rig.ctl(&["abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await;
+    rig.ctl(&["run", "resume", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await;
     // The gate that is still being waited at ends with its own time; retrying is not needed for the undo.
     let ended = rig.until(&run, "the end of the undo", |run| run.state.is_terminal()).await;
     assert_eq!(ended.state, RunState::Compensated, "{}", mesh_suite::rig::describe(&ended));
@@ -83,9 +83,9 @@ async fn an_abort_does_not_reopen_the_old_primary_beside_a_replica_that_was_prom
         run.open_intents().any(|(step, _, _)| step.action.name() == "rds-await-caught-up")
     })
     .await;
-    rig.ctl(&["pause", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "pause", run.as_str()]).await.expect(0);
     Foreign::new(&rig).await.promote("us-west-2", "maip-prod-postgres-replica").await;
-    rig.ctl(&["abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await.expect(0);
+    rig.ctl(&["run", "abort", run.as_str(), "--reason", "the replica lags", "--yes"]).await.expect(0);
     rig.until(&run, "the held undo", |run| run.unwind.is_some() && matches!(run.state, RunState::Held { .. })).await;
     assert!(!rig.writes("us-east-1").await, "the old primary stays fenced");
     rig.ctl(&["status"]).await.says("somebody has promoted the database in us-west-2");
@@ -101,7 +101,7 @@ async fn an_abort_in_the_middle_of_a_reboot_opens_the_old_region_when_the_reboot
         steps.any(|(id, step)| id.as_str().starts_with("rds-reboot") && step.forward.state == WorkState::Open)
     })
     .await;
-    rig.ctl(&["abort", run.as_str(), "--reason", "a mistake", "--yes"]).await;
+    rig.ctl(&["run", "abort", run.as_str(), "--reason", "a mistake", "--yes"]).await;
     let ended = rig.until(&run, "the end of the undo", |run| run.state.is_terminal()).await;
     assert_eq!(ended.state, RunState::Compensated, "{}", mesh_suite::rig::describe(&ended));
     assert!(rig.writes("us-east-1").await, "the old database takes writes again");
@@ -110,7 +110,7 @@ async fn an_abort_in_the_middle_of_a_reboot_opens_the_old_region_when_the_reboot
 #[tokio::test]
 async fn what_cannot_be_done_is_refused_with_a_reason_and_changes_nothing() {
     let rig = Rig::raise().await;
-    let before = rig.ctl(&["--json", "history"]).await.expect(0).json();
+    let before = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
 
     let unknown = rig.ctl(&["failover", "--to", "eu-west-9", "--yes"]).await.expect(3);
     assert!(unknown.stderr.contains("eu-west-9"), "{}", unknown.stderr);
@@ -119,18 +119,29 @@ async fn what_cannot_be_done_is_refused_with_a_reason_and_changes_nothing() {
     let nobody = rig.ctl(&["failover", "--to", "us-west-2", "--service", "nobody", "--yes"]).await.expect(3);
     assert!(nobody.stderr.contains("nobody"), "{}", nobody.stderr);
     rig.ctl(&["failover", "--to", "us-west-2"]).await.expect(2);
-    rig.ctl(&["watch", "maip-g99"]).await.expect(3);
+    rig.ctl(&["run", "watch", "maip-g99"]).await.expect(3);
     let role = rig.ctl_as("ann", &["failover", "--to", "us-west-2", "--yes"]).await.expect(4);
     assert!(role.stderr.contains("approver"), "{}", role.stderr);
     let stranger = rig
         .ctl_as(
             "operator",
-            &["keys", "generate", "--name", "x", "--owner", "x", "-o", &rig.path("x.key").display().to_string()],
+            &[
+                "admin",
+                "key",
+                "generate",
+                "--name",
+                "x",
+                "--owner",
+                "x",
+                "--file",
+                &rig.path("x.key").display().to_string(),
+            ],
         )
         .await;
     stranger.expect(0);
-    let enroll =
-        rig.ctl_as("operator", &["keys", "enroll", &rig.path("x.key.pub").display().to_string(), "--yes"]).await;
+    let enroll = rig
+        .ctl_as("operator", &["admin", "key", "enroll", &rig.path("x.key.pub").display().to_string(), "--yes"])
+        .await;
     assert_eq!(enroll.expect(4).code, 4);
 
     std::fs::write(rig.path("bad.yaml"), "apiVersion: mesh/v1\nservice: Maip\nwriter: sometimes\nextra: 1\n")
@@ -142,7 +153,7 @@ async fn what_cannot_be_done_is_refused_with_a_reason_and_changes_nothing() {
     }
     rig.ctl(&["apply", "-f", &rig.path("bad.yaml").display().to_string(), "--yes"]).await.expect(3);
 
-    let after = rig.ctl(&["--json", "history"]).await.expect(0).json();
+    let after = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
     assert_eq!(before, after);
     assert!(rig.applied().await.keys().all(|(operation, _)| operation == "ChangeResourceRecordSets"));
 }
@@ -155,7 +166,7 @@ async fn the_same_command_twice_is_the_same_run_and_another_target_is_refused() 
     let second = rig.begin_failover().await;
     assert_eq!(first, second);
     rig.until_fired(&hold).await;
-    let other = rig.ctl(&["traffic", "setup", "--yes"]).await.expect(3);
+    let other = rig.ctl(&["traffic", "init", "--yes"]).await.expect(3);
     assert!(other.stderr.contains(first.as_str()), "{}", other.stderr);
     rig.release(&hold).await;
     let run = rig.until_settled(&first).await;
@@ -168,7 +179,7 @@ async fn a_dry_run_asks_every_provider_and_changes_nothing() {
     let rig = Rig::raise().await;
     let before = rig.applied().await;
     rig.ctl(&["failover", "--to", "us-west-2", "--dry-run"]).await.expect(0);
-    let plan = rig.ctl(&["--json", "plan", "failover", "--to", "us-west-2"]).await.expect(0);
+    let plan = rig.ctl(&["--json", "failover", "--show-plan", "--to", "us-west-2"]).await.expect(0);
     assert!(plan.stdout.contains("rds-promote"), "{}", plan.stdout);
     assert_eq!(before, rig.applied().await);
     rig.region("us-west-2", "down").await;
@@ -186,9 +197,9 @@ async fn a_region_with_the_old_data_is_no_target_and_nothing_is_fenced_for_it() 
     assert!(back.stdout.contains("fenced") || back.stderr.contains("fenced"), "{back:?}");
     assert!(rig.writes("us-west-2").await, "the active database must stay open");
     assert_eq!(before, rig.applied().await, "nothing was changed");
-    let held = rig.ctl(&["--json", "history"]).await.expect(0).json();
+    let held = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
     let name = held[0]["run"].as_str().or_else(|| held["runs"][0]["run"].as_str()).expect("the newest run").to_owned();
-    rig.ctl(&["abort", &name, "--reason", "no replica there", "--yes"]).await.expect(0);
+    rig.ctl(&["run", "abort", &name, "--reason", "no replica there", "--yes"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -210,7 +221,7 @@ async fn nothing_is_fenced_for_a_move_that_route_53_cannot_make() {
     assert!(rig.writes("us-east-1").await, "the old region goes on while people decide");
 
     rig.region("eu-central-1", "up").await;
-    rig.ctl(&["retry", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "retry", run.as_str()]).await.expect(0);
     let done = rig.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", mesh_suite::rig::describe(&done));
 }

@@ -57,14 +57,17 @@ async fn what_was_acknowledged_outlives_a_planned_move_and_the_way_back() {
     let there = orders.application(PRIMARY).writer.acknowledged();
     assert_eq!(missing(&there, &orders.pair.replica).await, [0u64; 0], "acknowledged in {PRIMARY}, not in {STANDBY}");
     reopen_and_see_it_fenced(&orders).await;
-    orders.ctl(&["protect", SERVICE, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
+    orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
     orders.until_well().await.unwrap_or_else(|why| panic!("{why}"));
     move_to(&orders, "failover", STANDBY, PRIMARY).await;
     let mut all = orders.application(STANDBY).writer.acknowledged();
     all.0.extend(there.0);
     assert_eq!(missing(&all, &orders.pair.primary).await, [0u64; 0], "acknowledged, and not there after the way back");
-    orders.ctl(&["rejoin", STANDBY, "--yes"]).await.unwrap_or_else(|why| panic!("{why}"));
-    orders.ctl(&["audit", "verify"]).await.unwrap_or_else(|why| panic!("{why}"));
+    orders
+        .ctl(&["service", "reprotect", "--postgresql-only", "--in", STANDBY, "--yes"])
+        .await
+        .unwrap_or_else(|why| panic!("{why}"));
+    orders.ctl(&["admin", "audit", "verify"]).await.unwrap_or_else(|why| panic!("{why}"));
 }
 
 /// Waits until the old primary admits no application, and `status` says that it had to be fenced.
@@ -87,7 +90,7 @@ async fn reopen_and_see_it_fenced(orders: &Orders) {
     until_fenced_again(orders).await;
     let service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");
     let left = service.unreconciled().next().expect("it may have accepted writes");
-    orders.ctl(&["reconcile", left.run.as_str(), "--note", "none"]).await.unwrap_or_else(|why| panic!("{why}"));
+    orders.ctl(&["run", "resolve", left.run.as_str(), "--note", "none"]).await.unwrap_or_else(|why| panic!("{why}"));
 }
 
 /// What a step read back when it was done.

@@ -213,7 +213,7 @@ async fn what_was_acknowledged_before_a_power_cut_is_there_after_it() {
         let there = site.services().await;
         let missing: Vec<String> = (0..done).map(service).filter(|name| !there.contains(name)).collect();
         assert_eq!(missing, Vec::<String>::new(), "cut {nth} at {mark}, after {done} commits: {:?}", restored.left);
-        let said = mesh_suite::ctl::meshctl(&site.layout.profile(), &["audit", "verify"]).await;
+        let said = mesh_suite::ctl::meshctl(&site.layout.profile(), &["admin", "audit", "verify"]).await;
         said.expect(0);
         commit(&site.mesh(), commits + 1).await;
         site.kill();

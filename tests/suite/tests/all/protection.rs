@@ -56,7 +56,7 @@ async fn people_are_notified_once_of_a_replica_that_broke_and_once_of_its_repair
     let shown = rig.ctl(&["status"]).await.expect(0).stdout;
     let told = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(told.contains("NOT PROTECTED since") && told.contains("replication"), "{shown}");
-    assert!(told.contains("meshctl protect maip"), "{shown}");
+    assert!(told.contains("meshctl service reprotect maip"), "{shown}");
     until_arrived(&rig, "is NOT PROTECTED").await;
     // Another leader keeps the time, and notifies nobody again.
     let leader = rig.leader().await;

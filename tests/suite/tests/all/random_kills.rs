@@ -145,7 +145,7 @@ async fn wave(seed: u64, services: usize) -> Tally {
     rig.judge_many(&ended).await;
     let (old, new) = witnesses.judge(many::OLD, many::NEW).await;
     assert!(old > 0 && new > 0, "the clients wrote {old} times to the old databases and {new} times to the new");
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     tally.runs_without_leader = hit_by_leader.len();
     tally.runs_without_executor = hit_by_executor.len();
     tally

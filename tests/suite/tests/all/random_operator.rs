@@ -14,7 +14,7 @@ use mesh_suite::random_operator::{Action, Outcome, Sequence, Testbed, generate, 
 /// Its sequence is short, and has the actions that `MUST_FIRE` names.
 const SEED: u64 = 4138;
 const MUST_FIRE: [&str; 6] =
-    ["cut", "meshctl failover", "meshctl approve", "reopen-fence", "meshctl protect", "stop-database"];
+    ["cut", "meshctl failover", "meshctl run approve", "reopen-fence", "meshctl service reprotect", "stop-database"];
 const ACTIONS: usize = 12;
 /// Twice the time between two readings of a DNS record, the slowest thing that the mesh must notice. A mesh that passes does not wait for it.
 const BOUND_S: u64 = 60;

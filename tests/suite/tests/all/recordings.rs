@@ -46,7 +46,7 @@ async fn replayed(rig: &Rig, recording: &str, changed: Option<&str>) -> Value {
         std::fs::write(&path, yaml).expect("a manifest");
         path.display().to_string()
     });
-    let mut args = vec!["--json", "replay", recording];
+    let mut args = vec!["--json", "simulate", "replay", recording];
     if let Some(file) = &file {
         args.extend(["-f", file]);
     }
@@ -62,7 +62,7 @@ async fn what_another_policy_would_have_done_is_told_from_a_recording() {
     let recording = path.display().to_string();
     let recorder = tokio::spawn({
         let recording = recording.clone();
-        async move { meshctl(&profile, &["record", WEB, "-o", &recording, "--for", LASTS]).await }
+        async move { meshctl(&profile, &["simulate", "record", WEB, "--file", &recording, "--for", LASTS]).await }
     });
     until_lines(&path, BEFORE).await;
     rig.lose(LOST).await;
@@ -97,7 +97,7 @@ async fn what_another_policy_would_have_done_is_told_from_a_recording() {
 /// The demo's own service is another one.
 async fn replayed_refused(rig: &Rig, recording: &str) -> String {
     let demo = rig.stand.layout.dir.join("maip.yaml");
-    let said = rig.ctl(&["replay", recording, "-f", &demo.display().to_string()]).await;
+    let said = rig.ctl(&["simulate", "replay", recording, "-f", &demo.display().to_string()]).await;
     assert_ne!(said.code, 0, "{said:?}");
     said.stderr
 }

@@ -71,21 +71,21 @@ async fn until_three_vote(rig: &Rig) {
 #[tokio::test]
 async fn a_mesh_that_lost_every_disk_goes_on_from_its_backup_and_moves_a_service_once_it_is_armed_again() {
     let mut rig = Rig::raise().await;
-    let before = rig.ctl(&["--json", "history"]).await.expect(0).json();
+    let before = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
     let old = before[0]["run"].as_str().expect("the run that set the traffic up").to_owned();
     let file = rig.path("mesh.backup");
     let name = file.display().to_string();
     // Under load: what is decided meanwhile is in it or not, and nothing is torn.
-    let backup = ["--json", "coordinator", "backup", "-o", &name];
+    let backup = ["--json", "admin", "cluster", "backup", "--file", &name];
     let (made, (), ()) = tokio::join!(rig.ctl(&backup), rig.decide("one"), rig.decide("two"));
     let made = made.expect(0).json();
-    let checked = rig.ctl(&["--json", "coordinator", "verify-backup", &name]).await.expect(0).json();
+    let checked = rig.ctl(&["--json", "admin", "cluster", "verify-backup", &name]).await.expect(0).json();
     assert_eq!(checked["checksum"], made["checksum"]);
     let head = checked["audit_head"].as_str().expect("a hash").to_owned();
     let [export, redacted] = ["audit.export", "audit.redacted"].map(|name| rig.path(name).display().to_string());
-    rig.ctl(&["audit", "export", "-o", &export]).await.expect(0);
-    let records = rig.ctl(&["--json", "audit", "list", &export, "--service", SERVICE]).await.expect(0).json();
-    rig.ctl(&["audit", "redact", &export, "--index", &records[0]["index"].to_string(), "-o", &redacted])
+    rig.ctl(&["admin", "audit", "export", "--file", &export]).await.expect(0);
+    let records = rig.ctl(&["--json", "admin", "audit", "list", &export, "--service", SERVICE]).await.expect(0).json();
+    rig.ctl(&["admin", "audit", "redact", &export, "--index", &records[0]["index"].to_string(), "--file", &redacted])
         .await
         .expect(0);
     for path in [&name, &export, &redacted] {
@@ -100,8 +100,11 @@ async fn a_mesh_that_lost_every_disk_goes_on_from_its_backup_and_moves_a_service
     assert!(!taken && said.contains("never used"), "old ids are refused: {said}");
     give_new_ids(&rig);
     let (taken, said) = restore(&rig, &file, &["--lost-minutes-ago", "11"]);
-    assert!(taken && said.contains("NOT KNOWN") && said.contains("meshctl arm"), "{said}");
-    assert!(said.contains("repeat every later `meshctl pki deny`"), "denials after the backup are lost: {said}");
+    assert!(taken && said.contains("NOT KNOWN") && said.contains("meshctl service enable"), "{said}");
+    assert!(
+        said.contains("repeat every later `meshctl admin pki revoke`"),
+        "denials after the backup are lost: {said}"
+    );
     let (twice, said) = restore(&rig, &file, &[]);
     assert!(!twice && said.contains("not empty"), "{said}");
     for node in 1..=3 {
@@ -111,16 +114,16 @@ async fn a_mesh_that_lost_every_disk_goes_on_from_its_backup_and_moves_a_service
     rig.until_whole().await;
 
     // History, audit and the old run are there, and the audit holds the head that the backup named.
-    rig.ctl(&["audit", "verify", "--head", &head]).await.expect(0);
-    rig.ctl(&["report", &old]).await.expect(0);
-    let after = rig.ctl(&["--json", "history"]).await.expect(0).json();
+    rig.ctl(&["admin", "audit", "verify", "--head", &head]).await.expect(0);
+    rig.ctl(&["run", "show", &old]).await.expect(0);
+    let after = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
     assert_eq!(after, before);
 
     let refused = rig.ctl(&["failover", "--to", "us-west-2", "--service", "maip", "--yes"]).await;
-    assert!(refused.code != 0 && format!("{refused:?}").contains("arm"), "{refused:?}");
-    let unnamed = rig.ctl(&["arm", "maip", "--yes"]).await;
+    assert!(refused.code != 0 && format!("{refused:?}").contains("service enable"), "{refused:?}");
+    let unnamed = rig.ctl(&["service", "enable", "maip", "--yes"]).await;
     assert!(unnamed.code != 0 && format!("{unnamed:?}").contains("--writer"), "{unnamed:?}");
-    rig.ctl(&["arm", "maip", "--writer", "us-east-1", "--yes"]).await.expect(0);
+    rig.ctl(&["service", "enable", "maip", "--writer", "us-east-1", "--yes"]).await.expect(0);
     let said = rig
         .ctl(&["--json", "failover", "--to", "us-west-2", "--service", "maip", "--yes", "--no-wait"])
         .await
@@ -136,7 +139,7 @@ async fn a_service_that_moved_after_the_backup_is_written_in_one_region_once_a_p
     let mut rig = Rig::raise_by_itself(LEASED).await;
     let writers = rig.writers(LOST).await;
     let file = rig.path("mesh.backup");
-    rig.ctl(&["coordinator", "backup", "-o", &file.display().to_string()]).await.expect(0);
+    rig.ctl(&["admin", "cluster", "backup", "--file", &file.display().to_string()]).await.expect(0);
     let run = rig.begin_failover().await;
     let moved = rig.until_settled(&run).await;
     assert_eq!(moved.state, RunState::Done, "{}", describe(&moved));
@@ -157,11 +160,11 @@ async fn a_service_that_moved_after_the_backup_is_written_in_one_region_once_a_p
     let wrong = rig.mesh().name_writer(&service, &LOST.parse().expect("a region"), None).await;
     let wrong = wrong.expect_err("its database is closed");
     assert!(wrong.to_string().contains("accepts no writes"), "{wrong}");
-    rig.ctl(&["arm", SERVICE, "--writer", NEW, "--yes"]).await.expect(0);
+    rig.ctl(&["service", "enable", SERVICE, "--writer", NEW, "--yes"]).await.expect(0);
     until_written(&writers, NEW, WRITES).await;
     let accepted = writers.stop().await;
     assert_eq!(writers_max(&accepted, LOST, NEW), Some(1), "OneWriter");
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -193,7 +196,7 @@ async fn a_mesh_that_lost_its_majority_for_good_goes_on_from_the_disk_that_is_le
     }
     until_three_vote(&rig).await;
     rig.until_whole().await;
-    rig.ctl(&["service", "decided-last"]).await.expect(0);
-    rig.ctl(&["audit", "verify"]).await.expect(0);
-    rig.ctl(&["arm", SERVICE, "--writer", "us-east-1", "--yes"]).await.expect(0);
+    rig.ctl(&["status", "decided-last"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
+    rig.ctl(&["service", "enable", SERVICE, "--writer", "us-east-1", "--yes"]).await.expect(0);
 }

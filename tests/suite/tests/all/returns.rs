@@ -24,7 +24,7 @@ async fn a_lost_region_that_two_people_gave_up_is_fenced_when_it_is_back() {
     let closing = RunId::new(format!("{run}-fence")).expect("a run's name");
     assert!(unclosed(&rig).await, "the region may still accept writes");
     rig.ctl(&["doctor", "maip"]).await.expect(1).says("us-east-1 may still accept writes (not proven closed since");
-    rig.ctl(&["why-not", "maip"]).await.expect(0).says("us-east-1 may still accept writes");
+    rig.ctl(&["why", "maip"]).await.expect(0).says("us-east-1 may still accept writes");
 
     // Neither keeps the mesh from closing it.
     rig.ctl(&["freeze", "--for", "1h", "--reason", "after the incident"]).await.expect(0);
@@ -49,17 +49,17 @@ async fn a_lost_region_that_two_people_gave_up_is_fenced_when_it_is_back() {
     let moved = rig.until_settled(&run).await;
     assert_eq!(moved.state, RunState::Done, "{moved:?}");
 
-    rig.ctl(&["report", run.as_str()])
+    rig.ctl(&["run", "show", run.as_str()])
         .await
         .expect(0)
         .says("Left behind")
         .says("snapshot maip-prod-postgres-left-at-g");
-    let left = rig.ctl(&["reconcile"]).await.expect(0);
+    let left = rig.ctl(&["run", "resolve"]).await.expect(0);
     left.says("us-east-1 may have accepted writes").says("snapshot maip-prod-postgres-left-at-g");
-    rig.ctl(&["reconcile", "maip"]).await.expect(3);
-    rig.ctl(&["reconcile", run.as_str(), "--note", " "]).await.expect(2);
-    rig.ctl(&["reconcile", run.as_str(), "--note", "two orders entered again"]).await.expect(0);
-    rig.ctl(&["reconcile"]).await.expect(0).says("No failover has left unresolved writes behind");
+    rig.ctl(&["run", "resolve", "maip"]).await.expect(3);
+    rig.ctl(&["run", "resolve", run.as_str(), "--note", " "]).await.expect(2);
+    rig.ctl(&["run", "resolve", run.as_str(), "--note", "two orders entered again"]).await.expect(0);
+    rig.ctl(&["run", "resolve"]).await.expect(0).says("No failover has left unresolved writes behind");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,14 +76,14 @@ async fn a_security_group_that_somebody_restores_is_closed_again_and_needs_a_per
     Foreign::new(&rig).await.security_groups(EAST, INSTANCE, open.expect("it has a group")).await;
     let until = Instant::now() + WITHIN;
     while !rig.ctl(&["--json", "status"]).await.stdout.contains("two databases accepted writes") {
-        assert!(Instant::now() < until, "{:?}", rig.ctl(&["service", "maip"]).await);
+        assert!(Instant::now() < until, "{:?}", rig.ctl(&["status", "maip"]).await);
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
     assert!(!rig.writes(EAST).await && rig.writes("us-west-2").await, "one writer");
     let applied = rig.applied().await;
     assert_eq!(applied.get(&("RebootDBInstance".to_owned(), EAST.to_owned())), Some(&2), "{applied:?}");
-    rig.ctl(&["status"]).await.says("Needs a person").says("meshctl notices ack maip");
-    rig.ctl(&["reconcile"]).await.expect(0).says("us-east-1 may have accepted writes");
+    rig.ctl(&["status"]).await.says("Needs a person").says("meshctl alert ack maip");
+    rig.ctl(&["run", "resolve"]).await.expect(0).says("us-east-1 may have accepted writes");
 }
 
 /// The other region's database is promoted by consent, while the old region and its agents are dead.
@@ -97,7 +97,7 @@ async fn given_up(rig: &mut Rig) -> RunId {
         for person in ["ann", "bob"] {
             // Refused, if more is expected to be lost by now: the next round signs that.
             let key = rig.stand.layout.key(person).display().to_string();
-            let _ = rig.ctl_as(person, &["approve", run.as_str(), "--key", &key, "--yes"]).await;
+            let _ = rig.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await;
         }
     }
     run

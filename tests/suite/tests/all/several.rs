@@ -134,7 +134,7 @@ async fn raise() -> Rig {
     for (service, needs) in SERVICES {
         rig.adopt(service, &manifest(service, needs, port)).await;
     }
-    let setup = ["traffic", "setup", "--service", "accounts", "--service", "orders", "--service", "front", "--yes"];
+    let setup = ["traffic", "init", "--service", "accounts", "--service", "orders", "--service", "front", "--yes"];
     rig.ctl(&setup).await.expect(0);
     for name in [ALIAS, CNAME, WEIGHTED, PAIR] {
         assert_eq!(rig.records(name).await, expected(name, OLD), "the set-up adopts the records as they are");
@@ -151,7 +151,7 @@ fn names(value: &Value) -> Vec<String> {
 async fn services_move_in_dependency_order_and_back_with_every_kind_of_record() {
     let rig = raise().await;
     let plan = async |extra: &[&str]| {
-        let args = [&["--json", "plan", "failover", "--to", NEW], extra].concat();
+        let args = [&["--json", "failover", "--show-plan", "--to", NEW], extra].concat();
         rig.ctl(&args).await
     };
     let all = plan(&[]).await.expect(0).json();
@@ -203,7 +203,7 @@ async fn services_move_in_dependency_order_and_back_with_every_kind_of_record() 
         assert_eq!(rig.records(name).await, expected(name, OLD));
     }
     assert!(rig.writes(NEW).await && !rig.writes(OLD).await);
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -224,10 +224,10 @@ async fn a_wave_that_is_held_lets_no_later_one_begin_and_an_abort_puts_it_back()
     assert_eq!(rig.records(WEIGHTED).await, expected(WEIGHTED, OLD));
 
     // Nothing was changed, so an abort has nothing to fear; then the token is set up again and the service moves.
-    rig.ctl(&["abort", id.as_str(), "--reason", "the token is gone", "--yes"]).await.expect(0);
+    rig.ctl(&["run", "abort", id.as_str(), "--reason", "the token is gone", "--yes"]).await.expect(0);
     let ended = rig.until_settled(&id).await;
     assert_eq!(ended.state, RunState::Compensated, "{}", mesh_suite::rig::describe(&ended));
-    rig.ctl(&["traffic", "setup", "--service", "orders", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", "orders", "--yes"]).await.expect(0);
     rig.ctl(&["failover", "--to", NEW, "--service", "orders", "--service", "front", "--yes"]).await.expect(0);
     assert_eq!(rig.records(WEIGHTED).await, expected(WEIGHTED, NEW));
     assert_eq!(rig.records(PAIR).await, expected(PAIR, NEW));

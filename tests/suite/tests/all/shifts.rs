@@ -51,7 +51,7 @@ async fn adopt(rig: &Rig, service: &str, record: &str, east: &str, yaml: &str) {
     };
     Foreign::new(rig).await.upsert(existing.build()).await;
     rig.adopt(service, yaml).await;
-    rig.ctl(&["traffic", "setup", "--service", service, "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--service", service, "--yes"]).await.expect(0);
 }
 
 #[tokio::test]
@@ -66,9 +66,9 @@ async fn clients_get_the_stated_share_and_a_failover_leaves_no_weight() {
     );
     adopt(&rig, "web", record, EAST, &yaml).await;
 
-    let none = rig.ctl(&["shift", "web", "us-east-1=0", "us-west-2=0", "--yes"]).await;
+    let none = rig.ctl(&["traffic", "shift", "web", "us-east-1=0", "us-west-2=0", "--yes"]).await;
     assert!(none.code != 0 && none.stderr.contains("every weight is 0"), "{}", none.stderr);
-    let said = rig.ctl(&["shift", "web", "us-east-1=90", "us-west-2=10", "--yes"]).await.expect(0);
+    let said = rig.ctl(&["traffic", "shift", "web", "us-east-1=90", "us-west-2=10", "--yes"]).await.expect(0);
     assert!(said.stderr.contains("before  A 192.0.2.1 (TTL 30 s)"), "the plan shows the records: {}", said.stderr);
     assert!(said.stderr.contains("A weight 10 192.0.2.2"), "{}", said.stderr);
     assert_eq!(weights(&rig, record).await, [(EAST.to_owned(), Some(90)), (WEST.to_owned(), Some(10))]);
@@ -118,11 +118,11 @@ async fn publish(rig: &Rig, metric: &str, value: f64) {
     rig.post("metrics", &body).await;
 }
 
-/// Polls `meshctl rollout status` until it is in this phase.
+/// Polls `meshctl status SERVICE --rollout` until it is in this phase.
 async fn until_phase(rig: &Rig, service: &str, phase: &str) -> Value {
     let deadline = Instant::now() + LONG;
     loop {
-        let status = rig.ctl(&["--json", "rollout", "status", service]).await.expect(0).json();
+        let status = rig.ctl(&["--json", "status", service, "--rollout"]).await.expect(0).json();
         if status["rollout"]["phase"] == phase {
             return status;
         }
@@ -154,7 +154,7 @@ async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
         publish(&rig, metric, value).await;
     }
     adopt(&rig, "shop", record, OLD_ALB.1, &slow).await;
-    rig.ctl(&["rollout", "shop", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "rollout", "shop", "--yes"]).await.expect(0);
     until_phase(&rig, "shop", "soaking").await;
     let ecs = |weight| (OLD_ALB.1.to_owned(), weight);
     let lambda = |weight| (NEW_ALB.1.to_owned(), weight);
@@ -174,9 +174,9 @@ async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
     until_phase(&rig, "shop", "done").await;
     assert_eq!(weights(&rig, record).await, [lambda(None)]);
 
-    rig.ctl(&["shift", "shop", "us-east-1=100", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "shift", "shop", "us-east-1=100", "--yes"]).await.expect(0);
     rig.adopt("shop", &slow).await;
-    rig.ctl(&["rollout", "shop", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "rollout", "shop", "--yes"]).await.expect(0);
     until_phase(&rig, "shop", "soaking").await;
     publish(&rig, "5xx", 50.0).await;
     let status = until_phase(&rig, "shop", "rolled-back").await;
@@ -205,14 +205,14 @@ async fn the_failback_goes_home_in_four_steps_and_makes_the_old_region_active() 
     );
     adopt(&rig, "web", record, OLD_ALB.1, &yaml).await;
     rig.ctl(&["failover", "web", "--to", "us-west-2", "--yes"]).await.expect(0);
-    rig.ctl(&["rollout", "web", "failback", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "rollout", "web", "failback", "--yes"]).await.expect(0);
     until_phase(&rig, "web", "done").await;
-    let history = rig.ctl(&["--json", "history", "web"]).await.expect(0).json();
+    let history = rig.ctl(&["--json", "run", "list", "web"]).await.expect(0).json();
     let shifts =
         history.as_array().expect("runs").iter().filter(|run| run["kind"] == "shift" && run["state"] == "done");
     assert_eq!(shifts.count(), 4, "10, 50, 90 and 100 %: {history}");
     assert_eq!(weights(&rig, record).await, [(OLD_ALB.1.to_owned(), None)]);
-    let web = rig.ctl(&["--json", "service", "web"]).await.expect(0).json();
+    let web = rig.ctl(&["--json", "status", "web"]).await.expect(0).json();
     assert_eq!(web["active"], "us-east-1", "{web}");
 
     // The records lead home, and a tenth of the requests still comes to the other load balancer.
@@ -225,7 +225,7 @@ async fn the_failback_goes_home_in_four_steps_and_makes_the_old_region_active() 
         });
         rig.post("metrics", &body).await;
     }
-    let found = rig.ctl(&["--json", "shift", "web"]).await.expect(0).json();
+    let found = rig.ctl(&["--json", "traffic", "shift", "web"]).await.expect(0).json();
     let text = found["measured"][0]["text"].as_str().unwrap_or_default();
     assert!(text.contains("us-west-2 gets 10.0 % (0 % set)"), "{found}");
     assert_eq!(found["measured"][0]["level"], "warning", "{found}");

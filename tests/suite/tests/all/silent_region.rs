@@ -63,14 +63,14 @@ async fn a_silent_region_pages_once_within_seconds_and_early_approvals_let_the_r
     }
     for person in ["ann", "bob"] {
         let key = rig.stand.layout.key(person).display().to_string();
-        rig.ctl_as(person, &["approve", run.as_str(), "--key", &key, "--yes"]).await.expect(0);
+        rig.ctl_as(person, &["run", "approve", run.as_str(), "--key", &key, "--yes"]).await.expect(0);
     }
     let ended = rig.until(&run, "its end", |run| run.state.is_terminal()).await;
     assert_eq!(ended.state, RunState::Done, "{}", mesh_suite::rig::describe(&ended));
     let asked = asks(&pages(&rig).await);
     assert_eq!(asked.len(), 1, "one page an episode: {asked:?}");
     let commands = commands(&asked[0]);
-    assert!(commands.iter().any(|command| *command == format!("meshctl approve {run}")), "{commands:?}");
+    assert!(commands.iter().any(|command| *command == format!("meshctl run approve {run}")), "{commands:?}");
     for command in commands {
         let words = shell(&command);
         Cli::try_parse_from(&words).unwrap_or_else(|error| panic!("{command} does not work as it is printed: {error}"));

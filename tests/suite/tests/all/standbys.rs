@@ -65,7 +65,7 @@ fn manifest(rig: &Rig) -> String {
 /// `failover` without a region, as soon as the mesh has seen that a standby is ready.
 async fn begin(rig: &Rig) -> RunId {
     let deadline = Instant::now() + LONG;
-    while rig.ctl(&["plan", "failover", "shop"]).await.code != 0 {
+    while rig.ctl(&["failover", "shop", "--show-plan"]).await.code != 0 {
         assert!(Instant::now() < deadline, "no standby was ready");
     }
     let said = rig.ctl(&["--json", "failover", "shop", "--yes", "--no-wait"]).await.expect(0);
@@ -77,7 +77,7 @@ async fn if_the_target_is_lost_on_the_way_the_next_standby_takes_over_with_one_w
     let mut rig = Rig::raise_empty_in(&world()).await;
     Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(5, &[&host(EAST)]).build()).await;
     rig.adopt("shop", &manifest(&rig)).await;
-    rig.ctl(&["traffic", "setup", "shop", "--yes"]).await.expect(0);
+    rig.ctl(&["traffic", "init", "shop", "--yes"]).await.expect(0);
 
     let fence = rig.fault("rds", EAST, "ModifyDBInstance", "hold-before").await;
     let run = begin(&rig).await;
@@ -96,5 +96,5 @@ async fn if_the_target_is_lost_on_the_way_the_next_standby_takes_over_with_one_w
     assert_eq!(rig.records(NAME).await.first().map(|set| set["values"][0].clone()), Some(json!(host(EU))));
     rig.region(WEST, "up").await;
     assert!(!rig.writes(WEST).await, "the lost target was never promoted");
-    rig.ctl(&["report", run.as_str()]).await.expect(0).says("former target   us-west-2");
+    rig.ctl(&["run", "show", run.as_str()]).await.expect(0).says("former target   us-west-2");
 }

@@ -124,7 +124,7 @@ async fn storm(seed: u64, strikes: usize, tally: &mut Tally) -> bool {
         println!("  {}: {}", run.id, describe(run));
     }
     if ended.is_empty() {
-        let said = wide.rig.ctl(&["why-not", SERVICE]).await.expect(0);
+        let said = wide.rig.ctl(&["why", SERVICE]).await.expect(0);
         println!("  not moved: {}", said.stdout.lines().next().unwrap_or_default());
     }
     let active = active_after(&ended);
@@ -134,7 +134,7 @@ async fn storm(seed: u64, strikes: usize, tally: &mut Tally) -> bool {
     let accepted = writers.stop().await;
     assert_eq!(writers_max(&accepted, PRIMARY, STANDBY), Some(1), "OneWriter");
     judge_effects(&wide, before, &ended).await;
-    wide.rig.ctl(&["audit", "verify"]).await.expect(0);
+    wide.rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
     tally.held += ended.iter().filter(|run| matches!(run.state, RunState::Held { .. })).count();
     let moved: Vec<&Run> = ended.iter().filter(|run| run.state == RunState::Done).collect();
     tally.moved += moved.len();

@@ -49,17 +49,17 @@ async fn ctrl_c_stops_the_watching_and_not_the_run() {
     failover.until_shown(run.as_str()).await;
     failover.ctrl_c();
     let said = failover.ended().await.expect(130);
-    assert!(said.stderr.contains(&format!("meshctl watch {run}")), "{}", said.stderr);
+    assert!(said.stderr.contains(&format!("meshctl run watch {run}")), "{}", said.stderr);
 
-    let watch = Terminal::open(&profile, &["watch", run.as_str()]);
+    let watch = Terminal::open(&profile, &["run", "watch", run.as_str()]);
     watch.until_shown("rds-promote").await;
     watch.ctrl_c();
     let said = watch.ended().await.expect(130);
-    assert!(said.stderr.contains(&format!("meshctl watch {run}")), "{}", said.stderr);
+    assert!(said.stderr.contains(&format!("meshctl run watch {run}")), "{}", said.stderr);
     assert_eq!(rig.mesh().run(&run).await.expect("the run").state, RunState::Running);
 
     // Every coordinator that this watch could be connected to dies once, one after another.
-    let watch = Terminal::open(&profile, &["--json", "watch", run.as_str()]);
+    let watch = Terminal::open(&profile, &["--json", "run", "watch", run.as_str()]);
     watch.until_shown("rds-promote").await;
     for node in 1..=3 {
         let name = format!("coordinator-{node}");
@@ -89,7 +89,7 @@ async fn a_pause_names_the_executor_that_cannot_answer_and_nothing_more_happens_
     let process = format!("agent-{agent}");
     rig.signal(&process, Signal::STOP);
     // Asked once: a few seconds later the silent agent has lost its intent, and nobody waits for it any more.
-    let said = rig.ctl(&["pause", run.as_str()]).await.expect(0);
+    let said = rig.ctl(&["run", "pause", run.as_str()]).await.expect(0);
     let names_it = said.stdout.contains(&format!("not yet confirmed by {agent}:"));
     assert!(names_it && said.stdout.contains("asks again"), "{}", said.stdout);
     rig.signal(&process, Signal::CONT);
@@ -100,14 +100,14 @@ async fn a_pause_names_the_executor_that_cannot_answer_and_nothing_more_happens_
     })
     .await;
     rig.until_whole().await;
-    let paused = rig.ctl(&["--json", "pause", run.as_str()]).await.expect(0).json();
+    let paused = rig.ctl(&["--json", "run", "pause", run.as_str()]).await.expect(0).json();
     assert_eq!(paused["unacknowledged"], json!([]), "{paused}");
     let records = rig.applied().await.get(&("ChangeResourceRecordSets".to_owned(), "us-east-1".to_owned())).copied();
     assert_eq!(records, Some(1), "only the set-up changed records");
     let now = rig.mesh().run(&run).await.expect("the run");
     assert_eq!(*state_of(&now, "route53-replace"), WorkState::Waiting, "{}", describe(&now));
 
-    rig.ctl(&["resume", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "resume", run.as_str()]).await.expect(0);
     let done = rig.until_settled(&run).await;
     rig.judge_failover(&done).await;
 }
@@ -124,7 +124,7 @@ async fn a_held_step_is_mended_and_retried_and_a_promotion_is_not_aborted() {
     let failover = Terminal::open(&rig.stand.layout.profile(), &["--json", "failover", "--to", "us-west-2", "--yes"]);
     rig.until_fired(&hold).await;
     let run: RunId = "maip-g2".parse().expect("a run");
-    let refused = rig.ctl(&["abort", run.as_str(), "--reason", "second thoughts", "--yes"]).await.expect(3);
+    let refused = rig.ctl(&["run", "abort", run.as_str(), "--reason", "second thoughts", "--yes"]).await.expect(3);
     assert!(refused.stderr.contains("rds-promote-database"), "{}", refused.stderr);
     assert!(refused.stderr.contains("cannot be undone"), "{}", refused.stderr);
 
@@ -138,16 +138,16 @@ async fn a_held_step_is_mended_and_retried_and_a_promotion_is_not_aborted() {
     assert!(held_at(&held, "http-verify"), "{}", describe(&held));
     let said = failover.ended().await.expect(6);
     assert_eq!(said.json()["runs"][0]["state"], "held", "{}", said.stdout);
-    let watched = rig.ctl(&["watch", run.as_str()]).await.expect(6);
-    assert!(watched.stderr.contains(&format!("meshctl retry {run}")), "{}", watched.stderr);
+    let watched = rig.ctl(&["run", "watch", run.as_str()]).await.expect(6);
+    assert!(watched.stderr.contains(&format!("meshctl run retry {run}")), "{}", watched.stderr);
 
     foreign.security_groups("us-west-2", "maip-prod-postgres-replica", "sg-open-us-west-2").await;
     rig.until_app("us-west-2", 200).await;
-    rig.ctl(&["retry", run.as_str()]).await.expect(0);
-    rig.ctl(&["watch", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "retry", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "watch", run.as_str()]).await.expect(0);
     let done = rig.until_settled(&run).await;
     rig.judge_failover(&done).await;
-    rig.ctl(&["retry", run.as_str()]).await.expect(3);
+    rig.ctl(&["run", "retry", run.as_str()]).await.expect(3);
 }
 
 #[tokio::test]
@@ -164,7 +164,7 @@ async fn a_record_that_others_changed_since_the_set_up_is_replaced_by_what_the_p
     let done = rig.until_settled(&run).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert_points_at(&rig, NEW_ALB).await;
-    let report = rig.ctl(&["--json", "report", run.as_str()]).await.expect(0);
+    let report = rig.ctl(&["--json", "run", "show", run.as_str()]).await.expect(0);
     assert!(report.stdout.contains("192.0.2.9"), "the report says what was replaced: {}", report.stdout);
 }
 
@@ -174,17 +174,17 @@ async fn a_removed_token_holds_the_run_with_the_command_that_mends_it() {
     let foreign = Foreign::new(&rig).await;
     foreign.remove_token(&rig, RECORD).await;
     let dry = rig.ctl(&["failover", "--to", "us-west-2", "--dry-run"]).await.expect(3);
-    assert!(dry.stdout.contains("meshctl traffic setup"), "a rehearsal finds it: {}", dry.stdout);
+    assert!(dry.stdout.contains("meshctl traffic init"), "a rehearsal finds it: {}", dry.stdout);
     let run = rig.begin_failover().await;
     let held = rig.until_settled(&run).await;
     assert!(held_at(&held, "route53-check"), "{}", describe(&held));
     assert_points_at(&rig, OLD_ALB).await;
-    let watched = rig.ctl(&["watch", run.as_str()]).await.expect(6);
+    let watched = rig.ctl(&["run", "watch", run.as_str()]).await.expect(6);
     assert!(watched.stderr.contains("has no fencing token"), "{}", watched.stderr);
-    assert!(watched.stderr.contains(&format!("meshctl retry {run}")), "{}", watched.stderr);
+    assert!(watched.stderr.contains(&format!("meshctl run retry {run}")), "{}", watched.stderr);
     // The service is moving already, so this is not the time for a set-up of its own.
-    rig.ctl(&["traffic", "setup", "--yes"]).await.expect(3);
-    rig.ctl(&["retry", run.as_str()]).await.expect(0);
+    rig.ctl(&["traffic", "init", "--yes"]).await.expect(3);
+    rig.ctl(&["run", "retry", run.as_str()]).await.expect(0);
     let done = rig.until(&run, "an end", |run| run.state.is_terminal()).await;
     assert_eq!(done.state, RunState::Done, "{}", describe(&done));
     assert_points_at(&rig, NEW_ALB).await;
@@ -208,7 +208,7 @@ async fn a_replica_that_somebody_promoted_already_is_a_step_that_is_done() {
     let done = rig.until_settled(&run).await;
     // Promoted once, by the other client; everything else as in any failover.
     rig.judge_failover(&done).await;
-    let report = rig.ctl(&["report", run.as_str()]).await.expect(0);
+    let report = rig.ctl(&["run", "show", run.as_str()]).await.expect(0);
     assert!(report.stdout.contains("already as wanted"), "{}", report.stdout);
     assert!(!report.stdout.contains("had every write"), "nobody compared it with the old primary: {}", report.stdout);
 }

@@ -51,7 +51,7 @@ async fn raise() -> Rig {
         let records = set(&record(service), aws_sdk_route53::types::RrType::Cname);
         foreign.upsert(records.values(30, &[&format!("{LOST}.example.net")]).build()).await;
         rig.adopt(service, &manifest(&rig, service, needs)).await;
-        rig.ctl(&["traffic", "setup", "--service", service, "--yes"]).await.expect(0);
+        rig.ctl(&["traffic", "init", "--service", service, "--yes"]).await.expect(0);
     }
     for (service, _) in SERVICES {
         rig.until_judged(service, "every region is healthy", |judged| {
@@ -91,7 +91,7 @@ async fn what_others_depend_on_leaves_a_lost_region_first_and_a_blocked_first_wa
     assert_eq!(judged["conclusion"], "blocked", "{judged}");
     let why = rule(&judged, "order");
     assert!(why.contains("accounts") && why.contains("has not moved"), "{why}");
-    let said = rig.ctl(&["why-not", "front"]).await.expect(0);
+    let said = rig.ctl(&["why", "front"]).await.expect(0);
     assert!(said.stdout.contains("accounts, on which it depends"), "{}", said.stdout);
     let first = rig.until_judged("accounts", "frozen", |judged| blocking(judged) == ["freeze"]).await;
     assert!(rule(&first, "freeze").contains("its tables are being rebuilt"), "{first}");
@@ -106,7 +106,7 @@ async fn what_others_depend_on_leaves_a_lost_region_first_and_a_blocked_first_wa
         let ended = first.ended_at.expect("it is done");
         assert!(front.started_at >= ended, "{} began before {} had ended", front.id, first.id);
     }
-    rig.ctl(&["audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
 }
 
 #[tokio::test]

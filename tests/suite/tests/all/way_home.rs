@@ -50,7 +50,7 @@ async fn a_region_that_was_left_follows_again_and_the_service_switches_back_with
     rig.ctl(&["status"]).await.expect(0).says("`meshctl failback maip` moves it back");
     let left = instance(&rig, EAST, PRIMARY).await["writes"].clone();
 
-    done(&rig, &["protect", "maip", "--yes"]).await;
+    done(&rig, &["service", "reprotect", "maip", "--yes"]).await;
     let replica = instance(&rig, EAST, PRIMARY).await;
     assert_eq!(replica["source"], format!("{WEST}/{REPLICA}"), "{replica}");
     let state = rig.get("state").await;
@@ -69,7 +69,7 @@ async fn a_region_that_was_left_follows_again_and_the_service_switches_back_with
     assert_eq!(count("DeleteDBInstance"), None);
 
     // Once more finds everything as it should be, and changes nothing.
-    done(&rig, &["protect", "maip", "--yes"]).await;
+    done(&rig, &["service", "reprotect", "maip", "--yes"]).await;
     assert_eq!(rig.applied().await, applied);
 
     done(&rig, &["switchover", "maip", "--to", EAST, "--yes"]).await;
@@ -245,7 +245,7 @@ async fn the_mesh_protects_the_region_that_was_left_and_a_person_names_a_third_o
     rig.look_often().await;
     rig.adopt("shop", &manifest_of_three_regions()).await;
     let moved = rig.ctl(&["failover", "shop", "--to", WEST, "--yes"]).await.expect(0);
-    moved.says("`meshctl protect shop` makes us-east-1 a standby again");
+    moved.says("`meshctl service reprotect shop` makes us-east-1 a standby again");
 
     let run = first_protect(&rig, &ServiceId::new("shop").expect("a name")).await;
     let run = rig.until_settled(&run).await;
@@ -255,7 +255,7 @@ async fn the_mesh_protects_the_region_that_was_left_and_a_person_names_a_third_o
     assert_eq!(instance(&rig, EAST, PRIMARY).await["source"], writer);
     assert_eq!(instance(&rig, EU, "shop-eu").await, Value::Null, "only a person adds a region");
 
-    done(&rig, &["protect", "shop", "--in", EU, "--yes"]).await;
+    done(&rig, &["service", "reprotect", "shop", "--in", EU, "--yes"]).await;
     let replica = instance(&rig, EU, "shop-eu").await;
     assert_eq!(replica["source"], writer, "{replica}");
     assert_eq!(replica["security_groups"][0]["id"], "sg-open-eu-central-1", "{replica}");

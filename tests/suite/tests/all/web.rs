@@ -102,17 +102,17 @@ async fn assert_closed(rig: &Rig, base: &str) {
 }
 
 async fn assert_same_as_meshctl(rig: &Rig, visit: &Visit) {
-    let history = rig.ctl(&["--json", "history"]).await.expect(0).json();
+    let history = rig.ctl(&["--json", "run", "list"]).await.expect(0).json();
     assert_eq!(visit.value("/api/runs").await, history);
     let run = history[0]["run"].as_str().expect("the traffic record was set up by a run").to_owned();
     let why = rig.ctl(&["--json", "why", &run]).await.expect(0).json();
     assert_eq!(visit.value(&format!("/api/runs/{run}")).await, why);
-    assert_eq!(visit.value("/api/notices").await, rig.ctl(&["--json", "notices"]).await.expect(0).json());
+    assert_eq!(visit.value("/api/notices").await, rig.ctl(&["--json", "alert", "list"]).await.expect(0).json());
     // These change from one moment to the next: they have the same members.
     for (path, command) in [
         ("/api/status", vec!["status"]),
-        ("/api/services/maip", vec!["service", "maip"]),
-        ("/api/services/maip/why-not", vec!["why-not", "maip"]),
+        ("/api/services/maip", vec!["status", "maip"]),
+        ("/api/services/maip/why-not", vec!["why", "maip"]),
     ] {
         let members = |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
         let said = rig.ctl(&[&["--json"], command.as_slice()].concat()).await.expect(0).json();
@@ -179,7 +179,7 @@ async fn a_session_ends_when_its_person_is_denied() {
     let rig = Rig::raise_empty().await;
     let visit = sign_in(&rig).await;
     assert_eq!(visit.get("/api/status").await.status(), StatusCode::OK);
-    rig.ctl(&["pki", "deny", "operator", "--reason", "laptop stolen", "--yes"]).await.expect(0);
+    rig.ctl(&["admin", "pki", "revoke", "operator", "--reason", "laptop stolen", "--yes"]).await.expect(0);
     let deadline = Instant::now() + LONG;
     while visit.get("/api/status").await.status() != StatusCode::FORBIDDEN {
         assert!(Instant::now() < deadline, "the session goes on");

@@ -204,14 +204,14 @@ impl Watch<'_> {
             Response::Wait => return None,
             Response::Fence => (DriftPhase::Correcting, format!("{both} The mesh fences it again.")),
             Response::Fencing(run) => {
-                (DriftPhase::Correcting, format!("{both} The mesh fences it again: `meshctl watch {run}`."))
+                (DriftPhase::Correcting, format!("{both} The mesh fences it again: `meshctl run watch {run}`."))
             }
             Response::Blocked(why) => (DriftPhase::Blocked, format!("{both} The mesh does not fence it now: {why}.")),
             Response::NoWriter => (
                 DriftPhase::NoWriter,
                 format!(
-                    "{open} The mesh fences it as soon as it sees {writer} open: now that could stop the service. To keep it \
-                     open: `meshctl disarm {}`.",
+                    "{open} The mesh fences it as soon as it sees {writer} open: now that could stop the service. To \
+                     keep it open: `meshctl service disable {}`.",
                     self.service.manifest.service
                 ),
             ),

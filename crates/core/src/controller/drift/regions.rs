@@ -33,7 +33,7 @@ pub(crate) fn obstacle(fleet: &Fleet, service: &Service, region: &RegionId, now:
     }
     let claimed = || {
         let run = &claimed_by(fleet, service, region)?.id;
-        Some(format!("run {run} may need {region} (`meshctl watch {run}`)"))
+        Some(format!("run {run} may need {region} (`meshctl run watch {run}`)"))
     };
     stopped(fleet, service, now).or_else(claimed)
 }
@@ -42,10 +42,10 @@ pub(crate) fn obstacle(fleet: &Fleet, service: &Service, region: &RegionId, now:
 pub(super) fn stopped(fleet: &Fleet, service: &Service, now: Timestamp) -> Option<String> {
     let id = &service.manifest.service;
     if service.awaits_writer() {
-        return Some(format!("the writer of {id} is not confirmed (`meshctl arm {id} --writer REGION`)"));
+        return Some(format!("the writer of {id} is not confirmed (`meshctl service enable {id} --writer REGION`)"));
     }
     if !service.armed {
-        return Some(format!("{id} is not armed (`meshctl arm {id}`)"));
+        return Some(format!("{id} is not armed (`meshctl service enable {id}`)"));
     }
     if fleet.frozen(id, now).is_some() {
         let is_own = service.freeze.as_ref().is_some_and(|freeze| freeze.until > now);
@@ -55,7 +55,7 @@ pub(super) fn stopped(fleet: &Fleet, service: &Service, now: Timestamp) -> Optio
         });
     }
     let run = &fleet.runs.get(service.current_run.as_ref()?).filter(|run| run.paused.is_some())?.id;
-    Some(format!("run {run} is paused (`meshctl resume {run}`)"))
+    Some(format!("run {run} is paused (`meshctl run resume {run}`)"))
 }
 
 /// Whether the run has changed nothing in its target, and cannot for up to ten minutes.

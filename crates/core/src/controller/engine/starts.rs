@@ -216,7 +216,7 @@ fn unconfirmed_loss(service: &Service, run: &Run, step: &StepId) -> Option<Strin
         service.unreconciled().filter(|lost| step.as_str() == PROTECT_TARGET && lost.region == run.plan.to);
     let lost = rewound.find(|lost| !confirmed.contains(&lost.run))?;
     Some(format!(
-        "{} has lost writes that were not listed when the failback was confirmed: see `meshctl reconcile {}`, then \
+        "{} has lost writes that were not listed when the failback was confirmed: see `meshctl run resolve {}`, then \
          request the failback again",
         lost.region, lost.run
     ))

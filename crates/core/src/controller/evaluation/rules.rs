@@ -40,7 +40,8 @@ fn armed(service: &Service) -> RuleResult {
         return result("armed", RuleState::Held, format!("{id} is armed"));
     }
     let text = format!(
-        "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run `meshctl arm {id}`"
+        "{id} is not armed, so the mesh only observes it: check `meshctl doctor {id}`, then run \
+         `meshctl service enable {id}`"
     );
     result("armed", RuleState::Blocks, text)
 }
@@ -51,7 +52,7 @@ fn automatic(service: &Service, now: Timestamp) -> RuleResult {
     {
         let text = format!(
             "`policy.automatic: full`, but no drill has passed within {}: the mesh does what can be undone, then a \
-             person runs `meshctl approve`. `meshctl drill {}` makes the next failover automatic again",
+             person runs `meshctl run approve`. `meshctl drill {}` makes the next failover automatic again",
             days(within),
             service.manifest.service
         );
@@ -66,7 +67,7 @@ fn automatic(service: &Service, now: Timestamp) -> RuleResult {
         }
         AutomaticMode::Notify => "`policy.automatic: notify`: people are notified, and nothing is done",
         AutomaticMode::Fence => {
-            "`policy.automatic: fence`: the mesh does what can be undone, then a person runs `meshctl approve`"
+            "`policy.automatic: fence`: the mesh does what can be undone, then a person runs `meshctl run approve`"
         }
         AutomaticMode::Full => "`policy.automatic: full`: the whole failover is carried out",
     };
@@ -82,7 +83,7 @@ fn idle(fleet: &Fleet, service: &Service) -> RuleResult {
         }
         Some(run) => {
             let text = format!(
-                "run {} ({} to {}) is {}: `meshctl watch {}`",
+                "run {} ({} to {}) is {}: `meshctl run watch {}`",
                 run.id,
                 run.plan.kind,
                 run.plan.to,
@@ -143,7 +144,7 @@ fn cool_down(service: &Service, now: Timestamp) -> RuleResult {
     }
     let text = format!(
         "an automatic move began {} ago, and the cool-down of {} has {} left. Check what happened, then run `meshctl \
-         ack {id}`",
+         service reset-cooldown {id}`",
         words(since),
         words(period),
         words(period.saturating_sub(since))
@@ -304,11 +305,7 @@ pub(super) fn dependencies(
     for other in &dependencies {
         let Some(known) = fleet.services.get(other) else { continue };
         if let Some((state, problem)) = may_have_failed(known, from, active, evidence) {
-            return result(
-                "order",
-                state,
-                format!("{other}, on which it depends, {problem}: `meshctl why-not {other}`"),
-            );
+            return result("order", state, format!("{other}, on which it depends, {problem}: `meshctl why {other}`"));
         }
     }
     if service.manifest.depends_on.is_empty() {

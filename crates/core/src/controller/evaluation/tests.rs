@@ -32,7 +32,7 @@ type Break = fn(&mut Stand);
 
 /// Rule, what breaks it, its state then, and a word that its text must hold.
 const BREACHES: &[(&str, Break, RuleState, &str)] = &[
-    ("armed", |stand| stand.maip().armed = false, RuleState::Blocks, "meshctl arm maip"),
+    ("armed", |stand| stand.maip().armed = false, RuleState::Blocks, "meshctl service enable maip"),
     (
         "automatic",
         |stand| stand.maip().manifest.policy.automatic = AutomaticMode::Off,
@@ -88,7 +88,12 @@ const BREACHES: &[(&str, Break, RuleState, &str)] = &[
         RuleState::Blocks,
         "none of its agents",
     ),
-    ("cool-down", |stand| stand.maip().automatic_at = Some(at(NOW - 60)), RuleState::Blocks, "meshctl ack maip"),
+    (
+        "cool-down",
+        |stand| stand.maip().automatic_at = Some(at(NOW - 60)),
+        RuleState::Blocks,
+        "meshctl service reset-cooldown maip",
+    ),
     (
         "window",
         |stand| stand.maip().manifest.policy.windows = vec!["mon 08:00-09:00".parse().expect("a window")],

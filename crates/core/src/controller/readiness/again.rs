@@ -1,7 +1,7 @@
 //! `policy.protect: automatic`: the region that a service has left becomes its standby again without a person, as soon as it is
 //! back and closed.
 //!
-//! It is the run of `meshctl protect`, once after each move: if it fails or is aborted, people take over. An RDS
+//! It is the run of `meshctl service reprotect`, once after each move: if it fails or is aborted, people take over. An RDS
 //! instance is kept under another name. A PostgreSQL server is rebuilt in its place, so one that is known to have writes
 //! of its own waits for a person: afterwards they are only in a copy of its data directory.
 
@@ -51,8 +51,8 @@ pub fn again(fleet: &Fleet, id: &ServiceId, looks: &Looks, now: Timestamp) -> Op
     Some(match has_writes_of_its_own(service, region, moved) {
         true => Again::Asks {
             why: format!(
-                "{region} may have writes that {active} lacks, which `meshctl reconcile` lists. `meshctl protect {id}` \
-                 keeps a copy of its data directory, and makes it a standby",
+                "{region} may have writes that {active} lacks, which `meshctl run resolve` lists. \
+                 `meshctl service reprotect {id}` keeps a copy of its data directory, and makes it a standby",
                 active = service.active
             ),
         },

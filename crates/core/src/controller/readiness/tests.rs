@@ -190,7 +190,7 @@ fn a_single_bad_look_is_no_alarm_and_two_are_one() {
     let [item] = <[_; 1]>::try_from(rounds.items()).expect("one thing needs a person");
     assert_eq!((item.kind, item.since), (Kind::Unprotected, at(3 * ROUND)), "since the first of the two looks");
     assert!(item.text.starts_with("NOT PROTECTED since 1970-01-01 00:15:00Z: "), "{}", item.text);
-    assert_eq!(item.remedies[0].command, "meshctl protect maip");
+    assert_eq!(item.remedies[0].command, "meshctl service reprotect maip");
     assert_eq!(rounds.notified(), [Kind::Unprotected]);
     for _ in 0..20 {
         assert!(!rounds.see(bad(Cause::Replica)), "nothing changes, and nothing is committed");

@@ -119,5 +119,5 @@ fn health_checks_of_private_addresses_are_looked_for_and_seen_like_others() {
     let plan = plan_traffic_setup(&service).expect("a plan");
     assert!(plan.steps[..2].iter().all(|step| step.title.starts_with("find the health check")), "{:?}", plan.steps);
     assert_eq!(plan.steps[2].after.len(), 2);
-    assert!(matches!(&plan.warnings[..], [only] if only.contains("meshctl traffic private-checks")));
+    assert!(matches!(&plan.warnings[..], [only] if only.contains("meshctl generate health-checks")));
 }

@@ -21,7 +21,7 @@ pub(super) fn check_automatic(manifest: &Manifest, found: &mut Problems) {
         policy.cool_down >= 60 * second && policy.cool_down <= 30 * 24 * hour,
         "policy.cool-down",
         "out of range",
-        "1m to 30d; a person ends it early with `meshctl ack`",
+        "1m to 30d; a person ends it early with `meshctl service reset-cooldown`",
     );
     found.unless(policy.windows.len() <= ITEMS_MAX, "policy.windows", "too many", format!("at most {ITEMS_MAX}"));
     if let Some(quorum) = policy.quorum {
@@ -107,7 +107,7 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, found: &mu
                     order(kind).is_some() || kind.contains('-'),
                     path,
                     format!("{kind:?} is not a kind of step"),
-                    format!("{}, or the id of a step as `meshctl plan` shows it", words()),
+                    format!("{}, or the id of a step as `meshctl failover --show-plan` shows it", words()),
                 );
             }
             if let (Some(step_at), Some(before_at)) = (order(step), order(before)) {

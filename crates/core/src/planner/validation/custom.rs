@@ -50,7 +50,7 @@ pub(super) fn check_custom(manifest: &Manifest, found: &mut Problems) {
         found.add(
             format!("steps[{number}]"),
             reason,
-            "`meshctl plan failover SERVICE --to REGION -v` shows the ids of steps",
+            "`meshctl failover SERVICE --to REGION --show-plan -v` shows the ids of steps",
         );
     }
 }

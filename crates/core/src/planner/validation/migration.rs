@@ -38,7 +38,7 @@ pub(super) fn check_migration(manifest: &Manifest, found: &mut Problems) {
     }
     check_gates(manifest, gates, "migration.gates", found);
     if let Some(reason) = planner::unplannable(manifest).filter(|_| found.0.len() == before) {
-        found.add("migration", reason, "`meshctl migrate plan SERVICE --to REGION -v` shows its steps");
+        found.add("migration", reason, "`meshctl migrate start SERVICE --dry-run --to REGION -v` shows its steps");
     }
 }
 

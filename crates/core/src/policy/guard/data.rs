@@ -51,7 +51,7 @@ fn without_clients(fleet: &Fleet, service: &Service, region: &RegionId) -> Decis
     Decision::Deny { reason: format!("{cause}, and this step would remove that region") }
 }
 
-/// Lost writes of a database count too: their copy is kept in the same region. One person's `reconcile` does not give
+/// Lost writes of a database count too: their copy is kept in the same region. One person's `run resolve` does not give
 /// them up.
 pub(super) fn without_own_writes(fleet: &Fleet, service: &Service, region: &RegionId) -> Decision {
     match (copied(service, region), service.left_behind.iter().find(|lost| lost.region == *region)) {

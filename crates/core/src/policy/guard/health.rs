@@ -70,9 +70,7 @@ impl Health {
         };
         let id = &manifest.service;
         Decision::Unhealthy {
-            reason: format!(
-                "{region} {state}, and after this step clients would depend on it (`meshctl why-not {id}`)"
-            ),
+            reason: format!("{region} {state}, and after this step clients would depend on it (`meshctl why {id}`)"),
         }
     }
 
@@ -96,7 +94,7 @@ impl Health {
         Decision::Unhealthy {
             reason: format!(
                 "{to} fails its health checks while {from} passes them, and this step would send clients to {to} \
-                 (`meshctl why-not {id}`)"
+                 (`meshctl why {id}`)"
             ),
         }
     }

@@ -54,7 +54,7 @@ pub(crate) fn third_writer(service: &Service, one: &RegionId, other: &RegionId) 
     (is_open && third != one && third != other).then(|| {
         format!(
             "a database in {third} accepts writes, and this move would not fence it: move {id} there, or stop that \
-             database and run `meshctl notices ack {id}`"
+             database and run `meshctl alert ack {id}`"
         )
     })
 }

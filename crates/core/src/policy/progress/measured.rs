@@ -37,7 +37,7 @@ pub(crate) fn measure(run: &mut Run, service: Option<&Service>, now: Timestamp) 
         (true, _) | (false, Some((0, _))) if has_unfenced_writers(run) => MeasuredLoss::Unknown {
             reason: "the target had every write up to the fence, but the old primary had a superuser's session or a \
                      subscription, which the fence does not stop. A rejoin keeps their later writes, and `meshctl \
-                     reconcile` lists them then"
+                     run resolve` lists them then"
                 .to_owned(),
         },
         (true, _) => MeasuredLoss::Nothing {
@@ -92,7 +92,7 @@ fn after(run: &Run, promotions: &[&Step], service: Option<&Service>, now: Timest
     let Some((through, source)) = reached.min().flatten() else {
         return MeasuredLoss::Unknown {
             reason: "not measurable: lag was never measured while both regions were up, and the old primary could not \
-                     be compared with the target at the promotion. When it is back, `meshctl reconcile` lists what \
+                     be compared with the target at the promotion. When it is back, `meshctl run resolve` lists what \
                      only it has"
                 .to_owned(),
         };

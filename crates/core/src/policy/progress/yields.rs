@@ -27,7 +27,7 @@ impl Run {
         let (id, kind, service, to) = (&self.id, self.plan.kind, &self.plan.service, &self.plan.to);
         let next = match matches!(self.state, RunState::Held { .. }) {
             true => format!("it is held, and `meshctl status {service}` shows the commands that continue or abort it"),
-            false => format!("wait for it to end (`meshctl watch {id}`), or abort it first"),
+            false => format!("wait for it to end (`meshctl run watch {id}`), or abort it first"),
         };
         format!("run {id} ({kind} of {service} to {to}) is still in progress: {next}")
     }

@@ -102,7 +102,7 @@ fn a_postgresql_server_with_writes_of_its_own_is_rebuilt_only_by_a_person() {
     let lost = |fleet: &mut Fleet, measured| fleet.runs.get_mut(&run).expect("the move").measured = Some(measured);
     lost(&mut fleet, MeasuredLoss::Unknown { reason: "the primary is gone".to_owned() });
     let Some(Again::Asks { why }) = after(&fleet, second, no_replica()) else { panic!("its writes would be lost") };
-    assert!(why.contains("meshctl protect maip"), "{why}");
+    assert!(why.contains("meshctl service reprotect maip"), "{why}");
     lost(&mut fleet, MeasuredLoss::Nothing { because: "it had caught up".to_owned() });
     assert_eq!(after(&fleet, second, no_replica()), Some(Again::Begin { region: region(EAST) }));
 }

@@ -318,7 +318,7 @@ fn a_start_is_refused_if_what_it_was_judged_by_has_changed() {
         let begin = the(stand.starts());
         change(&mut stand);
         let said = refusal(&mut stand.fleet, NOW, &begin);
-        let word = if word == "armed" { "meshctl arm" } else { word };
+        let word = if word == "armed" { "meshctl service enable" } else { word };
         assert!(said.contains(word), "{said:?} must say {word:?}");
     }
     let mut stand = Stand::outage();

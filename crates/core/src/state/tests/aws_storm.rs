@@ -77,7 +77,7 @@ struct Counts {
     once: u64,
     /// More than once, and all notices but one said so.
     marked: u64,
-    /// Not at all, and `meshctl notices` shows it as UNKNOWN.
+    /// Not at all, and `meshctl alert list` shows it as UNKNOWN.
     unknown: u64,
 }
 

@@ -279,7 +279,7 @@ fn a_reminder_says_how_to_end_it() {
     maip.manifest.notices[0].repeat = Some(Duration::from_secs(900));
     down(&mut fleet, BROKE);
     let (_, _, alert) = open(&mut fleet, BROKE).remove(0);
-    assert!(alert.message.ends_with("which come every 15 min:\n  meshctl notices ack maip"), "{}", alert.message);
+    assert!(alert.message.ends_with("which come every 15 min:\n  meshctl alert ack maip"), "{}", alert.message);
 }
 
 #[test]

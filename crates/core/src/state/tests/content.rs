@@ -45,7 +45,7 @@ fn the_last_notice_of_a_move_names_its_report_on_every_channel() {
     let mut last: Vec<_> = steps.filter_map(|step| words(&step.action)).collect();
     last.extend(sent(&mut fleet, Kind::Moved));
     assert_eq!(last.len(), 2, "the topic by a step of the run, and chat beside it: {last:?}");
-    assert!(last.iter().all(|(_, message)| message.contains("\n  meshctl report maip-g1")), "{last:?}");
+    assert!(last.iter().all(|(_, message)| message.contains("\n  meshctl run show maip-g1")), "{last:?}");
 }
 
 fn with_chat() -> Fleet {

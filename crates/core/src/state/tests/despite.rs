@@ -49,7 +49,7 @@ fn who_does_not_say_why_is_told_of_the_freeze_and_of_what_ends_it() {
         let begin = start(&fleet, WEST);
         let said = refusal(&mut fleet, 11, &begin);
         assert!(said.contains("maip") && said.contains("by ann: a migration"), "{said}");
-        assert!(said.contains(end) && said.contains("--despite-freeze"), "{said}");
+        assert!(said.contains(end) && said.contains("--override-freeze"), "{said}");
         let begin = despite(&fleet, " ");
         assert_eq!(refused(&mut fleet, at(11), &begin), RefusalCode::Invalid);
     }

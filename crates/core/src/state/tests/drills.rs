@@ -318,7 +318,7 @@ fn full_asks_a_person_before_the_promotion_unless_a_drill_has_passed_lately() {
     assert_eq!(mode(&fleet, 1), AutomaticMode::Fence);
     let rules = replicated(&fleet, maip(&fleet), at(DAY));
     let said = rules.iter().find(|rule| rule.rule == "automatic").expect("the rule");
-    assert!(said.text.contains("no drill has passed within 90 days"), "`why-not` says so: {}", said.text);
+    assert!(said.text.contains("no drill has passed within 90 days"), "`why` says so: {}", said.text);
     passes(&mut fleet, DAY);
     assert_eq!((mode(&fleet, 2), mode(&fleet, 91), mode(&fleet, 92)), {
         use AutomaticMode::{Fence, Full};

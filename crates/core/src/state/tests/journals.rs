@@ -33,7 +33,7 @@ fn another_journal_under_the_same_name_is_refused_and_the_same_one_is_not() {
     assert!(fleet.check_journal(&agent("east-a"), None).is_err(), "one that tells none could be anybody");
     assert_eq!(fleet.check_journal(&agent("east-b"), Some(SECOND)), Ok(false), "this name stands for none yet");
     let said = fleet.check_journal(&agent("east-a"), Some(SECOND)).expect_err("refused").message;
-    assert!(said.contains("meshctl agents replace east-a") && said.contains("name of its own"), "{said}");
+    assert!(said.contains("meshctl admin cluster replace-agent east-a") && said.contains("name of its own"), "{said}");
 }
 
 #[test]

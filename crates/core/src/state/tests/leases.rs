@@ -809,7 +809,7 @@ fn a_leader_that_hears_of_a_newer_generation_grants_no_lease_until_a_person_says
         let items = crate::alerts::items(&mesh.fleet, at(mesh.second));
         let [item] = items.as_slice() else { panic!("one thing needs a person: {items:?}") };
         assert!(item.text.contains("west-a has seen generation 9"), "{}", item.text);
-        assert!(item.remedies.iter().any(|remedy| remedy.command == "meshctl arm maip --writer us-west-2"));
+        assert!(item.remedies.iter().any(|remedy| remedy.command == "meshctl service enable maip --writer us-west-2"));
         accepted(&mut mesh.fleet, at(mesh.second), &arm(Some(writer)));
         mesh.play_until(60, |_| false);
         assert_eq!(mesh.regions_with_right(), [writer], "also where an agent knew more");

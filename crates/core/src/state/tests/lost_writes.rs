@@ -109,7 +109,7 @@ fn plans_name_open_lost_writes_and_a_rebuild_adds_its_copy_to_their_entry() {
     let warns = |plan: &Plan, text: &str| plan.warnings.iter().any(|warning| warning.contains(text));
     let [protect, rejoin, home] = [plan_protect(known, None), plan_rejoin(known, &east), plan_switchover(known, &east)]
         .map(|plan| plan.expect("a plan"));
-    assert!([&protect, &rejoin, &home].iter().all(|plan| warns(plan, "meshctl reconcile maip-g1")));
+    assert!([&protect, &rejoin, &home].iter().all(|plan| warns(plan, "meshctl run resolve maip-g1")));
     assert!([&protect, &rejoin].iter().all(|plan| warns(plan, "/data/main.before-rejoin-t")));
     rebuild(&mut fleet, protect, now);
     let [left] = open(&fleet)[..] else { panic!("one entry") };

@@ -151,7 +151,7 @@ fn people_are_told_once_of_a_region_that_may_still_accept_writes_until_it_is_clo
     let now = given_up(&mut fleet);
     let told = episode(&fleet, Kind::Unclosed).clone();
     assert!(told.text.starts_with("us-east-1 may still accept writes (not proven closed since "), "{}", told.text);
-    assert!(told.text.contains("\n  meshctl watch maip-g1-fence"), "{}", told.text);
+    assert!(told.text.contains("\n  meshctl run watch maip-g1-fence"), "{}", told.text);
     assert!(told.at < at(now), "it begins with the grant, not with the end of the run");
     let [item] = <[_; 1]>::try_from(alerts::items(&fleet, at(now + 9))).expect("one thing needs a person");
     assert_eq!((item.kind, item.since, item.to.as_str()), (Kind::Unclosed, told.at, WEST));

@@ -261,7 +261,7 @@ fn a_dead_region_with_a_share_pages_with_the_command_that_takes_it_back() {
         world.fail(WEST);
         world.pass(BOUND);
         assert_eq!(world.pages(), ["maip is FAILING in us-west-2"], "{mode:?}");
-        assert!(world.pager[0].message.contains("\n  meshctl shift maip us-east-1=100"), "{:?}", world.pager);
+        assert!(world.pager[0].message.contains("\n  meshctl traffic shift maip us-east-1=100"), "{:?}", world.pager);
         assert!(world.maip().current_run.is_none());
     }
 }

@@ -343,7 +343,7 @@ fn a_service_that_is_only_observed_is_not_moved() {
     let start = start(&fleet, WEST);
     let Reply::Refused(refusal) = fleet.apply(at(2), &start).reply else { panic!("it must be refused") };
     assert_eq!(refusal.code, RefusalCode::Precondition);
-    assert!(refusal.message.contains("meshctl arm maip"), "{}", refusal.message);
+    assert!(refusal.message.contains("meshctl service enable maip"), "{}", refusal.message);
     assert_eq!(fleet.apply(at(3), &arm(true)).reply, Reply::Ok);
     assert!(matches!(fleet.apply(at(4), &start).reply, Reply::RunStarted { .. }));
     let Reply::Refused(refusal) = fleet.apply(at(5), &arm(false)).reply else { panic!("a run is going") };

@@ -190,7 +190,7 @@ fn a_manifest_does_not_drop_a_destination_that_has_clients() {
         expected_version: current.version,
     };
     let Reply::Refused(refusal) = fleet.apply(at(900), &apply).reply else { panic!("it must be refused") };
-    assert!(refusal.message.contains("meshctl shift maip us-east-1=100"), "{}", refusal.message);
+    assert!(refusal.message.contains("meshctl traffic shift maip us-east-1=100"), "{}", refusal.message);
 }
 
 #[test]

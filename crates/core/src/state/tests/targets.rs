@@ -182,7 +182,7 @@ fn the_notice_of_a_run_that_changed_its_target_names_the_report_of_that_run() {
     });
     let messages: Vec<&str> = messages.collect();
     assert!(!messages.is_empty());
-    assert!(messages.iter().all(|message| message.ends_with("meshctl report maip-g1")), "{messages:?}");
+    assert!(messages.iter().all(|message| message.ends_with("meshctl run show maip-g1")), "{messages:?}");
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(super) fn present(subject: &str, manifest: &Manifest, traffic: &TrafficRecor
     let (service, sets) = (&manifest.service, failover_sets(&manifest.context(), traffic));
     match differs(&traffic.record, &sets.iter().collect::<Vec<_>>(), listing) {
         None => Finding::ok(subject, "has a failover set with a health check for each region"),
-        Some(text) => Finding::problem(subject, text, format!("meshctl traffic setup --service {service}")),
+        Some(text) => Finding::problem(subject, text, format!("meshctl traffic init --service {service}")),
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn look(
             Ok(Ok((Some(wanted), false, _))) => Finding::problem(
                 subject,
                 format!("{check} does not ask {wanted}"),
-                format!("meshctl traffic setup --service {}", examination.manifest.service),
+                format!("meshctl traffic init --service {}", examination.manifest.service),
             ),
             Ok(Ok((_, _, reports))) => judge(&subject, check, examination.active.as_str() == region, &reports),
             Ok(Err(error)) => failed(&subject, error),

@@ -59,7 +59,7 @@ async fn a_coordinator_refuses_a_bad_configuration_before_it_binds_its_port() {
     for (from, to, says) in [
         (certificate, "nothing.pem", "nothing.pem"),
         ("mesh = \"demo\"", "mesh = \"other\"", "expected \"other\""),
-        (region, "us-west-2", "meshctl pki issue"),
+        (region, "us-west-2", "meshctl admin pki issue"),
     ] {
         std::fs::write(config, good.replace(from, to)).expect("writable");
         let (code, said) = run("mesh-coordinator", config).await;

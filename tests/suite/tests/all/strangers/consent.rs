@@ -20,21 +20,28 @@ const ROUNDS_MAX: usize = 20;
 pub async fn of_the_wrong_kind_counts_for_nothing(rig: &mut Rig) {
     let ann = rig.stand.layout.profile_of("ann");
     let ann_key = rig.stand.layout.key("ann").display().to_string();
-    refused(&ann, &["approve", "maip-g99", "--key", &ann_key, "--yes"], 3, &["maip-g99", "meshctl history"]).await;
+    refused(&ann, &["run", "approve", "maip-g99", "--key", &ann_key, "--yes"], 3, &["maip-g99", "meshctl run list"])
+        .await;
     let run = held(rig).await;
     let (id, rig) = (run.to_string(), &*rig);
     let before = rig.mesh().run(&run).await.expect("the run");
 
     // By command: keys that are not enrolled, of someone else, or given by someone without the role.
     let mine = generate(rig, "ann-2", "ann").await;
-    refused(&ann, &["approve", &id, "--key", &mine, "--yes"], 3, &["ann-2 is not enrolled", "meshctl keys list"]).await;
+    refused(
+        &ann,
+        &["run", "approve", &id, "--key", &mine, "--yes"],
+        3,
+        &["ann-2 is not enrolled", "meshctl admin key list"],
+    )
+    .await;
     let false_ann = generate(rig, "ann", "ann").await;
-    refused(&ann, &["approve", &id, "--key", &false_ann, "--yes"], 4, &["signature", "enrolled key"]).await;
+    refused(&ann, &["run", "approve", &id, "--key", &false_ann, "--yes"], 4, &["signature", "enrolled key"]).await;
     let bob_key = rig.stand.layout.key("bob").display().to_string();
-    refused(&ann, &["approve", &id, "--key", &bob_key, "--yes"], 4, &["bob", "by the key's owner"]).await;
+    refused(&ann, &["run", "approve", &id, "--key", &bob_key, "--yes"], 4, &["bob", "by the key's owner"]).await;
     let operator = rig.stand.layout.profile_of("operator");
-    refused(&operator, &["approve", &id, "--key", &ann_key, "--yes"], 4, &["it needs approver or admin"]).await;
-    refused(&ann, &["approve", &id, "--key", &ann_key], 2, &["--yes"]).await;
+    refused(&operator, &["run", "approve", &id, "--key", &ann_key, "--yes"], 4, &["it needs approver or admin"]).await;
+    refused(&ann, &["run", "approve", &id, "--key", &ann_key], 2, &["--yes"]).await;
 
     // By hand: what meshctl would not sign.
     let mesh = Mesh::open(&meshctl::profile::load(Some(&ann)).expect("a profile")).expect("ann's certificate");
@@ -117,6 +124,6 @@ async fn consents(rig: &Rig, mesh: &Mesh, run: &RunId, signer: &Signer) -> Appro
 
 async fn generate(rig: &Rig, name: &str, owner: &str) -> String {
     let path = rig.path(&format!("false-{name}.key")).display().to_string();
-    rig.ctl(&["keys", "generate", "--name", name, "--owner", owner, "-o", &path]).await.expect(0);
+    rig.ctl(&["admin", "key", "generate", "--name", name, "--owner", owner, "--file", &path]).await.expect(0);
     path
 }

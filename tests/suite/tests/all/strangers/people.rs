@@ -20,10 +20,10 @@ pub async fn a_certificate_that_does_not_fit_is_refused(rig: &Rig) {
     let trusting_another = papers::issue_elsewhere(rig, "foreigner", EVE, None);
     let of_another_mesh = papers::issue_for_another_mesh(rig, "other", "spiffe://other/region/us-east-1/admin/eve");
     for (mesh, tls, says, hint) in [
-        ("demo", &expired, "our certificate expired", "meshctl pki issue"),
+        ("demo", &expired, "our certificate expired", "meshctl admin pki issue"),
         ("demo", &of_another_authority, "refused our certificate", "issued by this mesh's CA"),
         ("demo", &trusting_another, "authority that we do not trust", "`authorities` in [tls]"),
-        ("demo", &of_another_mesh, "mesh \"other\", expected \"demo\"", "meshctl pki issue"),
+        ("demo", &of_another_mesh, "mesh \"other\", expected \"demo\"", "meshctl admin pki issue"),
         ("other", &of_another_mesh, "mesh \"demo\", expected \"other\"", "belongs to a coordinator of this mesh"),
     ] {
         let stem = tls.certificate.file_stem().expect("a name").to_string_lossy().into_owned() + mesh;
@@ -44,16 +44,18 @@ pub async fn a_role_may_do_what_the_table_says_and_no_more(rig: &Rig) {
 
     let needs_operator = ["viewer", "it needs operator or admin", "--profile"];
     refused(&viewer, &MOVE, 4, &needs_operator).await;
-    refused(&viewer, &["abort", "maip-g1", "--reason", "mine", "--yes"], 4, &needs_operator).await;
+    refused(&viewer, &["run", "abort", "maip-g1", "--reason", "mine", "--yes"], 4, &needs_operator).await;
     refused(&viewer, &["failover", "--to", "us-west-2", "--dry-run"], 4, &needs_operator).await;
 
     let (key, public) = (rig.path("mallory.key"), rig.path("mallory.key.pub"));
     let (key, public) = (key.display().to_string(), public.display().to_string());
-    meshctl(&operator, &["keys", "generate", "--name", "mallory", "--owner", "olga", "-o", &key]).await.expect(0);
+    meshctl(&operator, &["admin", "key", "generate", "--name", "mallory", "--owner", "olga", "--file", &key])
+        .await
+        .expect(0);
     let needs_admin = ["operator", "it needs admin"];
-    refused(&operator, &["keys", "enroll", &public, "--yes"], 4, &needs_admin).await;
-    refused(&operator, &["keys", "revoke", "ann", "--yes"], 4, &needs_admin).await;
-    refused(&operator, &["coordinator", "remove", "3", "--yes"], 4, &needs_admin).await;
+    refused(&operator, &["admin", "key", "enroll", &public, "--yes"], 4, &needs_admin).await;
+    refused(&operator, &["admin", "key", "revoke", "ann", "--yes"], 4, &needs_admin).await;
+    refused(&operator, &["admin", "cluster", "remove", "3", "--yes"], 4, &needs_admin).await;
     let manifest = rig.stand.layout.manifest();
     let text = std::fs::read_to_string(&manifest).expect("the manifest") + "# mine\n";
     let mine = write(rig, "mine.yaml", &text);
@@ -69,7 +71,7 @@ pub async fn a_role_may_do_what_the_table_says_and_no_more(rig: &Rig) {
     for program in [&agent, &coordinator] {
         let role = if program == &agent { "role agent" } else { "role coordinator" };
         refused(program, &MOVE, 4, &[role]).await;
-        refused(program, &["keys", "enroll", &public, "--yes"], 4, &[role]).await;
+        refused(program, &["admin", "key", "enroll", &public, "--yes"], 4, &[role]).await;
     }
     refused(&agent, &["status"], 4, &["role agent", "viewer, operator, approver or admin"]).await;
 }

@@ -7,12 +7,12 @@ use prost::Message;
 
 pub async fn an_export_proves_what_was_done_to_it(rig: &Rig) {
     let path = rig.path("audit").display().to_string();
-    let exported = rig.ctl(&["--json", "audit", "export", "-o", &path]).await.expect(0).json();
+    let exported = rig.ctl(&["--json", "admin", "audit", "export", "--file", &path]).await.expect(0).json();
     let head = exported["head_hash"].as_str().expect("a head").to_owned();
-    rig.ctl(&["audit", "verify"]).await.expect(0);
-    rig.ctl(&["audit", "verify", "--head", &head]).await.expect(0);
-    rig.ctl(&["audit", "verify", "--head", &"0".repeat(64)]).await.expect(1);
-    rig.ctl(&["audit", "export", "-o", &path]).await.expect(2);
+    rig.ctl(&["admin", "audit", "verify"]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify", "--head", &head]).await.expect(0);
+    rig.ctl(&["admin", "audit", "verify", "--head", &"0".repeat(64)]).await.expect(1);
+    rig.ctl(&["admin", "audit", "export", "--file", &path]).await.expect(2);
 
     let bytes = std::fs::read(&path).expect("the export");
     let records = decode(&bytes);
@@ -55,8 +55,8 @@ async fn verify(rig: &Rig, bytes: &[u8], head: Option<&str>) -> Said {
     std::fs::write(&path, bytes).expect("writable");
     let path = path.display().to_string();
     match head {
-        None => rig.ctl(&["audit", "verify", &path]).await,
-        Some(head) => rig.ctl(&["audit", "verify", &path, "--head", head]).await,
+        None => rig.ctl(&["admin", "audit", "verify", &path]).await,
+        Some(head) => rig.ctl(&["admin", "audit", "verify", &path, "--head", head]).await,
     }
 }
 

@@ -35,7 +35,7 @@ impl Standing {
         Self {
             state_hash: status.state_hash,
             audit_head,
-            history: rig.ctl(&["--json", "history"]).await.expect(0).json(),
+            history: rig.ctl(&["--json", "run", "list"]).await.expect(0).json(),
             services: status.services.iter().map(|service| (service.service.clone(), version(service))).collect(),
             agents: status.agents.into_iter().map(|agent| (agent.agent, agent.region)).collect(),
             effects: rig.applied().await,

@@ -139,7 +139,7 @@ async fn the_page_acts_with_the_roles_and_the_two_person_rule_of_meshctl() {
 
     let (admin, last) = (enter(&rig, "profile", follower, true).await, operator.form(FREEZE).await);
     let of_admin = admin.form(FREEZE).await;
-    rig.ctl(&["pki", "deny", "operator", "--reason", "phone stolen", "--yes"]).await.expect(0);
+    rig.ctl(&["admin", "pki", "revoke", "operator", "--reason", "phone stolen", "--yes"]).await.expect(0);
     operator.send(&last, 403, "").await;
     for other in (1..=3).filter(|node| *node != follower) {
         rig.kill(&format!("coordinator-{other}"));
@@ -196,8 +196,8 @@ async fn a_resume_ends_only_the_pause_that_was_shown(rig: &Rig, operator: &Visit
     let resume = format!("/act/resume?run={run}");
     operator.send(&operator.form(&format!("/act/pause?run={run}")).await, 200, "is paused").await;
     let ends_first = operator.form(&resume).await;
-    rig.ctl(&["resume", run.as_str()]).await.expect(0);
-    rig.ctl(&["pause", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "resume", run.as_str()]).await.expect(0);
+    rig.ctl(&["run", "pause", run.as_str()]).await.expect(0);
     operator.send(&ends_first, 409, "no longer the one that you were shown").await;
     operator.send(&operator.form(&resume).await, 200, "no longer paused").await;
     assert_eq!(actors(operator, "pause").await, ["operator/operator", "admin/admin"]);
@@ -227,7 +227,7 @@ async fn two_people_approve(rig: &Rig, operator: &Visit, run: &RunId, (leader, f
     let (_, bytes) = meshctl::signing::load_public(&meshctl::signing::public_path(&file)).expect("the public half");
     rig.mesh().enroll(&public.key, "ann", &bytes, &both).await.expect("enrolled");
 
-    rig.ctl_as("ann", &["approve", run.as_str(), "--yes"]).await.expect(0);
+    rig.ctl_as("ann", &["run", "approve", run.as_str(), "--yes"]).await.expect(0);
     ann.send(&ann.form(&path).await.signed(&in_browser), 200, "still needed: 1").await;
     let still = rig.mesh().run(run).await.expect("the run");
     assert!(matches!(still.state, RunState::Held { .. }), "two keys of one person are one: {:?}", still.state);
@@ -251,6 +251,6 @@ async fn the_page_has_no_approval_keys_unless_the_coordinator_accepts_their_risk
         let answer = ann.get(path).await;
         assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{path}");
         let page = answer.text().await.expect("text");
-        assert!(page.contains("meshctl approve") && !page.contains("indexedDB"), "{page}");
+        assert!(page.contains("meshctl run approve") && !page.contains("indexedDB"), "{page}");
     }
 }

@@ -140,7 +140,7 @@ fn a_migration_cannot_be_retried_or_finished_while_the_old_region_serves() {
         world.moves(kind, EAST);
         assert!(matches!(world.gives(&retry()), Reply::Refused(_)));
         assert!(matches!(world.answer("k1", FINISH), Reply::Refused(_)));
-        assert!(!world.advice().contains("meshctl retry"), "{}", world.advice());
+        assert!(!world.advice().contains("meshctl run retry"), "{}", world.advice());
         world.moves(kind, WEST);
         assert_eq!(world.gives(&retry()), Reply::Ok);
         assert_eq!(world.answer("k1", FINISH), Reply::Ok);
