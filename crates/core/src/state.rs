@@ -1,6 +1,6 @@
 //! The replicated state: services, runs, agents, keys; and the commands that change it.
 //!
-//! `apply` is a pure function of state and command. It either changes the state by a rule of design.md 4 or refuses
+//! `apply` is a pure function of state and command. It either changes the state by a rule of docs/invariants.md or refuses
 //! and changes nothing but the time. Every replica that applies the same commands holds the same state.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The judges. They see everything, decide nothing, and share no code with what they judge. One rule of design.md 4 a file.
+//! The judges. They see everything, decide nothing, and share no code with what they judge. One rule of docs/invariants.md a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

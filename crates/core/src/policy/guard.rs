@@ -108,6 +108,11 @@ pub fn check(
             .max(no_writer_in(region))
             .max(observed(&|health| health.require_names(service, run))),
         Effect::OpensForWrites(region) => opens(region).max(undisturbed(fleet, service, run, region)),
+        Effect::TransfersWriter(region) => {
+            let is_third = |other: &RegionId| other != region && *other != run.plan.from;
+            observed(&|health| health.require_no_writer(service, is_third))
+                .max(undisturbed(fleet, service, run, region))
+        }
         Effect::MovesClients(region) => undisturbed(fleet, service, run, region),
         Effect::SendsClients(region) => healthy(region).max(undisturbed(fleet, service, run, region)),
         Effect::KeepsClients(region) => observed(&|health| health.require_no_gain(service, region)),

@@ -10,7 +10,7 @@ use mesh_core::state::run::{OutcomeResult, RunState, WorkState};
 use super::cloud::Effect;
 use super::mesh::Mesh;
 
-/// A rule of design.md 4, and what broke it.
+/// A rule of docs/invariants.md, and what broke it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     pub rule: &'static str,

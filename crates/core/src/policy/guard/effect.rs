@@ -21,6 +21,8 @@ pub enum Effect {
     /// Deletes the region's resources, with their data.
     Removes(RegionId),
     OpensForWrites(RegionId),
+    /// Fences the writer and opens this region in one call, before the grant.
+    TransfersWriter(RegionId),
     /// Sends clients to the region that has the writer, or is about to get it. They have no other region to use, and its
     /// checks may fail until it is open.
     MovesClients(RegionId),
@@ -42,6 +44,7 @@ impl Effect {
         match self {
             Self::Modifies(region) | Self::Overwrites(region) | Self::Removes(region) => Some(region),
             Self::OpensForWrites(_)
+            | Self::TransfersWriter(_)
             | Self::MovesClients(_)
             | Self::SendsClients(_)
             | Self::KeepsClients(_)
@@ -55,6 +58,9 @@ pub fn effects(service: &Service, run: &Run, step: &Step, direction: Direction) 
     let plan = &run.plan;
     match action.role() {
         Role::Promote | Role::Admit => vec![Effect::OpensForWrites(destination(run, direction).clone())],
+        Role::Fence if plan.kind.moves() && action.properties().managed_handover => {
+            vec![Effect::TransfersWriter(plan.to.clone())]
+        }
         Role::Rebuild if matches!(plan.kind, PlanKind::Protect | PlanKind::Rejoin) && step.region == plan.to => {
             vec![Effect::Modifies(plan.to.clone())]
         }
