@@ -85,6 +85,7 @@ const SPECIAL: &[(&str, How)] = &[
     ("meshctl tools copy", How::Parsed("copies.rs copies between two regions")),
     ("meshctl admin key sign --subject \"erase", How::Parsed("two people have the keys")),
     ("meshctl migrate", How::Parsed("migrations.rs moves two services")),
+    ("meshctl status serverless-app --migration", How::Parsed("migrations.rs moves two services")),
     ("meshctl tools check", How::Parsed("check.rs looks at buckets and tables")),
     ("meshctl tools terraform", How::Parsed("cli/tests/all/terraform.rs applies a configuration")),
     ("meshctl failover maip --to us-west-2 --plan", How::Parsed("the demo has no safety rule to set aside")),
@@ -120,7 +121,7 @@ impl Desk {
         std::os::unix::fs::symlink(root().join("examples"), desk.home.path().join("examples")).expect("a link");
         let has = |words: &str| block.iter().any(|command| command.contains(words));
         if !has("mesh-demo up") && block.iter().any(|command| command.starts_with("mesh")) {
-            let new = has("meshctl import") || has("meshctl admin key");
+            let new = has("meshctl import") || block.iter().any(|command| manages_keys(command));
             desk.expect(if new { "mesh-demo up --empty" } else { "mesh-demo up" }).await;
         }
         if !has("meshctl import") {
@@ -232,6 +233,11 @@ fn parse(command: &str) {
     if let Some(error) = refused {
         panic!("`{command}` is no command: {error}");
     }
+}
+
+/// Such a command needs a demo in which no keys are enrolled yet.
+fn manages_keys(command: &str) -> bool {
+    command.starts_with("meshctl admin key") && !command.starts_with("meshctl admin key sign")
 }
 
 /// Needs no demo.
