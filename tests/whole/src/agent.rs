@@ -1,4 +1,4 @@
-//! An agent, as `agent/src/main.rs` starts it, on one simulated host.
+//! An agent, as `agent/bin/main.rs` starts it, on one simulated host.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
