@@ -8,6 +8,8 @@ cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
 venv=${MESH_VENV:-$target/venv}
 PATH=$PATH:/usr/sbin:/sbin:/usr/local/sbin
+# The venv is installed without bytecode. If Python may not cache it, every process compiles boto3 and moto again.
+unset PYTHONDONTWRITEBYTECODE
 skipped=0
 failed=0
 
