@@ -15,7 +15,7 @@ from test_failover import NAME, manifest, records, traffic_of, zone
 from test_shipped_programs import PROGRAMS, registered, target_group
 
 # One AWS command line takes seconds on a busy machine, and a procedure has a dozen.
-RUNS_WITHIN = 400
+RUNS_WITHIN = 1200
 RUNBOOKS = pathlib.Path(__file__).parent
 AWS = pathlib.Path(sys.executable).parent / "aws"
 
