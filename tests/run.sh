@@ -53,6 +53,7 @@ why=$(unshare --net -- "$target/debug/mesh-wan-port" --check 2>&1) ||
 # Gigabytes that the build has just written would be written out under the first tests, whose meshes wait for fsync.
 sync
 
+[ "${MESH_WHOLE_SEEDS:-}" != 0 ] || skip "the whole system in one thread (tests/whole), because MESH_WHOLE_SEEDS is 0"
 # If the simulations are still being built, cargo waits for that build.
 beside simulations nice -n 19 tests/simulations.sh
 
