@@ -97,7 +97,9 @@ async fn failback_brings_a_service_home_with_one_command() {
 async fn a_failback_ends_after_meshctl_is_killed() {
     let rig = Rig::raise().await;
     failed_over(&rig).await;
-    let hangs = json!({ "service": "rds", "region": EAST, "operation": "CreateDBInstanceReadReplica", "kind": "throttle", "count": 0 });
+    // A read: after a repeated change, the promotion would wait ten minutes for a late call.
+    let hangs =
+        json!({ "service": "rds", "region": EAST, "operation": "DescribeDBSnapshots", "kind": "throttle", "count": 0 });
     let fault = rig.post("faults", &hangs).await["id"].to_string();
     // Dropping the future kills the process.
     tokio::select! {
