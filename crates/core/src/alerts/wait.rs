@@ -13,7 +13,7 @@ use crate::model::time::{Timestamp, countdown};
 use crate::plan::{Action, Direction, Step};
 use crate::policy::progress::consent::consents_missing;
 use crate::policy::progress::fence::closes_old_region;
-use crate::policy::progress::{predecessors_settled, timing};
+use crate::policy::progress::{predecessors_settled, timing, write_pause};
 use crate::state::run::{OutcomeResult, Run, RunState, Stall, StallKind, Work, WorkState};
 use crate::state::{AuthorityState, Fleet, Service};
 
@@ -230,6 +230,11 @@ fn not_given(
         let reason = format!("waits for the lease of {} to end, or for the proof that it is fenced", run.plan.from);
         let limit = engine::deadline(fleet, service, run, step, direction);
         return Some((reason, Some(limit), Then::NeedsConsent { people: consents_missing(run, now) }));
+    }
+    if let Some(call) = write_pause::awaited_by(service, run, step, now).filter(|call| call.until > now) {
+        let (resource, from) = (&call.resource, &run.plan.from);
+        let reason = format!("a call of an earlier run may still change {resource}, so {from} is not fenced yet");
+        return Some((reason, Some(call.until), Then::GoesOn));
     }
     let bars = engine::barred_until(service, run, step, direction).filter(|until| *until > now);
     bars.map(|until| {

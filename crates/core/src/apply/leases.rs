@@ -9,6 +9,7 @@ use crate::manifest::LossPolicy;
 use crate::model::ids::{AgentId, Generation, RegionId, RunId, ServiceId, StepId};
 use crate::plan::{Action, Direction, Plan, PlanKind, PredictedLoss, Step};
 use crate::policy::progress::fence::{closes_old_region, declared_fences_seen, fence_seen, looks_done, stops_requests};
+use crate::policy::progress::write_pause;
 use crate::state::run::{Need, Run, RunState, WorkState};
 use crate::state::{Authority, AuthorityState, Entity, Fleet, Refusal, Reply, Service};
 
@@ -21,6 +22,12 @@ impl Fleet {
         let now = self.now;
         if let Some(why) = self.runs.get(id).and_then(|run| self.halted(run, now)) {
             return Err(precondition(why));
+        }
+        if let Some(run) = self.runs.get(id)
+            && let Some(service) = self.services.get(&run.plan.service)
+            && let Some(call) = write_pause::awaited_call(service, run, now).filter(|call| call.until > now)
+        {
+            return Err(precondition(format!("a call to {} may still arrive until {}", call.resource, call.until)));
         }
         let run = self.live_run(id)?;
         if run.state != RunState::Running || !looks_done(run) {

@@ -9,7 +9,7 @@ use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, Service
 use crate::model::time::Timestamp;
 pub use crate::plan::CALL_LIFETIME;
 use crate::plan::{Action, Direction, PlanKind, Step, System};
-use crate::policy::progress::{predecessors_settled, timing};
+use crate::policy::progress::{predecessors_settled, timing, write_pause};
 use crate::policy::safety;
 use crate::state::run::{
     INTENTS_MAX, Intent, Outcome as StepOutcome, OutcomeResult, Run, RunState, Stall, Work, WorkState, effect_key,
@@ -92,6 +92,10 @@ impl Fleet {
                 "safety rule {} (`{}`) holds {} back until {} is done",
                 rule.name, rule.rule, step.id, first.id
             )));
+        }
+        let call = self.services.get(&run.plan.service).and_then(|it| write_pause::awaited_by(it, run, step, self.now));
+        if let Some(call) = call.filter(|call| call.until > self.now) {
+            return Err(precondition(format!("a call to {} may still arrive until {}", call.resource, call.until)));
         }
         if run.awaits_release(step) {
             return Err(precondition(format!("{} waits for an approval: `meshctl run approve {id}`", step.id)));
@@ -242,7 +246,7 @@ impl Fleet {
         }
     }
 
-    /// The resources that the ready steps change, each with the generation of its calls.
+    /// The resources that the ready steps change or wait for, each with the generation of its calls.
     fn due_changes(&self, service: &ServiceId) -> Vec<(String, Generation)> {
         let Some(service) = self.services.get(service) else { return Vec::new() };
         let closing = service.closing.values().map(|closing| &closing.run);
@@ -251,6 +255,7 @@ impl Fleet {
         for run in runs.filter_map(|run| self.runs.get(run)).filter(|run| !run.state.is_terminal()) {
             let direction = if run.unwind.is_some() { Direction::Undo } else { Direction::Forward };
             let generation = service.intent_generation(run, direction);
+            due.extend(write_pause::resources(run).map(|resource| (resource, generation)));
             for step in &run.plan.steps {
                 let is_left = run.work(&step.id, direction).is_some_and(|work| !work.state.is_settled());
                 let Ok(action) = action_of(step, direction) else { continue };

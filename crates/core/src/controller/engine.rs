@@ -16,7 +16,7 @@ use crate::policy::guard::{self, Decision, Health};
 use crate::policy::progress::consent::consents_missing;
 use crate::policy::progress::fence::was_given_up;
 use crate::policy::progress::standby::has_next_standby;
-use crate::policy::progress::{is_held_back, predecessors_settled, timing};
+use crate::policy::progress::{is_held_back, predecessors_settled, timing, write_pause};
 use crate::state::health::Verdict;
 use crate::state::run::{
     INTENTS_MAX, Intent, MeasuredLoss, Need, Outcome, OutcomeResult, Run, RunState, Work, WorkState,
@@ -113,7 +113,7 @@ pub fn next_wakeup(fleet: &Fleet, view: &View) -> Option<Timestamp> {
         times.extend(thawed);
         for (step, direction, work) in candidates(fleet, run) {
             let ready = ready_at(run, step, direction, work).max(thawed.unwrap_or_default());
-            times.push(ready.plus(step.timeout_in(direction)));
+            times.push(deadline(fleet, service, run, step, direction));
             if matches!(decide(fleet, run, step, direction, view), Decision::Unhealthy { .. } | Decision::Unread { .. })
             {
                 times.push(view.now.plus(LOOK_AGAIN));
@@ -141,7 +141,8 @@ pub fn job(fleet: &Fleet, run: &RunId, step: &StepId, direction: Direction, now:
     let action = step.action_in(direction)?.clone();
     let thawed = fleet.thawed_at(run).unwrap_or_default();
     let service = fleet.services.get(&run.plan.service)?;
-    let waited = waited_out(service, &action, &step.region, intent.generation).unwrap_or_default();
+    let waited = waited_out(service, &action, &step.region, intent.generation);
+    let waited = waited.max(postponed_until(service, run, step, now)).unwrap_or_default();
     // A step that is retried without limit gets its full timeout for each attempt.
     let started = work.started_at.filter(|_| !run.is_endless(direction)).unwrap_or(intent.opened_at);
     let spent = now.since(started.max(thawed).max(waited));
@@ -369,7 +370,8 @@ fn due_step(
             && view.now.since(since.max(view.led_since)) >= view.agent_silence
     };
     // The step's timeout excludes the wait for calls of an older generation to expire, and the time of a freeze.
-    let waited_out = waited_out(service, action, &step.region, generation);
+    let waited_out =
+        waited_out(service, action, &step.region, generation).max(postponed_until(service, run, step, view.now));
     let ready = ready_at(run, step, direction, work).max(fleet.thawed_at(run).unwrap_or_default());
     if waited_out.is_some_and(|until| until > view.now) {
         // If no agent could carry out the step after the wait, fail it now so that people can decide.
@@ -495,10 +497,16 @@ pub(crate) fn barred_until(service: &Service, run: &Run, step: &Step, direction:
     waited_out(service, action, &step.region, service.intent_generation(run, direction))
 }
 
+/// Until when the step waits because older calls bar another step of the write pause.
+fn postponed_until(service: &Service, run: &Run, step: &Step, now: Timestamp) -> Option<Timestamp> {
+    write_pause::awaited_by(service, run, step, now).map(|call| call.until)
+}
+
 /// When a ready step times out, which holds its run.
 pub(crate) fn deadline(fleet: &Fleet, service: &Service, run: &Run, step: &Step, direction: Direction) -> Timestamp {
     let ready = run.work(&step.id, direction).map(|work| ready_at(run, step, direction, work)).unwrap_or_default();
-    let barred = barred_until(service, run, step, direction).unwrap_or_default();
+    let barred = barred_until(service, run, step, direction);
+    let barred = barred.max(postponed_until(service, run, step, fleet.now)).unwrap_or_default();
     ready.max(barred).max(fleet.thawed_at(run).unwrap_or_default()).plus(step.timeout_in(direction))
 }
 

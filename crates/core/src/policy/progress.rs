@@ -16,6 +16,7 @@ pub(crate) mod measured;
 pub(crate) mod other_runs;
 pub mod standby;
 pub mod timing;
+pub(crate) mod write_pause;
 mod yields;
 
 /// Does a person's approval that is still wanted, or a safety rule, hold the step back?

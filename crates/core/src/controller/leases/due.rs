@@ -17,6 +17,7 @@ use crate::planner::plan_closing;
 use crate::policy::progress::fence::{
     closing_steps, declared_fences_seen, fence_seen, looks_done, needs_a_proof, opens_target_hook, unanswered_fence,
 };
+use crate::policy::progress::write_pause;
 use crate::state::run::{Cause, Need, Run, RunState, WorkState};
 use crate::state::{AgentRecord, AuthorityState, Command, Fleet, Service};
 
@@ -78,6 +79,10 @@ impl Due {
         match service.authority.get(region).map(|authority| &authority.state) {
             Some(AuthorityState::Ending { wanted: ending }) if *ending == wanted => {}
             Some(AuthorityState::Granted | AuthorityState::Ending { .. }) if run.unwind.is_none() => {
+                if let Some(call) = write_pause::awaited_call(service, run, view.now).filter(|it| it.until > view.now) {
+                    self.again(Some(now.saturating_add(call.until.since(view.now))), now);
+                    return;
+                }
                 let due = first_change::is_due(service, run, view) && looks_done(run);
                 if run.state == RunState::Running && run.plan.from != run.plan.to && due {
                     self.commands.push(Command::Revoke { run: run.id.clone() });

@@ -5,11 +5,12 @@ use crate::apply::writers;
 use crate::auth;
 use crate::fixtures::{EAST, HASH, WEST, fleet, region, service};
 use crate::kinds::rds::RdsStep;
+use crate::model::ids::Generation;
 use crate::plan::job::Job;
-use crate::plan::{Action, Direction, PlanKind, PredictedLoss, ResourceStep};
+use crate::plan::{Action, Direction, PlanKind, PredictedLoss, ResourceStep, Role};
 use crate::planner::plan_switchover;
 use crate::state::run::{Cause, Outcome, OutcomeResult, RunState};
-use crate::state::{Command, Fleet, RefusalCode};
+use crate::state::{Command, Fleet, OpenCall, RefusalCode};
 
 fn begun() -> Fleet {
     let mut fleet = fleet();
@@ -95,4 +96,28 @@ fn nobody_can_accept_a_loss_for_a_switchover() {
     let approval = super::approval("k1", &subject, 9_999);
     let approve = Command::Approve { run: run_id(), approval, by: "x".to_owned() };
     assert_eq!(refused(&mut fleet, at(2), &approve), RefusalCode::Precondition);
+}
+
+#[test]
+fn only_a_failover_stops_writes_while_an_older_call_bars_a_later_step() {
+    let mut forced = fleet();
+    let failover = crate::fixtures::start(&forced, WEST);
+    accepted(&mut forced, at(1), &failover);
+    for role in [Role::Promote, Role::Traffic] {
+        for (mut fleet, waits) in [(begun(), true), (forced.clone(), false)] {
+            let step = run(&fleet).plan.steps.iter().find(|step| step.action.role() == role).expect("a step");
+            let resource = step.action.resource(&step.region);
+            let call = OpenCall { resource, generation: Generation(0), until: at(3_000) };
+            fleet.services.get_mut(&service("maip")).expect("the service").open_calls.push(call);
+            let mut fenced_at = None;
+            play(&mut fleet, 2, &[], &mut |_, view, job| {
+                if job.action.role() == Role::Fence {
+                    fenced_at.get_or_insert(view.now);
+                }
+                Some(super::done(job))
+            });
+            assert_eq!(fenced_at.expect("a fence") >= at(3_000), waits, "{role:?}");
+            assert_eq!(run(&fleet).state, RunState::Done, "no step times out during the wait");
+        }
+    }
 }
