@@ -73,6 +73,7 @@ fn going(answer: &dyn Fn(&str) -> Option<OutcomeResult>) -> Fleet {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     apply(&mut fleet, 2, &start);
     play(&mut fleet, 3..90, answer);

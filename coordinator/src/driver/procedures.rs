@@ -62,7 +62,7 @@ async fn start(node: &Node, due: &Start) -> Result<(), String> {
     if let Some(Obstacle::Stands(reason) | Obstacle::NotKnown(reason)) = obstacle {
         return Err(reason);
     }
-    plans::start_due(node, &due.service, due.kind, &due.to, &due.by).await.map_err(|status| status.message().to_owned())
+    plans::start_child(node, due).await.map_err(|status| status.message().to_owned())
 }
 
 async fn rehearse(node: &Node) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh_core::auth::Identity;
+use mesh_core::controller::engine::starts::Start;
 use mesh_core::controller::evaluation::RuleRecord;
 use mesh_core::controller::request::{self, FENCE_BEGINS, RunRequest};
 use mesh_core::model::ids::{Hash32, RegionId, RunId, ServiceId};
@@ -149,7 +150,8 @@ pub async fn start_run(
     let (loss, safety) = measure(node, &plan);
     let by = caller.to_string();
     let cause = request.despite_freeze.map_or(Cause::Asked, |reason| Cause::DespiteFreeze { reason });
-    let command = Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals };
+    let command =
+        Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent: None };
     match refusal::commit(node, command).await? {
         Reply::RunStarted { run, existing } => Ok(v1::StartRunResponse { run: run.to_string(), existing }),
         other @ (Reply::Ok | Reply::ManifestApplied { .. } | Reply::IntentOpened { .. } | Reply::Refused(_)) => {
@@ -164,6 +166,22 @@ pub async fn start_due(node: &Node, id: &ServiceId, kind: PlanKind, to: &RegionI
 }
 
 pub async fn start_requested(node: &Node, id: &ServiceId, wanted: &RunRequest, by: &str) -> Result<(), Status> {
+    plan_and_start(node, id, wanted, by, None).await
+}
+
+/// Plans and starts the run of a procedure's step.
+pub async fn start_child(node: &Node, due: &Start) -> Result<(), Status> {
+    let wanted = RunRequest::new(due.kind, Some(due.to.clone()));
+    plan_and_start(node, &due.service, &wanted, &due.by, Some(due.procedure.clone())).await
+}
+
+async fn plan_and_start(
+    node: &Node,
+    id: &ServiceId,
+    wanted: &RunRequest,
+    by: &str,
+    parent: Option<RunId>,
+) -> Result<(), Status> {
     let seen = seen(node, std::slice::from_ref(id));
     let planned = node.replica.with_fleet(|fleet| {
         let service = fleet.services.get(id).ok_or_else(|| reads::no_service(id))?;
@@ -173,9 +191,12 @@ pub async fn start_requested(node: &Node, id: &ServiceId, wanted: &RunRequest, b
     drills::admit(node, &plan)?;
     let (loss, safety) = measure(node, &plan);
     let (by, cause, approvals) = (by.to_owned(), Cause::Asked, Vec::new());
-    refusal::commit(node, Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals })
-        .await
-        .map(drop)
+    refusal::commit(
+        node,
+        Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent },
+    )
+    .await
+    .map(drop)
 }
 
 fn measure(node: &Node, plan: &Plan) -> (Option<PredictedLoss>, Vec<RuleRecord>) {

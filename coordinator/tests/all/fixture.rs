@@ -137,6 +137,7 @@ fn start(plan: Plan) -> Command {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     }
 }
 

@@ -142,7 +142,16 @@ impl Disk {
         let plan_hash = mesh_proto::plan_hash(&plan);
         let by = "spiffe://demo/region/us-east-1/operator/ann".to_owned();
         let (cause, safety, approvals) = (Cause::Asked, Vec::new(), Vec::new());
-        self.commit(&Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss: None, safety, approvals });
+        self.commit(&Command::StartRun {
+            plan: Box::new(plan),
+            plan_hash,
+            by,
+            cause,
+            loss: None,
+            safety,
+            approvals,
+            parent: None,
+        });
         let id = self.fleet.services[service].current_run.clone().expect("it runs");
         for _ in 0..1_000 {
             if self.fleet.services[service].current_run.is_none() {

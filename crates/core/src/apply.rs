@@ -159,7 +159,8 @@ impl Fleet {
             Command::DenyIdentity { holder, reason, by } => self.deny_identity(holder, reason, by),
             Command::NoteCoordinator { id, name } => self.note_coordinator(*id, name),
             Command::RetireCoordinator { id, by } => self.retire_coordinator(*id, by),
-            Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals } => {
+            Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals, parent } => {
+                self.check_parent(parent.as_ref(), plan)?;
                 let measured = Measured { loss: loss.as_ref().unwrap_or(&plan.loss), safety };
                 self.start_run(plan, *plan_hash, by, cause, measured, approvals)
             }

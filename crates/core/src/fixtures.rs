@@ -202,6 +202,7 @@ pub fn start(fleet: &Fleet, to: &str) -> Command {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     }
 }
 

@@ -407,6 +407,8 @@ pub enum Command {
         safety: Vec<RuleRecord>,
         /// Overrides of safety rules, each by its name.
         approvals: Vec<Approval>,
+        /// The procedure for which the leader starts this run.
+        parent: Option<RunId>,
     },
     /// Leader: the target of a failover cannot take over, and the run continues with this plan.
     ChangeTarget {

@@ -353,7 +353,7 @@ impl World {
         let is_measured = kind == PlanKind::Failover && self.set.mix.life.plan_files;
         let measures = is_measured && !self.bug(Bug::PlanFileKnowsTheLoss);
         let loss = measures.then(|| loss::expected(&known.manifest, to, seen.onset, &seen.lag));
-        Some(Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals })
+        Some(Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent: None })
     }
 
     /// Where somebody has kept a plan of this move that still fits, it is that one.

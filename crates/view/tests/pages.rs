@@ -133,6 +133,7 @@ fn trouble() -> (View, RunView) {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     fleet.apply(at(1_000), &start);
     let mut run = fleet.runs.values().next().expect("a run").clone();

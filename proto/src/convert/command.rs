@@ -31,7 +31,7 @@ oneofs! {
         NameMesh { mesh },
         ApplyManifest { manifest, source: SOURCE, by, expected_version },
         RegisterAgent { agent, region },
-        StartRun { plan, plan_hash, by, cause as cause & despite_freeze, loss, safety, approvals },
+        StartRun { plan, plan_hash, by, cause as cause & despite_freeze, loss, safety, approvals, parent },
         ChangeTarget { run, plan, plan_hash, safety, reason },
         Freeze { service, until, by, reason } in FreezeOrder,
         Unfreeze { service, by } in UnfreezeOrder,

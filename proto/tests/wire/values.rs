@@ -1451,6 +1451,7 @@ pub fn commands() -> Vec<(&'static str, Command)> {
                 loss: Some(losses().remove(1)),
                 safety: judgement().rules,
                 approvals: vec![approval()],
+                parent: Some("maip-w1".parse().expect("a name")),
             },
         ),
         (

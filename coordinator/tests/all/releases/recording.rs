@@ -119,7 +119,7 @@ impl Recorder {
         let (plan_hash, from) = (mesh_proto::plan_hash(&plan), plan.from.clone());
         let (cause, safety, approvals) = (Cause::Asked, Vec::new(), Vec::new());
         let (plan, by) = (Box::new(plan), BY.to_owned());
-        self.accepted(&Command::StartRun { plan, plan_hash, by, cause, loss: None, safety, approvals });
+        self.accepted(&Command::StartRun { plan, plan_hash, by, cause, loss: None, safety, approvals, parent: None });
         let run = self.fleet.services[service].current_run.clone().expect("it runs");
         let mut outcomes = 0;
         for _ in 0..ROUNDS_MAX {

@@ -259,6 +259,7 @@ pub fn begin(
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     give(&mut fleet, now, &start)?;
     Ok(fleet)

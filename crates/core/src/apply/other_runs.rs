@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 
 use super::runs::note;
+use super::{conflict, precondition};
 use crate::model::ids::{RunId, ServiceId, StepId};
 use crate::model::time::Timestamp;
 use crate::plan::{Action, Direction, Plan, PlanKind, STEPS_MAX};
 use crate::policy::progress::other_runs::{Wanted, wanted};
 use crate::policy::progress::timing;
 use crate::state::run::{BY_MESH, Run, RunState, WorkState};
-use crate::state::{Entity, Fleet, Service, drill};
+use crate::state::{Entity, Fleet, Refusal, Service, drill};
 
 /// Runs that one step remembers: enough to see what happened last.
 const RUNS_KEPT: usize = 8;
@@ -65,6 +66,16 @@ pub(super) fn begun(run: &Run) -> BTreeSet<StepId> {
 }
 
 impl Fleet {
+    /// Invariant HumanWins: a person may have paused or aborted the procedure since the leader proposed its run.
+    pub(super) fn check_parent(&self, parent: Option<&RunId>, plan: &Plan) -> Result<(), Refusal> {
+        let Some(id) = parent else { return Ok(()) };
+        let waits = |run: &&Run| !run.state.is_terminal() && wanted(run).any(|step| step.matches(plan));
+        let Some(run) = self.runs.get(id).filter(waits) else {
+            return Err(conflict(format!("run {id} no longer waits for this {}", plan.kind)));
+        };
+        self.halted(run, self.now).map_or(Ok(()), |why| Err(precondition(why)))
+    }
+
     /// Does a procedure of the service wait for this run? Then the run does not hold it.
     pub(super) fn is_awaited(&self, plan: &Plan) -> bool {
         let procedure = self.services.get(&plan.service).and_then(|service| self.runs.get(service.procedure.as_ref()?));

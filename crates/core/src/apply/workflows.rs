@@ -9,6 +9,7 @@ use super::orders::prepare_undo;
 use super::other_runs::awaits;
 use super::runs::{check_armed, check_current, note};
 use super::{Change, Outcome, conflict, invalid, not_found, precondition};
+use crate::controller::engine::gives_back;
 use crate::model::ids::{Hash32, IntentSeq, RunId, ServiceId};
 use crate::model::text::quoted;
 use crate::plan::workflow::Workflow;
@@ -98,9 +99,11 @@ impl Fleet {
     }
 
     /// A rollout is rolled back. A planned move aborts its switchover, or refuses if that can only go forward. A failback
-    /// also aborts its own `protect`, if that is still possible. Any other run in progress continues.
+    /// also aborts its own `protect`, if that is still possible. So does a paused drill with its switchover. Any other
+    /// run in progress continues.
     pub(super) fn abort_workflow(&mut self, id: &RunId, by: &str, reason: &str) -> Outcome {
         let own_move = self.own_move(id).filter(|child| self.runs.get(child).is_some_and(|it| it.unwind.is_none()));
+        let is_reversible = own_move.as_ref().and_then(|child| self.runs.get(child)).is_some_and(gives_back::may);
         let run = self.live_run(id)?;
         if by == BY_MESH && (!run.plan.is_rollout() || run.paused.is_some() || run.unwind.is_some()) {
             return Err(precondition(format!("only a person can abort run {id} now")));
@@ -111,7 +114,7 @@ impl Fleet {
         if run.plan.is_rollout() || run.started_runs().next().is_none() && !run.plan.is_drill() {
             return self.undo_workflow(id, by, reason);
         }
-        let own_move = own_move.filter(|_| !run.plan.is_drill());
+        let own_move = own_move.filter(|_| !run.plan.is_drill() || (run.paused.is_some() && is_reversible));
         let child = run.children().next().cloned();
         let aborted = match own_move {
             Some(child) => Some(self.abort(&child, by, reason)?),

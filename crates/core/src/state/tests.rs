@@ -215,9 +215,15 @@ fn a_plan_made_before_something_changed_is_refused() {
     let code = refused(&mut fleet, at(900), &stale);
     assert_eq!(code, RefusalCode::Precondition, "the target is active already");
     let back = start(&fleet, EAST);
-    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals } = back else { panic!("a start") };
+    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals, .. } = back else {
+        panic!("a start")
+    };
     plan.generation = Generation(9);
-    let code = refused(&mut fleet, at(901), &Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals });
+    let code = refused(
+        &mut fleet,
+        at(901),
+        &Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals, parent: None },
+    );
     assert_eq!(code, RefusalCode::Conflict);
 }
 
@@ -502,7 +508,7 @@ fn time_never_runs_backwards() {
 #[test]
 fn a_grant_needs_the_proof_whatever_order_the_plan_has() {
     let mut fleet = fleet();
-    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals } = start(&fleet, WEST) else {
+    let Command::StartRun { mut plan, plan_hash, by, cause, loss, safety, approvals, .. } = start(&fleet, WEST) else {
         panic!("a start")
     };
     for step in &mut plan.steps {
@@ -510,7 +516,11 @@ fn a_grant_needs_the_proof_whatever_order_the_plan_has() {
             step.after.clear();
         }
     }
-    accepted(&mut fleet, at(1), &Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals });
+    accepted(
+        &mut fleet,
+        at(1),
+        &Command::StartRun { plan, plan_hash, by, cause, loss, safety, approvals, parent: None },
+    );
     let grant = Command::Grant { run: run_id(), step: "grant".parse().expect("a name") };
     assert_eq!(refused(&mut fleet, at(2), &grant), RefusalCode::Precondition);
     assert_eq!(writers(&fleet.services[&service("maip")].authority), vec![&region(EAST)]);

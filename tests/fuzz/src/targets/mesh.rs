@@ -72,7 +72,16 @@ impl Told {
         let Ok(plan) = plan else { return };
         let (plan_hash, plan) = (mesh_proto::plan_hash(&plan), Box::new(plan));
         let (safety, approvals) = (Vec::new(), Vec::new());
-        self.tell(Command::StartRun { plan, plan_hash, by, cause: Cause::Asked, loss: None, safety, approvals });
+        self.tell(Command::StartRun {
+            plan,
+            plan_hash,
+            by,
+            cause: Cause::Asked,
+            loss: None,
+            safety,
+            approvals,
+            parent: None,
+        });
         for _ in 0..ROUNDS_MAX {
             self.second += 2;
             let due = engine::next(&self.fleet, &view(&self.fleet));

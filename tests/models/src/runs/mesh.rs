@@ -197,6 +197,7 @@ impl Mesh {
             loss: None,
             safety: Vec::new(),
             approvals: Vec::new(),
+            parent: None,
         };
         self.apply(&start)
     }

@@ -73,7 +73,16 @@ impl Simulation {
         self.leader.as_ref().ok_or("no coordinator answers")?;
         let (loss, safety) = request::measure(&self.fleet, &plan, &self.evidence());
         let (plan_hash, by, approvals) = (hash(&plan), by.to_owned(), Vec::new());
-        self.commit(Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals })
+        self.commit(Command::StartRun {
+            plan: Box::new(plan),
+            plan_hash,
+            by,
+            cause,
+            loss,
+            safety,
+            approvals,
+            parent: None,
+        })
     }
 
     fn start_due(&mut self, id: &ServiceId, kind: PlanKind, to: &RegionId, by: &str) -> Result<(), String> {

@@ -82,6 +82,7 @@ pub(super) fn due(
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     plan.map(start).into_iter().collect()
 }

@@ -59,6 +59,7 @@ fn shift(fleet: &Fleet, service: &Service, run: &Run, hash: &dyn Fn(&Plan) -> Ha
             loss: None,
             safety: Vec::new(),
             approvals: Vec::new(),
+            parent: Some(run.id.clone()),
         }),
         Err(error) => run.unwind.is_none().then(|| Command::FailStep {
             run: run.id.clone(),

@@ -195,17 +195,19 @@ fn deadline(run: &Run, step: &Step) -> Option<Timestamp> {
 }
 
 /// Why the switchover of a failback needs a new decision: whoever continues its `protect` much later expects no move.
-/// A scheduled failback has its window instead.
+/// A scheduled failback has its window instead. A drill fails for the same reason, whichever of its runs has stopped.
 fn stalled_protect(fleet: &Fleet, run: &Run, step: &Step, now: Timestamp) -> Option<String> {
-    if !matches!(run.plan.workflow, Some(Workflow::Failback { at: None, .. })) || run.paused.is_some() {
+    if !matches!(run.plan.workflow, Some(Workflow::Failback { at: None, .. } | Workflow::Drill { .. }))
+        || run.paused.is_some()
+    {
         return None;
     }
     let work = run.work(step.after.first()?, Direction::Forward).filter(|work| work.state == WorkState::Open)?;
-    let protect = fleet.runs.get(work.runs.last()?)?;
-    let is_stopped = matches!(protect.state, RunState::Held { .. }) || fleet.halted(protect, now).is_some();
-    let since = protect.timeline.last().map(|event| event.at).max(work.started_at)?;
+    let child = fleet.runs.get(work.runs.last()?)?;
+    let is_stopped = matches!(child.state, RunState::Held { .. }) || fleet.halted(child, now).is_some();
+    let since = child.timeline.last().map(|event| event.at).max(work.started_at)?;
     (is_stopped && now.since(since) > BLOCKED_MAX).then(|| {
-        format!("run {} has made no progress for {}, so no switchover follows it", protect.id, words(BLOCKED_MAX))
+        format!("run {} has made no progress for {}, so no switchover follows it", child.id, words(BLOCKED_MAX))
     })
 }
 

@@ -189,6 +189,7 @@ fn start(
         loss: None,
         safety: safety::evaluate(fleet, service, to, onset, &judgement.regions, evidence),
         approvals: Vec::new(),
+        parent: None,
     })
 }
 

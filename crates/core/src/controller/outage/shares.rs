@@ -64,5 +64,6 @@ pub(super) fn take_back(
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     })
 }

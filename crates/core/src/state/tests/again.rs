@@ -49,6 +49,7 @@ fn protect(fleet: &mut Fleet, second: u64) -> RunId {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     let Reply::RunStarted { run, .. } = accepted(fleet, at(second), &begin) else { panic!("it begins") };
     run

@@ -594,6 +594,7 @@ fn asked(fleet: &Fleet, state: Option<RuleState>, approvals: Vec<crate::state::r
         loss: None,
         safety: state.map(known).into_iter().collect(),
         approvals,
+        parent: None,
     }
 }
 
@@ -663,7 +664,7 @@ fn an_automatic_start_needs_its_data_rules_evaluated_too() {
     let begin = the(stand.starts());
     let Command::StartRun { plan, plan_hash, by, cause, .. } = begin.clone() else { panic!("a start") };
     let (safety, approvals) = (Vec::new(), Vec::new());
-    let unasked = Command::StartRun { plan, plan_hash, by, cause, loss: None, safety, approvals };
+    let unasked = Command::StartRun { plan, plan_hash, by, cause, loss: None, safety, approvals, parent: None };
     assert_eq!(refused(&mut stand.fleet, at(NOW), &unasked), RefusalCode::NeedsApproval);
     accepted(&mut stand.fleet, at(NOW), &begin);
 }

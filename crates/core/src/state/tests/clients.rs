@@ -254,7 +254,16 @@ fn draining() -> Fleet {
         vec![CustomStep { name: "drain".to_owned(), place: Place::After("switchover".to_owned()), task }];
     let plan = Box::new(plan_switchover(maip, &region(WEST)).expect("a plan"));
     let (by, safety, approvals) = ("ann".to_owned(), Vec::new(), Vec::new());
-    let begin = Command::StartRun { plan, plan_hash: HASH, by, cause: Cause::Asked, loss: None, safety, approvals };
+    let begin = Command::StartRun {
+        plan,
+        plan_hash: HASH,
+        by,
+        cause: Cause::Asked,
+        loss: None,
+        safety,
+        approvals,
+        parent: None,
+    };
     accepted(&mut fleet, at(1), &begin);
     advance(&mut fleet, 2..50, |step| step.id.as_str() != "drain");
     assert_eq!(fleet.services[&service("maip")].active, region(WEST), "the service has moved before the drain");

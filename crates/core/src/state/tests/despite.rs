@@ -25,7 +25,7 @@ fn despite(fleet: &Fleet, reason: &str) -> Command {
     match start(fleet, WEST) {
         Command::StartRun { plan, plan_hash, by, safety, approvals, .. } => {
             let cause = Cause::DespiteFreeze { reason: reason.to_owned() };
-            Command::StartRun { plan, plan_hash, by, cause, loss: None, safety, approvals }
+            Command::StartRun { plan, plan_hash, by, cause, loss: None, safety, approvals, parent: None }
         }
         other => panic!("a start: {other:?}"),
     }

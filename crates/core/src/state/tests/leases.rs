@@ -638,7 +638,8 @@ fn who_acts_for_a_run_that_moves_no_authority_still_gets_leases_and_gives_promis
     let Command::StartRun { plan_hash, by, cause, safety, approvals, .. } = start(&mesh.fleet, WEST) else {
         panic!("a start")
     };
-    let begin = Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss: None, safety, approvals };
+    let begin =
+        Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss: None, safety, approvals, parent: None };
     accepted(&mut mesh.fleet, at(mesh.second), &begin);
     // Any of them may carry out a step of it.
     mesh.holders.values_mut().for_each(|holder| {

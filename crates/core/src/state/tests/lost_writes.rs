@@ -73,6 +73,7 @@ fn rebuild(fleet: &mut Fleet, plan: Plan, second: u64) -> u64 {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     accepted(fleet, at(second + 1), &begin);
     play_with(fleet, second + 2, &format!(r#"{{"how":"pg_rewind","kept_directories":["{COPY}"]}}"#))

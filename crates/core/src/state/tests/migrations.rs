@@ -122,6 +122,7 @@ impl World {
             loss: None,
             safety: Vec::new(),
             approvals: Vec::new(),
+            parent: None,
         };
         accepted(&mut self.fleet, at(self.second), &command);
     }

@@ -141,6 +141,7 @@ impl World {
             loss: None,
             safety,
             approvals,
+            parent: None,
         });
         for _ in 0..20 {
             for command in engine::next(&self.fleet, &view(&self.fleet, at(self.second), &[])) {

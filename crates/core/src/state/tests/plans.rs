@@ -106,7 +106,7 @@ fn start_with(fleet: &Fleet, stated: PredictedLoss, expected: PredictedLoss) -> 
         panic!("a start")
     };
     plan.loss = stated;
-    Command::StartRun { plan, plan_hash, by, cause, loss: Some(expected), safety, approvals }
+    Command::StartRun { plan, plan_hash, by, cause, loss: Some(expected), safety, approvals, parent: None }
 }
 
 fn behind(seconds: u64) -> PredictedLoss {

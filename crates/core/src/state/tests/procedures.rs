@@ -56,6 +56,7 @@ fn migrate(fleet: &Fleet) -> Command {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     }
 }
 

@@ -83,6 +83,7 @@ fn neither_a_freeze_nor_disarming_nor_a_later_run_keeps_it_from_being_closed() {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     accepted(&mut fleet, at(now + 1), &begin);
     let now = play(&mut fleet, now + 2, &[EAST], &mut all_done);

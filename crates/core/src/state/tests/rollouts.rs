@@ -291,6 +291,7 @@ fn the_manifest_and_people_do_not_change_shares_under_a_rollout() {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     assert_eq!(refused(&mut fleet, at(HOUR), &begin), RefusalCode::Conflict);
     let apply = |percent, hours| {

@@ -68,6 +68,7 @@ fn what_makes_a_region_a_standby_again_leaves_what_was_scheduled() {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     accepted(&mut fleet, at(50), &protect);
     super::play(&mut fleet, 51, &[], &mut super::all_done);
@@ -133,7 +134,7 @@ fn repair(fleet: &Fleet) -> Command {
     let Command::StartRun { plan_hash, by, cause, loss, safety, approvals, .. } = start(fleet, WEST) else {
         panic!("it starts a run")
     };
-    Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals }
+    Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent: None }
 }
 
 /// As if every step were done.

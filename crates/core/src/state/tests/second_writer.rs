@@ -249,7 +249,7 @@ fn a_switchover_is_not_given_up_automatically_once_its_target_was_promoted() {
     let Command::StartRun { plan_hash, by, cause, loss, safety, approvals, .. } = start(&fleet, WEST) else {
         panic!("a start")
     };
-    let begin = Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals };
+    let begin = Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent: None };
     accepted(&mut fleet, at(1), &begin);
     play(&mut fleet, 2, &[], &mut |_, _, job| match job.action.name() {
         "rds-await-caught-up" => {

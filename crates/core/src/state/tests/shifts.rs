@@ -48,6 +48,7 @@ fn begin(plan: Plan) -> Command {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     }
 }
 

@@ -23,6 +23,7 @@ fn begun() -> Fleet {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     accepted(&mut fleet, at(1), &begin);
     fleet

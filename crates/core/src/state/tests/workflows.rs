@@ -295,6 +295,50 @@ fn the_id_of_a_run_shows_whether_it_is_a_workflow() {
     assert!(!is_workflow_id(&service("shop-w1"), "shop-w1-g2"));
 }
 
+#[test]
+fn a_pause_or_an_abort_stops_a_run_that_the_leader_has_already_proposed() {
+    for stop in [Order::Pause, Order::Abort("a release")] {
+        for mut fleet in all() {
+            let shift = procedures::due(&fleet, &Probes::default().evidence(&fleet, DUE), &|_| HASH).pop();
+            let proposed = next(&fleet, DUE).or(shift).expect("a run is due");
+            order(&mut fleet, DUE, stop);
+            refused(&mut fleet, at(DUE), &proposed);
+        }
+    }
+}
+
+#[test]
+fn the_end_of_a_paused_drill_undoes_its_switchover_unless_that_has_promoted() {
+    for (has_promoted, state, active) in [(false, RunState::Compensated, WEST), (true, RunState::Done, EAST)] {
+        let mut fleet = started(Workflow::Drill { kind: Kind::Switchover, until: at(2 * DUE) });
+        lead(&mut fleet, DUE);
+        let (switchover, mut second) = (child(&fleet).id.clone(), DUE);
+        if has_promoted {
+            second = fail(&mut fleet, DUE, &[Role::Traffic]);
+            order(&mut fleet, second, Order::Retry);
+        }
+        order(&mut fleet, second, Order::Pause);
+        order(&mut fleet, second, Order::Abort("a release"));
+        finish(&mut fleet, second);
+        assert_eq!((&fleet.runs[&switchover].state, maip(&fleet).active.as_str()), (&state, active));
+    }
+}
+
+#[test]
+fn a_drill_fails_when_its_run_has_been_held_for_long() {
+    let mut fleet = started(Workflow::Drill { kind: Kind::Switchover, until: at(2 * DUE) });
+    lead(&mut fleet, DUE);
+    let second = fail(&mut fleet, DUE, &[Role::Traffic]);
+    assert_eq!(late(&fleet, at(second + 60)), []);
+    let retry = Command::Retry { run: child(&fleet).id.clone(), by: "bob".to_owned() };
+    let second = second + BLOCKED_MAX.as_secs() + 1;
+    lead(&mut fleet, second);
+    assert!(maip(&fleet).drill().is_none());
+    accepted(&mut fleet, at(second), &retry);
+    finish(&mut fleet, second);
+    assert_eq!((newest(&fleet).started_runs().count(), maip(&fleet).active.as_str()), (1, EAST));
+}
+
 /// A person's order to the newest workflow.
 #[derive(Clone, Copy)]
 pub(super) enum Order {
@@ -338,7 +382,10 @@ pub(super) fn next(fleet: &Fleet, second: u64) -> Option<Command> {
         PlanKind::Switchover => plan_switchover(maip(fleet), &due.to),
         _ => plan_protect(maip(fleet), Some(&due.to)),
     };
-    Some(start_run(plan.expect("a plan")))
+    let mut command = start_run(plan.expect("a plan"));
+    let Command::StartRun { parent, .. } = &mut command else { panic!("a start") };
+    *parent = Some(due.procedure);
+    Some(command)
 }
 
 /// The failures that a new leader commits.
@@ -408,7 +455,16 @@ fn fail(fleet: &mut Fleet, second: u64, roles: &[Role]) -> u64 {
 
 fn start_run(plan: Plan) -> Command {
     let (plan, by, cause) = (Box::new(plan), "ann".to_owned(), Cause::Asked);
-    Command::StartRun { plan, plan_hash: HASH, by, cause, loss: None, safety: Vec::new(), approvals: Vec::new() }
+    Command::StartRun {
+        plan,
+        plan_hash: HASH,
+        by,
+        cause,
+        loss: None,
+        safety: Vec::new(),
+        approvals: Vec::new(),
+        parent: None,
+    }
 }
 
 fn maip(fleet: &Fleet) -> &Service {

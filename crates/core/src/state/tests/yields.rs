@@ -31,6 +31,7 @@ fn begin(fleet: &mut Fleet, second: u64, plan: Plan) -> RunId {
         loss: None,
         safety: Vec::new(),
         approvals: Vec::new(),
+        parent: None,
     };
     let Reply::RunStarted { run, existing: false } = accepted(fleet, at(second), &begin) else { panic!("it begins") };
     run
