@@ -59,9 +59,29 @@ fn shortened(verdict: &RegionVerdict) -> RegionVerdict {
     kept
 }
 
+/// Shortens the text to [`TEXT_KEPT`] bytes. A command in backticks is kept whole or left out.
 pub(crate) fn clip(text: &str) -> String {
     if text.len() <= TEXT_KEPT {
         return text.to_owned();
     }
-    text.chars().take(TEXT_KEPT / 4).chain(std::iter::once('…')).collect()
+    let kept = (0..=TEXT_KEPT - '…'.len_utf8()).rev().find_map(|end| text.get(..end)).unwrap_or_default();
+    let is_in_command = kept.matches('`').count() % 2 == 1;
+    let kept = kept.rsplit_once('`').filter(|_| is_in_command).map_or(kept, |(before, _)| before);
+    format!("{kept}…")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TEXT_KEPT, clip};
+
+    #[test]
+    fn a_clipped_text_has_its_whole_command_or_none_of_it() {
+        let command = "`meshctl unfreeze maip`";
+        for before in 0..TEXT_KEPT {
+            let clipped = clip(&format!("{}{command}{}", "é".repeat(before), "x".repeat(TEXT_KEPT)));
+            assert!(clipped.len() <= TEXT_KEPT && clipped.ends_with('…'), "{clipped}");
+            assert_eq!(clipped.contains('`'), clipped.contains(command), "{clipped}");
+            assert!(before > 200 || clipped.contains(command), "{clipped}");
+        }
+    }
 }
