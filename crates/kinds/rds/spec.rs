@@ -88,6 +88,17 @@ impl ResourceKind for Rds {
             let at = format!("{at}.{region}");
             check_text(&instance.instance, &format!("{at}.instance"), found);
             check_text(&instance.closed_security_group, &format!("{at}.closed-security-group"), found);
+            for group in &instance.security_groups {
+                check_text(group, &format!("{at}.security-groups"), found);
+            }
+            let Placement { subnet_group, kms_key, parameter_group } = &instance.placement;
+            for (key, text) in
+                [("subnet-group", subnet_group), ("kms-key", kms_key), ("parameter-group", parameter_group)]
+            {
+                if let Some(text) = text {
+                    check_text(text, &format!("{at}.{key}"), found);
+                }
+            }
             found.unless(
                 !instance.security_groups.is_empty() && instance.security_groups.len() <= ITEMS_MAX,
                 &format!("{at}.security-groups"),

@@ -47,7 +47,7 @@ pub(super) fn diagnose(found: &Instance, source: Option<&ResourceId>, closed_gro
         let hint = "name its Aurora Global Database under `aurora`, and leave the instance out of the manifest";
         defects.push((Defect::InCluster, Problem::new(message, hint)));
     }
-    if found.security_groups.contains_key(closed_group) {
+    if found.security_groups.get(closed_group).is_some_and(|state| state != "removing") {
         let message = format!("the instance is fenced: it has the closed security group {closed_group}");
         defects.push((Defect::Fenced, message.into()));
     }

@@ -296,6 +296,16 @@ fn a_target_can_take_over_only_as_a_serving_unfenced_replica_of_the_old_primary(
 }
 
 #[test]
+fn a_closed_group_that_is_being_removed_is_no_fence() {
+    for (state, expected) in [("adding", "blocked"), ("active", "blocked"), ("removing", "satisfied")] {
+        let mut found = open(replica("available"));
+        found.security_groups.insert("sg-closed".to_owned(), state.to_owned());
+        let seen = check_replica::observe(&found, &id("us-east-1", "primary"), "sg-closed", false, None);
+        assert_eq!(kind(&seen), expected, "{state}: {seen:?}");
+    }
+}
+
+#[test]
 fn a_standalone_target_counts_only_if_it_was_seen_to_replicate_from_the_old_primary() {
     let wanted = id("us-east-1", "primary");
     for (standalone_ok, former, expected) in [

@@ -179,6 +179,22 @@ fn a_plan_that_the_planner_would_not_make_is_not_genuine() {
 }
 
 #[test]
+fn every_identifier_of_an_rds_instance_is_validated() {
+    let mut manifest = crate::fixtures::maip();
+    let ResourceSpec::Rds(Rds { instances, .. }) = &mut manifest.resources[0].kind else { panic!("a database") };
+    let instance = instances.get_mut(&region(EAST)).expect("there");
+    instance.security_groups.insert("sg-1 sg-2".to_owned());
+    instance.placement.subnet_group = Some(String::new());
+    instance.placement.kms_key = Some("k".repeat(256));
+    instance.placement.parameter_group = Some("a\nb".to_owned());
+    let found = crate::planner::validation::check(&manifest);
+    for key in ["security-groups", "subnet-group", "kms-key", "parameter-group"] {
+        let path = format!("resources[0].rds.instances.us-east-1.{key}");
+        assert!(found.iter().any(|problem| problem.path == path), "{path} was not reported, but {found:?}");
+    }
+}
+
+#[test]
 fn an_untouched_manifest_has_no_problem_and_each_rule_finds_its_breach() {
     use crate::manifest::{Manifest, RecordData, WriterMode};
     use crate::planner::validation::check;
