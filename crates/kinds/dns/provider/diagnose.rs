@@ -19,23 +19,35 @@ const TTL_MAX_S: u32 = 60;
 
 /// Reports what the preflight check of a failover to each region would find in `seen`, and adds advice on the manifest.
 pub(crate) fn judge(subject: &str, traffic: &TrafficRecord, examination: &Examination, seen: &Seen) -> Vec<Finding> {
-    let listing = &seen.listing;
-    let mut findings = vec![token(subject, &traffic.record, examination, listing)];
-    findings.extend(browsers(subject, listing));
-    let is_single = examination.manifest.writer == WriterMode::Single;
+    let mut findings = judge_records(subject, traffic, examination, &seen.listing);
     for (region, sets) in &traffic.active {
         findings.extend(refused(subject, &traffic.record, region, sets, seen));
-        findings.extend(sets.iter().filter_map(|set| declared(subject, region, set)));
-        findings.extend(elsewhere(subject, region, sets));
-        findings.extend(reserve(subject, region, traffic).filter(|_| is_single));
     }
-    findings.extend(alike(subject, traffic));
     findings.extend(seen.missing.unknown().map(|(name, why)| {
         let text = format!("points at {name}, and it is not known whether that load balancer exists: {why}");
         Finding::unknown(subject, text, "let the agents resolve public names (`[dns] nameservers`), then ask again")
     }));
     let protection = unknown_protection(&traffic.record, &seen.missing);
     findings.extend(protection.map(|problem| Finding::warning(subject, &problem.message, problem.hint_or(""))));
+    findings
+}
+
+/// The part of [`judge`] that needs only the name's records and the manifest.
+pub(crate) fn judge_records(
+    subject: &str,
+    traffic: &TrafficRecord,
+    examination: &Examination,
+    listing: &Listing,
+) -> Vec<Finding> {
+    let mut findings = vec![token(subject, &traffic.record, examination, listing)];
+    findings.extend(browsers(subject, listing));
+    let is_single = examination.manifest.writer == WriterMode::Single;
+    for (region, sets) in &traffic.active {
+        findings.extend(sets.iter().filter_map(|set| declared(subject, region, set)));
+        findings.extend(elsewhere(subject, region, sets));
+        findings.extend(reserve(subject, region, traffic).filter(|_| is_single));
+    }
+    findings.extend(alike(subject, traffic));
     findings
 }
 

@@ -12,7 +12,7 @@ use mesh_providers::survey::{Scene, bounded, failed};
 
 use super::Records;
 use super::client::Route53;
-use crate::dns::provider::diagnose::{judge, present};
+use crate::dns::provider::diagnose::{judge, judge_records, present};
 use crate::dns::provider::zone::ZoneSeen;
 
 mod beside;
@@ -39,6 +39,9 @@ pub(super) async fn look(scene: &Scene<'_>, examination: &Examination) -> Vec<Fi
     findings.extend(steered::endpoint(scene, examination));
     for traffic in names {
         findings.extend(name(&records, scene, examination, traffic).await.unwrap_or_else(|finding| vec![finding]));
+        if traffic.steer == Steer::Route53Health {
+            findings.extend(steered::name_servers(&records, scene, &traffic.record).await);
+        }
     }
     findings
 }
@@ -57,21 +60,36 @@ async fn name(
         return Ok(vec![Finding::ok(subject, format!("can be read in zone {zone_id}"))]);
     }
     let sets: Vec<RecordSet> = traffic.active.values().flatten().cloned().collect();
-    let seen = all_read(&subject, retried(|| records.inspect(zone_id, record, &sets, OTHER_ZONES_WITHIN))).await?;
+    let seen = bounded(&subject, retried(|| records.inspect(zone_id, record, &sets, OTHER_ZONES_WITHIN))).await?;
+    let seen = seen.map_err(|error| failed(&subject, error));
+    let listing = match &seen {
+        Ok(seen) => seen.listing.clone(),
+        // The records may be readable although the zone or a health check is not.
+        Err(unread) => all_read(&subject, route53.list(zone_id, record)).await.map_err(|_| unread.clone())?,
+    };
     let (subject, follows_health) = (format!("route53 {record}"), traffic.steer == Steer::Route53Health);
     let mut findings = vec![match follows_health {
-        true => steered::present(&subject, manifest, traffic, &seen.listing),
-        false => present(&subject, traffic, &examination.active, manifest.service.as_str(), &seen.listing),
+        true => steered::present(&subject, manifest, traffic, &listing),
+        false => present(&subject, traffic, &examination.active, manifest.service.as_str(), &listing),
     }];
-    findings.extend(judge(&subject, traffic, examination, &seen));
-    findings.extend(traffic.active.keys().filter_map(|region| unheard(&subject, region, zone_id, &seen.zone)));
-    findings
-        .extend(seen.other_zones.iter().filter_map(|remark| beside::other_zone(&subject, manifest, traffic, remark)));
+    match seen {
+        Ok(seen) => {
+            findings.extend(judge(&subject, traffic, examination, &seen));
+            findings.extend(traffic.active.keys().filter_map(|region| unheard(&subject, region, zone_id, &seen.zone)));
+            findings.extend(
+                seen.other_zones.iter().filter_map(|remark| beside::other_zone(&subject, manifest, traffic, remark)),
+            );
+        }
+        Err(unread) => {
+            findings.push(unread);
+            findings.extend(judge_records(&subject, traffic, examination, &listing));
+        }
+    }
     let owners = all_read(&subject, beside::controllers(route53, &subject, traffic)).await;
     findings.extend(owners.unwrap_or_else(|finding| vec![finding]));
     findings.push(servers(scene, route53, traffic).await);
     if follows_health {
-        findings.extend(steered::look(route53, &subject, traffic, examination, &seen.listing).await);
+        findings.extend(steered::look(route53, &subject, traffic, examination, &listing).await);
     }
     Ok(findings)
 }

@@ -35,15 +35,10 @@ impl Records {
                  configuration of every agent"
             ));
         }
-        let servers = match self.authorities(record).await {
+        let servers = match self.reachable_authorities(record).await {
             Ok(servers) => servers,
             Err(reason) => return Observation::Unreadable { reason },
         };
-        let asked = asked_for(record);
-        let answers = join_all(servers.iter().map(|server| dns::values(*server, &asked, RecordType::A))).await;
-        if let Some(Err(trouble)) = answers.iter().find(|_| answers.iter().all(Result::is_err)) {
-            return Observation::Unreadable { reason: unanswered(record, &String::from(trouble.clone())) };
-        }
         let listed = timeout(CONTROL_PLANE_WITHIN, self.route53().list(zone_id, record)).await.ok();
         match set_up(record, sets, listed) {
             Ok(note) => {
@@ -52,6 +47,16 @@ impl Records {
             }
             Err(observation) => observation,
         }
+    }
+
+    /// The zone's name servers, if at least one answers this agent. Only they show that the name has moved.
+    pub(super) async fn reachable_authorities(&self, record: &str) -> Result<Vec<SocketAddr>, String> {
+        let (servers, asked) = (self.authorities(record).await?, asked_for(record));
+        let answers = join_all(servers.iter().map(|server| dns::values(*server, &asked, RecordType::A))).await;
+        if let Some(Err(trouble)) = answers.iter().find(|_| answers.iter().all(Result::is_err)) {
+            return Err(unanswered(record, &String::from(trouble.clone())));
+        }
+        Ok(servers)
     }
 
     /// Do the zone's name servers answer these sets by now?

@@ -8,6 +8,7 @@ use mesh_core::diagnostics::{Examination, Finding};
 use mesh_core::kinds::{Object, ResourceStep};
 use mesh_core::model::ids::{Generation, IntentSeq, RunId, StepId, Token};
 use mesh_core::model::problem::Problem;
+use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{Job, Observation, WARNINGS};
 use mesh_core::plan::{Action, Direction, Retry};
 use serde::Deserialize;
@@ -80,10 +81,15 @@ pub async fn observe(
 fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
     let warnings = found.get(WARNINGS).and_then(|warnings| Vec::<Problem>::deserialize(warnings).ok());
+    let broken = Findings::read(evidence).replication_broken.map(|state| {
+        let hint = "while the active region is down this is expected; otherwise fix the replication";
+        Finding::warning(subject, format!("replication is in the state {state}"), hint)
+    });
     warnings
         .iter()
         .flatten()
         .map(|warning| Finding::warning(subject, &warning.message, warning.hint_or(HINT)))
+        .chain(broken)
         .collect()
 }
 
@@ -146,6 +152,12 @@ mod tests {
     use mesh_core::diagnostics::Level;
 
     use super::*;
+
+    #[test]
+    fn broken_replication_is_reported_although_the_check_passes() {
+        let found = warnings("x", r#"{"replication_broken":"pending-resync"}"#);
+        assert!(matches!(found.as_slice(), [one] if one.text.ends_with("pending-resync")), "{found:?}");
+    }
 
     #[test]
     fn evidence_is_shown_in_words() {

@@ -10,6 +10,7 @@ use mesh_providers::aws::error::ReadError;
 use mesh_providers::survey::{Scene, bounded, failed};
 
 use crate::dns::provider::zone::Listing;
+use crate::route53::provider::Records;
 use crate::route53::provider::client::Route53;
 use crate::route53::provider::client::health::Asked;
 use crate::route53::provider::health::{Checkers, checkers, differs};
@@ -30,6 +31,18 @@ pub(super) fn endpoint(scene: &Scene<'_>, examination: &Examination) -> Option<F
             "set `[traffic] listen` in the configuration of every agent, and restart it",
         )
     })
+}
+
+/// The preflight check of a failover to this region fails unless its agents reach a name server of the zone.
+pub(super) async fn name_servers(records: &Records, scene: &Scene<'_>, record: &str) -> Option<Finding> {
+    let subject = format!("{} route53 {record} name servers", scene.region);
+    match bounded(&subject, records.reachable_authorities(record)).await {
+        Ok(Ok(_)) => None,
+        Ok(Err(reason)) => {
+            Some(Finding::unknown(subject, reason, "let this region's agents reach them, then ask again"))
+        }
+        Err(finding) => Some(finding),
+    }
 }
 
 pub(super) fn present(subject: &str, manifest: &Manifest, traffic: &TrafficRecord, listing: &Listing) -> Finding {
