@@ -110,7 +110,7 @@ def private_checks(data):
         print("route53: this botocore has no private health checks yet, so the commands for them are not compared")
         return []
     shapes, problems = route53["shapes"], []
-    source = (ROOT / "cli/src/commands/private_checks.rs").read_text()
+    source = (ROOT / "crates/kinds/route53/spec/private_checks.rs").read_text()
     named = lambda words: words.title().replace("-", "")  # noqa: E731
     given = {}
     for command, rest in re.findall(r"aws route53 ([a-z-]+) (.*?'\{\w+\}')", source, re.S):

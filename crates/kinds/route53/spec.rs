@@ -8,9 +8,16 @@ use crate::problems::Problems;
 use crate::{Arn, Change, Context, Permissions, ResourceStep};
 
 mod check;
+mod private_checks;
 mod setup;
 
+pub use private_checks::private_check_commands;
 pub use setup::{failover_sets, is_private, url};
+
+/// Seconds between two requests of one health checker: the shorter of the two intervals that Route 53 offers.
+pub const REQUEST_INTERVAL_S: i32 = 10;
+/// The consecutive answers that change a health check's status: Route 53's default.
+pub const FAILURE_THRESHOLD: i32 = 3;
 
 /// A move changes the record sets, which needs the control plane.
 pub struct Records;

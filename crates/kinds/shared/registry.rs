@@ -19,6 +19,12 @@ macro_rules! kinds {
         /// [`ResourceKind::ONE`] of each, in the same order.
         pub const ONES: &[&str] = &[$( <$Spec>::ONE, )+];
 
+        /// The keys of the kinds that a check of kind `aws-status` may name.
+        pub fn keys_with_status() -> Vec<&'static str> {
+            let kinds = [$( (<$Spec>::KEY, <$Spec>::HAS_STATUS), )+];
+            kinds.into_iter().filter_map(|(key, has_status)| has_status.then_some(key)).collect()
+        }
+
         $( impl $Spec {
             /// The resource, if it is of this kind.
             pub const fn of(resource: &ResourceSpec) -> Option<&Self> {

@@ -28,11 +28,6 @@ use crate::state::run::{Run, Work, WorkState};
 /// equals the usual length of a lease.
 pub const KEPT_FOR: Duration = Duration::from_secs(15);
 
-/// Seconds between two requests of one health checker: the shorter of the two intervals that Route 53 offers.
-pub const REQUEST_INTERVAL_S: i32 = 10;
-/// The consecutive answers that change a health check's status: Route 53's default.
-pub const FAILURE_THRESHOLD: i32 = 3;
-
 /// Where the clients of a service go, as a leader reported it after ReadIndex.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {

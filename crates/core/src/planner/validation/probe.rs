@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Problems, TEXT_MAX, check_body, check_status, check_url, is_host};
-use crate::kinds::ResourceSpec;
 use crate::kinds::postgres::{Postgresql, is_file_name, is_here};
+use crate::kinds::{ResourceSpec, keys_with_status};
 use crate::manifest::problems::{check_regions, check_text};
 use crate::manifest::{Check, Manifest, Metric, Probe, Threshold};
 use crate::model::ids::RegionId;
@@ -58,8 +58,8 @@ pub(super) fn check_check(manifest: &Manifest, check: &Check, path: &str, found:
             );
         }
         Probe::AwsStatus { resource } => {
-            let kinds = "`rds`, `eks`, `ecs` or `msk`";
-            check_named(manifest, resource, ResourceSpec::has_status, kinds, &format!("{at}.resource"), found);
+            let kinds = alternatives(&keys_with_status());
+            check_named(manifest, resource, ResourceSpec::has_status, &kinds, &format!("{at}.resource"), found);
         }
         Probe::Cloudwatch { metrics, statistic, period, datapoints, threshold, missing: _ } => {
             check_regions(&manifest.context(), metrics.keys(), &format!("{at}.metrics"), found);
@@ -286,4 +286,13 @@ fn check_label(text: &str, path: &str, found: &mut Problems) {
 
 fn is_label(text: &str) -> bool {
     !text.trim().is_empty() && text.len() <= 255 && !text.contains(char::is_control)
+}
+
+/// Lists keys for a message, with "or" before the last.
+fn alternatives(keys: &[&str]) -> String {
+    match keys {
+        [] => String::new(),
+        [only] => format!("`{only}`"),
+        [first @ .., last] => format!("`{}` or `{last}`", first.join("`, `")),
+    }
 }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use aws_sdk_route53::types::{HealthCheck, HealthCheckConfig, HealthCheckType};
-use mesh_core::controller::routing::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
+use mesh_core::kinds::route53::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 
