@@ -124,12 +124,17 @@ const fn wanted(step: Step) -> Option<bool> {
     }
 }
 
+fn being_deleted(found: &[Mapping]) -> Option<Problem> {
+    let Mapping { uuid, .. } = found.iter().find(|mapping| mapping.state == "Deleting")?;
+    Some(Problem::new(format!("the mapping {uuid} is being deleted"), "name the one that replaces it"))
+}
+
 fn switched(found: &[Mapping], wanted: bool, accepted: bool) -> Observation {
     let wanted = if wanted { "Enabled" } else { "Disabled" };
     let states: BTreeMap<&str, &str> =
         found.iter().map(|mapping| (mapping.uuid.as_str(), mapping.state.as_str())).collect();
-    if let Some((uuid, _)) = states.iter().find(|(_, state)| **state == "Deleting") {
-        return blocked(Problem::new(format!("the mapping {uuid} is being deleted"), "name the one that replaces it"));
+    if let Some(problem) = being_deleted(found) {
+        return blocked(problem);
     }
     match states.values().find(|state| **state != wanted) {
         None => satisfied(&json!(states)),
@@ -154,7 +159,7 @@ fn check(found: &[Mapping], serves: bool) -> Observation {
             format!("if that is not intended: aws lambda update-event-source-mapping --uuid {} {word}", mapping.uuid),
         )
     };
-    let warnings: Vec<Problem> = found.iter().filter(odd).map(warning).collect();
+    let warnings: Vec<Problem> = found.iter().filter(odd).map(warning).chain(being_deleted(found)).collect();
     let states: BTreeSet<&str> = found.iter().map(|mapping| mapping.state.as_str()).collect();
     match warnings.is_empty() {
         true => satisfied(&json!({ "states": states })),
@@ -229,5 +234,14 @@ mod tests {
         assert_eq!(told(&["Disabled"], true), Some(true));
         assert_eq!(told(&["Disabled", "Enabled"], false), Some(true));
         assert_eq!(function("arn:aws:lambda:us-east-1:123456789012:function:orders:live"), "orders");
+    }
+
+    #[test]
+    fn the_preflight_check_warns_of_a_mapping_that_is_being_deleted() {
+        let seen = check(&[Mapping { uuid: "a".to_owned(), state: "Deleting".to_owned() }], false);
+        assert!(
+            matches!(&seen, Observation::Satisfied { read_back } if read_back.contains("being deleted")),
+            "{seen:?}"
+        );
     }
 }

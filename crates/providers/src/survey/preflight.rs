@@ -57,12 +57,21 @@ pub async fn run(
     subject: &str,
     action: Action,
 ) -> (Vec<Finding>, Option<String>) {
-    let (finding, read_back) = match observe(scene, examination, subject, action).await {
+    let (finding, read_back) = match observe(scene, examination, subject, action.clone()).await {
         Ok(observation) => judge(subject.to_owned(), observation),
         Err(finding) => (finding, None),
     };
+    let of_standby = read_back.as_deref().filter(|_| examination.active != *scene.region);
+    let finding = of_standby.and_then(|read_back| not_replicating(subject, &action, read_back)).unwrap_or(finding);
     let warnings = read_back.iter().flat_map(|read_back| warnings(subject, read_back));
     (std::iter::once(finding).chain(warnings).collect(), read_back)
+}
+
+/// The rule that the readiness check adds to a preflight check that has passed.
+fn not_replicating(subject: &str, check: &Action, read_back: &str) -> Option<Finding> {
+    let text = check.as_resource()?.replication_problem(&Findings::read(read_back))?;
+    let hint = "while the active region is down this is expected; otherwise fix the replication";
+    Some(Finding::problem(subject, text, hint))
 }
 
 /// Observes a step as a run would, under the time limit of one part.
@@ -81,15 +90,10 @@ pub async fn observe(
 fn warnings(subject: &str, evidence: &str) -> Vec<Finding> {
     let found: Value = serde_json::from_str(evidence).unwrap_or_default();
     let warnings = found.get(WARNINGS).and_then(|warnings| Vec::<Problem>::deserialize(warnings).ok());
-    let broken = Findings::read(evidence).replication_broken.map(|state| {
-        let hint = "while the active region is down this is expected; otherwise fix the replication";
-        Finding::warning(subject, format!("replication is in the state {state}"), hint)
-    });
     warnings
         .iter()
         .flatten()
         .map(|warning| Finding::warning(subject, &warning.message, warning.hint_or(HINT)))
-        .chain(broken)
         .collect()
 }
 
@@ -150,13 +154,22 @@ pub(super) fn job(scene: &Scene<'_>, examination: &Examination, action: Action) 
 #[cfg(test)]
 mod tests {
     use mesh_core::diagnostics::Level;
+    use mesh_core::kinds::rds::RdsStep;
 
     use super::*;
 
     #[test]
     fn broken_replication_is_reported_although_the_check_passes() {
-        let found = warnings("x", r#"{"replication_broken":"pending-resync"}"#);
-        assert!(matches!(found.as_slice(), [one] if one.text.ends_with("pending-resync")), "{found:?}");
+        let check = Action::Resource(ResourceStep::Rds(RdsStep::CheckReplica {
+            instance: "west-db".to_owned(),
+            source_instance: "east-db".to_owned(),
+            source_region: "us-east-1".parse().expect("a region"),
+            closed_security_group: "sg-closed".to_owned(),
+            standalone_ok: false,
+        }));
+        let level = |read_back: &str| not_replicating("x", &check, read_back).map(|finding| finding.level);
+        assert_eq!(level(r#"{"replication_broken":"error"}"#), Some(Level::Problem));
+        assert_eq!(level("{}"), None);
     }
 
     #[test]
