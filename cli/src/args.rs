@@ -391,7 +391,7 @@ pub struct Failover {
     pub approvals: Vec<PathBuf>,
 }
 
-/// The options of [`Failover`] that apply only if it starts a run.
+/// The options of a failover or switchover that apply only if it starts a run.
 const START_OPTIONS: [&str; 5] = ["yes", "no_wait", "plan", "override_freeze", "approvals"];
 
 /// Whose signature it is, and for how long.

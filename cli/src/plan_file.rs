@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::Path;
 
 use mesh_core::model::ids::{RegionId, ServiceId};
-use mesh_core::plan::Plan;
+use mesh_core::plan::{Plan, PlanKind};
 use mesh_proto::{plan_hash, v1};
 use prost::Message;
 
@@ -24,6 +24,20 @@ pub fn save(path: &Path, plans: &Plans) -> Result<(), Failure> {
     }
     let bytes = v1::Plan::from(&planned.plan).encode_to_vec();
     std::fs::write(path, bytes).map_err(|error| Failure::file(path, "write", &error))
+}
+
+/// Refuses a plan of another kind, so that a switchover never starts a failover.
+pub fn load_of_kind(
+    path: &Path,
+    kind: PlanKind,
+    to: Option<&RegionId>,
+    services: &[ServiceId],
+) -> Result<Plans, Failure> {
+    let plans = load(path, to, services)?;
+    if let Some(other) = plans.planned.iter().map(|planned| planned.plan.kind).find(|found| *found != kind) {
+        return Err(Failure::usage(format!("{} contains the plan of a {other}, not of a {kind}", path.display())));
+    }
+    Ok(plans)
 }
 
 /// `to`: the region that the person named, if any.

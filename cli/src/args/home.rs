@@ -1,9 +1,11 @@
 //! `reprotect`, `switchover` and `failback`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use mesh_core::model::ids::{RegionId, ServiceId};
 
-use super::Target;
+use super::{START_OPTIONS, Target};
 use crate::when::When;
 
 #[derive(Debug, Args)]
@@ -47,13 +49,32 @@ pub struct Switchover {
     /// Schedule the switchover for this time in UTC: `04:00`, `sun 04:00`, `2026-12-27 04:00`. `never` cancels it.
     ///
     /// The mesh starts it at that time, up to 15 minutes late. If it cannot, it raises an alert.
-    #[arg(long, value_name = "TIME", conflicts_with_all = ["no_wait", "override_freeze"])]
+    #[arg(long, value_name = "TIME")]
+    #[arg(conflicts_with_all = ["no_wait", "override_freeze", "plan", "approvals", "dry_run", "save_plan"])]
     pub at: Option<When>,
+    /// Only run the preflight checks of each step. Exit code 3 if one would block the switchover.
+    #[arg(long, conflicts_with_all = START_OPTIONS)]
+    pub dry_run: bool,
+    /// Only print the plan of one service and save it, for --plan. Two people can then sign this exact plan.
+    #[arg(long, value_name = "FILE", conflicts_with = "dry_run", conflicts_with_all = START_OPTIONS)]
+    pub save_plan: Option<PathBuf>,
+    /// Start exactly this plan, which --save-plan has written.
+    #[arg(long, value_name = "FILE")]
+    pub plan: Option<PathBuf>,
+    /// An approval that overrides a safety rule for this plan. Each rule needs two, from different people.
+    #[arg(long = "approval", value_name = "FILE", requires = "plan")]
+    pub approvals: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct Failback {
     pub service: ServiceId,
+    /// Only run the preflight checks, and list what cannot be checked yet. Exit code 3 if one would block the failback.
+    #[arg(long, conflicts_with_all = ["yes", "at"])]
+    pub dry_run: bool,
+    /// Only print and save the plan of the switchover, for `switchover --plan`. Reprotect the primary region first.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["yes", "at", "dry_run"])]
+    pub save_plan: Option<PathBuf>,
     /// Do not ask for confirmation, even if the old region has writes that the active one lacks.
     #[arg(long)]
     pub yes: bool,

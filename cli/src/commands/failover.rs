@@ -25,7 +25,7 @@ pub async fn failover(context: &Context, args: &Failover) -> Outcome {
         args.approvals.iter().map(|path| crate::signing::load_approval(path)).collect::<Result<_, _>>()?;
     let services = target.services.all();
     let plans = match &args.plan {
-        Some(path) => plan_file::load(path, target.to.as_ref(), &services)?,
+        Some(path) => plan_file::load_of_kind(path, PlanKind::Failover, target.to.as_ref(), &services)?,
         None => mesh.plan(PlanKind::Failover, target.to.as_ref(), target.from.as_ref(), &services).await?,
     };
     nothing_to_do(&plans, &services)?;

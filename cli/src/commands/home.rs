@@ -11,14 +11,17 @@ use serde_json::json;
 use super::Context;
 use super::failover::{How, ask, later_services, run_plans};
 use super::follow::{Followed, exit_of, follow, follow_workflow};
-use super::plan::{nothing_to_do, print_plans};
+use super::plan::{dry_run_before, nothing_to_do, print_plans, rehearse, show};
 use crate::args::home::{Failback, Protect, Switchover};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::mesh::{Despite, Mesh, Order, Plans};
+use crate::plan_file;
 use crate::prompt::confirm;
+use crate::render::rehearsal::{self, Forecast};
 use crate::render::status::View;
 use crate::render::text;
+use crate::signing::load_approval;
 use crate::when::When;
 
 pub async fn protect(context: &Context, args: &Protect) -> Outcome {
@@ -48,12 +51,22 @@ pub async fn switchover(context: &Context, args: &Switchover) -> Outcome {
     if args.at == Some(When::Never) {
         return cancel(context, &mesh, &services, &target.to).await;
     }
-    let plans = mesh.plan(PlanKind::Switchover, Some(&target.to), target.from.as_ref(), &services).await?;
+    let plans = match &args.plan {
+        Some(path) => plan_file::load_of_kind(path, PlanKind::Switchover, Some(&target.to), &services)?,
+        None => mesh.plan(PlanKind::Switchover, Some(&target.to), target.from.as_ref(), &services).await?,
+    };
     nothing_to_do(&plans, &services)?;
+    if args.dry_run {
+        return rehearse(context, &mesh, &plans, args.verbose, "switchover").await;
+    }
+    if args.save_plan.is_some() {
+        return show(context, &mesh, &plans, args.verbose, args.save_plan.as_deref()).await;
+    }
     if let Some(when) = &args.at {
         return schedule(context, &mesh, &plans, when, args.verbose, args.yes).await;
     }
-    let despite = Despite { approvals: &[], freeze: args.override_freeze.as_deref() };
+    let approvals = args.approvals.iter().map(|path| load_approval(path)).collect::<Result<Vec<_>, _>>()?;
+    let despite = Despite { approvals: &approvals, freeze: args.override_freeze.as_deref() };
     let how = How { yes: args.yes, verbose: args.verbose, no_wait: args.no_wait, despite };
     run_plans(context, &mesh, &plans, &format!("switch over to {}", target.to), &how).await
 }
@@ -64,6 +77,9 @@ pub async fn failback(context: &Context, args: &Failback) -> Outcome {
     let id = &args.service;
     let service = find(&mesh, id).await?;
     let home = home(&service)?.clone();
+    if args.dry_run || args.save_plan.is_some() {
+        return preview_failback(context, &mesh, &service, args).await;
+    }
     let services = [id.clone()];
     if args.at == Some(When::Never) {
         return cancel(context, &mesh, &services, &home).await;
@@ -90,6 +106,37 @@ pub async fn failback(context: &Context, args: &Failback) -> Outcome {
     let run = mesh.start_workflow(id, &workflow, None).await?;
     context.output.note(&format!("started {}", context.output.paint.bold(run.as_str())));
     follow_failback(context, &mesh, &run).await
+}
+
+/// `--dry-run` and `--save-plan`. Changes nothing.
+async fn preview_failback(context: &Context, mesh: &Mesh, service: &Service, args: &Failback) -> Outcome {
+    let (id, to) = (&args.service, home(service)?);
+    if args.dry_run && service.active == *to {
+        return say(context, id, &format!("is already active in its primary region, {to}"));
+    }
+    let reprotects = args.dry_run && state::has_databases(service);
+    let kind = if reprotects { PlanKind::Protect } else { PlanKind::Switchover };
+    let plans = mesh.plan(kind, Some(to), None, std::slice::from_ref(id)).await?;
+    nothing_to_do(&plans, std::slice::from_ref(id))?;
+    let check = format!("`meshctl switchover {id} --to {to} --dry-run`");
+    if reprotects {
+        for warning in plans.planned.iter().flat_map(|planned| &planned.plan.warnings) {
+            context.output.note(&format!("{} {warning}", context.output.paint.yellow("warning:")));
+        }
+        context.output.note(&format!("This checks the reprotect. Once {to} is a standby, {check} checks the rest."));
+    }
+    if args.dry_run {
+        return dry_run_before(context, mesh, &plans, false, "failback", reprotects.then_some("switchover")).await;
+    }
+    for planned in &plans.planned {
+        let checks = mesh.check(&planned.plan).await?;
+        if rehearsal::forecast(&planned.plan, &checks) != Forecast::Goes {
+            return Err(Failure::refused(format!("no plan is saved: {id} cannot switch over to {to} now"))
+                .hint(format!("{check} shows why; `meshctl service reprotect {id} --in {to}` rebuilds a standby")));
+        }
+    }
+    context.output.note(&format!("`meshctl switchover {id} --to {to} --plan FILE` starts the saved plan."));
+    show(context, mesh, &plans, false, args.save_plan.as_deref()).await
 }
 
 /// The failback that is in progress and waits neither for a time nor for a person.

@@ -1,4 +1,4 @@
-//! `failover --show-plan` and `failover --dry-run`: what would happen, and what would stop it.
+//! `--show-plan`, `--save-plan` and `--dry-run`: what would happen, and what would stop it.
 
 use std::path::Path;
 
@@ -29,11 +29,15 @@ pub async fn failover(context: &Context, target: &Away, verbose: bool, save: Opt
     let services = target.services.all();
     let plans = mesh.plan(PlanKind::Failover, target.to.as_ref(), target.from.as_ref(), &services).await?;
     nothing_to_do(&plans, &services)?;
+    show(context, &mesh, &plans, verbose, save).await
+}
+
+pub(super) async fn show(context: &Context, mesh: &Mesh, plans: &Plans, verbose: bool, save: Option<&Path>) -> Outcome {
     if let Some(path) = save {
-        plan_file::save(path, &plans)?;
+        plan_file::save(path, plans)?;
     }
-    let shown = print_plans(&mesh, &plans, verbose, context.output.paint).await;
-    context.output.either(&planned_json(&plans), || shown)?;
+    let shown = print_plans(mesh, plans, verbose, context.output.paint).await;
+    context.output.either(&planned_json(plans), || shown)?;
     Ok(Exit::Ok)
 }
 
@@ -124,11 +128,28 @@ pub async fn dry_run_procedure(context: &Context, args: &args::run::Start) -> Ou
 }
 
 pub(super) async fn rehearse(context: &Context, mesh: &Mesh, plans: &Plans, verbose: bool, what: &str) -> Outcome {
+    dry_run_before(context, mesh, plans, verbose, what, None).await
+}
+
+/// `later`: what follows the plans, and cannot be checked until they have run.
+pub(super) async fn dry_run_before(
+    context: &Context,
+    mesh: &Mesh,
+    plans: &Plans,
+    verbose: bool,
+    what: &str,
+    later: Option<&str>,
+) -> Outcome {
+    let mut unchecked: Vec<&str> = Vec::new();
     let mut services = Vec::new();
     let mut text = String::new();
     let mut worst = Forecast::Goes;
     for planned in &plans.planned {
-        let checks = mesh.check(&planned.plan).await?;
+        let mut checks = mesh.check(&planned.plan).await?;
+        let mut not_checked = rehearsal::premature(&planned.plan, &checks);
+        checks.retain(|check| !not_checked.iter().any(|step| *step == check.step));
+        not_checked.extend(rehearsal::unchecked(&planned.plan).into_iter().chain(later));
+        unchecked.extend(not_checked.iter().copied());
         let forecast = rehearsal::forecast(&planned.plan, &checks);
         worst = worst.max(forecast);
         text.push_str(&rehearsal::render(&planned.plan, &checks, verbose, context.output.paint));
@@ -137,13 +158,12 @@ pub(super) async fn rehearse(context: &Context, mesh: &Mesh, plans: &Plans, verb
             "plan_hash": planned.hash,
             "would_stop": forecast == Forecast::Stops,
             "leaves_silent_region": forecast == Forecast::LeavesSilent,
-            "not_checked": rehearsal::unchecked(&planned.plan),
+            "not_checked": not_checked,
             "steps": checks.iter().map(|check| json!({
                 "step": check.step, "verdict": rehearsal::verdict_name(check.verdict), "detail": check.detail, "agent": check.agent,
             })).collect::<Vec<_>>(),
         }));
     }
-    let unchecked: Vec<&str> = plans.planned.iter().flat_map(|planned| rehearsal::unchecked(&planned.plan)).collect();
     text.push_str(&match worst {
         Forecast::Goes if unchecked.is_empty() => format!("\nNothing would stop this {what} now.\n"),
         Forecast::Goes => format!(
@@ -155,7 +175,8 @@ pub(super) async fn rehearse(context: &Context, mesh: &Mesh, plans: &Plans, verb
              asks two people to accept the loss of its last writes.\n"
                 .to_owned()
         }
-        Forecast::Stops => format!("\nThis {what} would be stopped.\n"),
+        Forecast::Stops if unchecked.is_empty() => format!("\nThis {what} would be stopped.\n"),
+        Forecast::Stops => format!("\nThis {what} would be stopped. Not checked: {}.\n", unchecked.join(", ")),
     });
     let stopped = worst == Forecast::Stops;
     context.output.either(&json!({ "would_stop": stopped, "services": services }), || text)?;

@@ -1,7 +1,7 @@
 //! Renders a rehearsal: what each step of a failover would find now.
 
 use mesh_core::kinds::dns::Mechanism;
-use mesh_core::plan::{Action, Plan, Role, Step};
+use mesh_core::plan::{Action, Plan, PlanKind, Role, Step};
 use mesh_proto::v1::CheckVerdict;
 use serde_json::Value;
 
@@ -30,7 +30,9 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
     let step = |check: &StepCheck| of.steps.iter().find(|step| step.id.as_str() == check.step);
     let unseen = |check: &&StepCheck| check.verdict == CheckVerdict::Unknown;
     let left = |check: &&StepCheck| {
-        check.agent.is_empty() && of.from != of.to && step(check).is_some_and(|step| step.region == of.from)
+        check.agent.is_empty()
+            && of.kind == PlanKind::Failover
+            && step(check).is_some_and(|step| step.region == of.from)
     };
     let is_silent = checks.iter().filter(unseen).any(|check| left(&check));
     // A replica of a lost primary cannot catch up, and nobody waits for that once the region is given up.
@@ -58,6 +60,25 @@ pub fn forecast(of: &Plan, checks: &[StepCheck]) -> Forecast {
 /// The steps that could stop the run, and cannot be checked in advance.
 pub fn unchecked(of: &Plan) -> Vec<&str> {
     of.steps.iter().filter(|step| is_unchecked(step)).map(|step| step.id.as_str()).collect()
+}
+
+/// The steps of a reprotect whose failed check proves nothing, because they need the result of a step that has not run.
+pub fn premature<'p>(of: &'p Plan, checks: &[StepCheck]) -> Vec<&'p str> {
+    if of.kind != PlanKind::Protect {
+        return Vec::new();
+    }
+    let (mut pending, mut found) = (Vec::new(), Vec::new());
+    for step in &of.steps {
+        let Some(check) = checks.iter().find(|check| step.id.as_str() == check.step) else { continue };
+        let waits = step.after.iter().any(|id| pending.contains(&id));
+        if waits || check.verdict != CheckVerdict::Satisfied {
+            pending.push(&step.id);
+        }
+        if waits && stops(check.verdict) && !check.agent.is_empty() {
+            found.push(step.id.as_str());
+        }
+    }
+    found
 }
 
 /// A run that a step starts is planned only when it is due, and gates are evaluated only during their wait.

@@ -266,6 +266,8 @@ fn only_silence_of_the_region_that_is_left_does_not_stop_a_failover() {
     assert_eq!(forecast(None, "use1-a"), Forecast::Goes);
     assert_eq!(forecast(Some(&plan.from), ""), Forecast::LeavesSilent);
     assert_eq!(forecast(Some(&plan.from), "use1-a"), Forecast::Stops, "an agent is there, and cannot look");
+    let switchover = Plan { kind: PlanKind::Switchover, ..plan.clone() };
+    assert_eq!(rehearsal::forecast(&switchover, &checks(Some(&plan.from), "")), Forecast::Stops);
     assert_eq!(forecast(Some(&plan.to), ""), Forecast::Stops);
     let mut names = checks(Some(&plan.from), "");
     let is_name = |check: &&mut StepCheck| check.step.starts_with("route53-");

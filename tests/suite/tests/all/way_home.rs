@@ -84,6 +84,19 @@ async fn a_region_that_was_left_follows_again_and_the_service_switches_back_with
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dry_runs_of_switchover_and_failback_start_no_run() {
+    let rig = Rig::raise().await;
+    rig.ctl(&["switchover", "maip", "--to", WEST, "--dry-run"]).await.expect(0).says("would stop this switchover");
+    assert_one_writer(&rig, EAST, WEST).await;
+    failed_over(&rig).await;
+    let result = rig.ctl(&["--json", "failback", "maip", "--dry-run"]).await.expect(0).json();
+    let unchecked = result["services"][0]["not_checked"].as_array().expect("a list");
+    assert!(unchecked.contains(&json!("switchover")), "{result}");
+    let runs = rig.mesh().runs(None, 10).await.expect("the history");
+    assert!(!runs.iter().any(|run| matches!(run.kind.as_str(), "switchover" | "protect" | "procedure failback")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failback_brings_a_service_home_with_one_command() {
     let rig = Rig::raise().await;
     failed_over(&rig).await;
