@@ -182,7 +182,7 @@ pub enum Command {
     /// Switch a service over to another region and back, as a test.
     ///
     /// Shows the plan and asks for confirmation. The drill continues even if this command ends. Exit code 0 if it passed.
-    /// `meshctl run list --drills` lists earlier results.
+    /// `meshctl run list --drills` lists earlier results, and `meshctl run abort` ends a drill early.
     Drill(drill::Drill),
     /// Test a failover policy on simulated or recorded outages.
     #[command(subcommand)]
@@ -248,7 +248,7 @@ pub enum TrafficCommand {
     /// Shift traffic in the steps of the manifest, each with a soak time and gates.
     ///
     /// If a check of `rollback` fails, the mesh rolls back automatically. `meshctl status SERVICE --rollout` shows the
-    /// progress.
+    /// progress. `meshctl run` pauses, resumes or aborts it.
     Rollout(rollout::Rollout),
 }
 

@@ -17,9 +17,6 @@ pub struct Drill {
     /// How long the drill may wait until the service can move back safely. After that the service stays where it is.
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = super::lasting)]
     pub within: Duration,
-    /// End the running drill, with a reason. The service stays where it is, and a run that has started continues.
-    #[arg(long, value_name = "REASON", conflicts_with_all = ["to", "rehearse", "within"])]
-    pub end: Option<String>,
     /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,

@@ -48,16 +48,17 @@ impl ManifestFile {
 /// Reads the command line. The error is clap's: a mistake, or the help that was asked for.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let words: Vec<OsString> = words.into_iter().collect();
-    let matches = command().try_get_matches_from(&words).map_err(|error| with_hint(error, &words))?;
+    let arguments: Vec<&str> = words.iter().skip(1).filter_map(|word| word.to_str()).collect();
+    suggest::refuse_removed(&arguments)?;
+    let matches = command().try_get_matches_from(&words).map_err(|error| with_hint(error, &arguments))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.json |= is_json(&matches);
     Ok(cli)
 }
 
-fn with_hint(error: clap::Error, words: &[OsString]) -> clap::Error {
+fn with_hint(error: clap::Error, arguments: &[&str]) -> clap::Error {
     if error.get(ContextKind::InvalidSubcommand) != Some(&ContextValue::String("demo".to_owned())) {
-        let arguments: Vec<&str> = words.iter().skip(1).filter_map(|word| word.to_str()).collect();
-        return suggest::add_to(error, &command(), &arguments);
+        return suggest::add_to(error, &command(), arguments);
     }
     let message = "the demo is a separate program, `mesh-demo`. In the source tree, run `make demo`, then \
                    `target/demo/mesh-demo up`\n";

@@ -41,6 +41,8 @@ pub enum RunCommand {
     Retry(Control),
     /// End a run, and roll back its reversible steps.
     Abort {
+        /// A run, or a service that has one run in progress.
+        #[arg(value_name = "RUN|SERVICE")]
         run: RunId,
         /// Why; it is kept in the run and in the audit log.
         #[arg(long)]
@@ -68,6 +70,8 @@ pub enum RunCommand {
 
 #[derive(Debug, Args)]
 pub struct Control {
+    /// A run, or a service that has one run in progress.
+    #[arg(value_name = "RUN|SERVICE")]
     pub run: RunId,
     /// Accepted for scripts: this command does not prompt.
     #[arg(long, hide = true)]

@@ -47,6 +47,9 @@ pub const RENAMED_COMMANDS: &[(&str, &str)] = &[
     ("resume", "run resume"),
     ("retry", "run retry"),
     ("rollout", "traffic rollout"),
+    ("rollout abort", "run abort"),
+    ("rollout pause", "run pause"),
+    ("rollout resume", "run resume"),
     ("rollout status", "status SERVICE --rollout"),
     ("run", "run start SERVICE PROCEDURE"),
     ("schema", "generate schema"),
@@ -73,6 +76,20 @@ const RENAMED_FLAGS: &[(&str, &str)] = &[
 const GLOBAL_WITH_VALUE: [&str; 4] = ["--profile", "--timeout", "--output", "-o"];
 /// Allows one wrong or swapped letter in a word of three.
 const SIMILARITY_MIN: f32 = 0.65;
+
+/// Refuses the former ways to control a rollout or a drill. clap would read `pause` as the name of a service.
+pub(super) fn refuse_removed(arguments: &[&str]) -> Result<(), clap::Error> {
+    let has_end = arguments.iter().any(|word| word.split('=').next() == Some("--end"));
+    let new = match positional(arguments).as_slice() {
+        ["traffic", "rollout", "pause", ..] => "run pause SERVICE",
+        ["traffic", "rollout", "resume", ..] => "run resume SERVICE",
+        ["traffic", "rollout", "abort", ..] => "run abort SERVICE --reason TEXT",
+        ["drill", ..] if has_end => "run abort SERVICE --reason TEXT",
+        _ => return Ok(()),
+    };
+    let message = format!("rollouts and drills are controlled like other runs\n  did you mean `meshctl {new}`?\n");
+    Err(clap::Error::raw(ErrorKind::InvalidSubcommand, message))
+}
 
 /// Replaces clap's tips with a suggestion, if there is one. `arguments` excludes the program's name.
 pub(super) fn add_to(error: clap::Error, root: &Command, arguments: &[&str]) -> clap::Error {
@@ -199,6 +216,9 @@ mod tests {
             ("keys enroll ann.pub", "meshctl admin key enroll"),
             ("admin pki deny bob", "meshctl admin pki revoke"),
             ("simulate -f shop.yaml", "meshctl simulate scenario"),
+            ("traffic rollout pause shop", "meshctl run pause SERVICE"),
+            ("traffic rollout abort shop --reason errors", "meshctl run abort SERVICE --reason TEXT"),
+            ("drill shop --end release", "meshctl run abort SERVICE --reason TEXT"),
             ("failover --dryrun", "--dry-run"),
             ("failover --despite-freeze outage", "--override-freeze"),
             ("service enable shop --despite-problems", "--force"),

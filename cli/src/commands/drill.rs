@@ -15,22 +15,13 @@ use super::plan::{nothing_to_do, print_plans};
 use crate::args::drill::Drill as Asked;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::mesh::{Mesh, Order};
+use crate::mesh::Mesh;
 use crate::render::drill as render;
 use crate::render::status::View;
 
 pub async fn drill(context: &Context, args: &Asked) -> Outcome {
     let (mesh, id) = (context.mesh()?, &args.service);
     let service = find(&mesh, id).await?;
-    if let Some(reason) = &args.end {
-        let none =
-            || Failure::refused(format!("no drill of {id} is in progress: see `meshctl run list {id} --drills`"));
-        mesh.control(&service.drill().ok_or_else(none)?.run, Order::Abort(reason.clone())).await?;
-        let service = find(&mesh, id).await?;
-        let value = json!({ "ok": true, "active": service.active, "run": render::outlasting(&service) });
-        context.output.either(&value, || render::ended_early(&service))?;
-        return Ok(Exit::Ok);
-    }
     let run = match service.drill() {
         None => start(context, &mesh, &service, args).await?,
         Some(drill) => {

@@ -1,6 +1,6 @@
-//! `traffic rollout`: starts one, shows it, and orders it to stop.
+//! `traffic rollout`: starts one, and shows it.
 
-use mesh_core::controller::rollout::{Phase, RolloutSpec};
+use mesh_core::controller::rollout::RolloutSpec;
 use mesh_core::model::ids::ServiceId;
 use mesh_core::plan::workflow::Workflow;
 use mesh_core::state::Service;
@@ -8,31 +8,21 @@ use serde_json::json;
 
 use super::Context;
 use super::shift::measured;
-use crate::args::rollout::{Rollout, RolloutCommand};
+use crate::args::rollout::Rollout;
 use crate::doctor;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
-use crate::mesh::Order;
 use crate::prompt::confirm;
 use crate::render::rollout as render;
 use crate::render::status::View;
 
 pub async fn rollout(context: &Context, args: &Rollout) -> Outcome {
-    match (&args.order, &args.service) {
-        (Some(RolloutCommand::Pause { service }), _) => order(context, service, Order::Pause).await,
-        (Some(RolloutCommand::Resume { service }), _) => order(context, service, Order::Resume).await,
-        (Some(RolloutCommand::Abort { service, reason, yes }), _) => abort(context, service, reason, *yes).await,
-        (None, Some(service)) => start(context, service, args.name.as_deref(), args.yes).await,
-        (None, None) => Err(Failure::usage("name a service")),
-    }
-}
-
-async fn start(context: &Context, id: &ServiceId, name: Option<&str>, yes: bool) -> Outcome {
+    let id = &args.service;
     let service = find(context, id).await?;
-    let spec = choose(&service, name)?;
+    let spec = choose(&service, args.name.as_deref())?;
     context.output.note(&render::planned(&service, spec));
     let what = format!("send {id}'s traffic to {} in {} steps", spec.to, spec.steps.len());
-    confirm(&format!("Type {id} or yes to {what}:"), &["yes", id.as_str()], yes, &what)?;
+    confirm(&format!("Type {id} or yes to {what}:"), &["yes", id.as_str()], args.yes, &what)?;
     context.mesh()?.start_workflow(id, &Workflow::Rollout { name: spec.name.clone() }, None).await?;
     status(context, id, false).await
 }
@@ -50,36 +40,6 @@ fn choose<'s>(service: &'s Service, name: Option<&str>) -> Result<&'s RolloutSpe
             .find(|spec| spec.name == name)
             .ok_or_else(|| Failure::usage(format!("{id} has no rollout {name}: its manifest has {}", names()))),
     }
-}
-
-async fn abort(context: &Context, id: &ServiceId, reason: &str, yes: bool) -> Outcome {
-    let service = find(context, id).await?;
-    if let Some((rollout, _)) = service.rolling().filter(|_| !yes) {
-        context.output.note(&format!("All traffic of {id} goes back: {}.", rollout.before));
-    }
-    confirm(&format!("Type yes to abort the rollout of {id}:"), &["yes", id.as_str()], yes, "abort")?;
-    order(context, id, Order::Abort(reason.to_owned())).await
-}
-
-/// Gives the order to the run of the service's rollout.
-async fn order(context: &Context, id: &ServiceId, order: Order) -> Outcome {
-    let (mesh, service) = (context.mesh()?, find(context, id).await?);
-    let (rollout, _) =
-        service.rolling().ok_or_else(|| Failure::refused(format!("no rollout of {id} is in progress")))?;
-    let continues = match order {
-        Order::Resume => rollout.held,
-        // A second abort of the run would give its rollback up.
-        Order::Abort(_) => rollout.phase == Phase::RollingBack,
-        Order::Pause | Order::Retry => false,
-    };
-    let orders = match continues {
-        true => [rollout.paused.as_ref().map(|_| Order::Resume), rollout.held.then_some(Order::Retry)],
-        false => [Some(order), None],
-    };
-    for order in orders.into_iter().flatten() {
-        mesh.control(&rollout.run, order).await?;
-    }
-    status(context, id, false).await
 }
 
 /// `counted`: with what load balancers count, which takes some seconds.

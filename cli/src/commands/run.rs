@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use mesh_core::model::ids::{RunId, ServiceId};
-use mesh_core::plan::System;
+use mesh_core::plan::workflow::Workflow;
+use mesh_core::plan::{PlanKind, System};
 use mesh_core::state::run::RunState;
 use serde_json::json;
 
 use super::Context;
 use super::follow::{Followed, exit_of, follow};
 use crate::exit::Exit;
-use crate::failure::Outcome;
-use crate::mesh::{Controlled, Order, RunLine};
+use crate::failure::{Failure, Outcome};
+use crate::mesh::{Controlled, Mesh, Order, RunLine};
 use crate::prompt::confirm;
 use crate::render::document;
 use crate::render::table::Table;
-use crate::render::{json as shapes, report as render, text};
+use crate::render::{drill, json as shapes, report as render, text};
 
 pub async fn watch(context: &Context, run: &RunId) -> Outcome {
     let mesh = context.mesh()?;
@@ -30,8 +31,29 @@ pub async fn watch(context: &Context, run: &RunId) -> Outcome {
     }
 }
 
-pub async fn pause(context: &Context, run: &RunId) -> Outcome {
-    let answer = context.mesh()?.control(run, Order::Pause).await?;
+/// The run of this name, or the only run in progress of the service of this name. A rollout includes its shifts.
+async fn resolve(mesh: &Mesh, name: &RunId) -> Result<RunId, Failure> {
+    let Ok(id) = ServiceId::new(name.as_str()) else { return Ok(name.clone()) };
+    let Some(service) = mesh.find_service(&id).await? else { return Ok(name.clone()) };
+    let mut runs = Vec::new();
+    for run in service.workflows.iter().chain(&service.procedure).chain(&service.current_run) {
+        runs.push(mesh.run(run).await?);
+    }
+    runs.retain(|run| run.plan.kind != PlanKind::Shift || service.rolling().is_none());
+    match runs.as_slice() {
+        [only] => Ok(only.id.clone()),
+        [] => Err(Failure::refused(format!("{id} has no current run: see `meshctl run list {id}`"))),
+        several => {
+            let names: Vec<String> = several.iter().map(|run| format!("{}: {}", run.id, run.plan.what())).collect();
+            Err(Failure::refused(format!("{id} has several runs in progress: name one")).details(names))
+        }
+    }
+}
+
+pub async fn pause(context: &Context, name: &RunId) -> Outcome {
+    let mesh = context.mesh()?;
+    let run = &resolve(&mesh, name).await?;
+    let answer = mesh.control(run, Order::Pause).await?;
     let value = json!({
         "run": shapes::run(&answer.run),
         "unacknowledged": answer.unacknowledged,
@@ -79,20 +101,33 @@ pub async fn retry(context: &Context, run: &RunId) -> Outcome {
     order(context, run, Order::Retry, "tries its failed steps again").await
 }
 
-pub async fn abort(context: &Context, run: &RunId, reason: &str, yes: bool) -> Outcome {
+pub async fn abort(context: &Context, name: &RunId, reason: &str, yes: bool) -> Outcome {
     let mesh = context.mesh()?;
+    let run = &resolve(&mesh, name).await?;
+    let now = mesh.run(run).await?;
+    // A second abort gives the rollback up, so it needs the name of the run.
+    if run != name && now.unwind.is_some() {
+        return Err(Failure::refused(format!("{run} is already rolling back: see `meshctl run show {run}`")));
+    }
     if !yes {
-        let now = mesh.run(run).await?;
         context.output.note(&document::write(&mesh_view::report::details(&now), context.output.paint));
     }
     let question = format!("Type yes to abort {run} and undo what can be undone:");
     confirm(&question, &["yes", run.as_str()], yes, "abort")?;
     let answer = mesh.control(run, Order::Abort(reason.to_owned())).await?;
+    if matches!(now.plan.workflow, Some(Workflow::Drill { .. }))
+        && answer.run.state.is_terminal()
+        && let Ok(Some(service)) = mesh.find_service(&now.plan.service).await
+    {
+        context.output.note(&drill::ended_early(&service));
+    }
     said(context, &answer.run, "is being aborted")
 }
 
-async fn order(context: &Context, run: &RunId, order: Order, what: &str) -> Outcome {
-    let answer = context.mesh()?.control(run, order).await?;
+async fn order(context: &Context, name: &RunId, order: Order, what: &str) -> Outcome {
+    let mesh = context.mesh()?;
+    let run = resolve(&mesh, name).await?;
+    let answer = mesh.control(&run, order).await?;
     said(context, &answer.run, what)
 }
 

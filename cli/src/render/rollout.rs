@@ -67,7 +67,7 @@ pub fn status(service: &Service, kind: Option<PlanKind>, signals: &[&Signal], no
     let mut out = format!("{id}: rollout {} by {}: {}\n", rollout.name, text::person(&rollout.by), line(service, now));
     if let Some(pause) = &rollout.paused {
         out.push_str(&format!("  PAUSED by {} since {}", text::person(&pause.by), text::time(pause.at)));
-        out.push_str(&format!(": meshctl traffic rollout resume {id}\n"));
+        out.push_str(&format!(": meshctl run resume {}\n", rollout.run));
     }
     if rollout.held {
         out.push_str(&format!("  HELD: meshctl run retry {}\n", rollout.run));

@@ -205,7 +205,8 @@ fn restraints(view: &View, service: &Service) -> Vec<String> {
     }));
     notes.extend(service.drill().map(|drill| {
         let stage = super::drill::stage(drill);
-        format!("a drill is in progress: {stage} (meshctl drill {id} follows it, --end REASON ends it)")
+        let abort = format!("meshctl run abort {} --reason TEXT", drill.run);
+        format!("a drill is in progress: {stage} (meshctl drill {id} follows it, {abort} ends it)")
     }));
     notes
 }

@@ -174,6 +174,8 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
     let run = |id| simulation.fleet.runs.get(id);
     let (current, procedure) = (service.current_run.as_ref().and_then(run), service.procedure.as_ref().and_then(run));
     let migrates = procedure.is_some_and(|run| run.plan.is_migration());
+    let is_blocked = service.rolling().is_some_and(|(rollout, _)| rollout.held);
+    let continue_rollout = if is_blocked { "meshctl run retry ROLLOUT:{s}" } else { "meshctl run resume ROLLOUT:{s}" };
     let has_gate = migrates || service.rolling().is_some();
     let conditions: [(bool, &[(u64, &str)]); 20] = [
         (true, &[(1, "wait 30s")]),
@@ -203,16 +205,9 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
         (has_gate, &[(1, "gate-fails {s}"), (2, "gate-has-no-data {s}"), (2, "errors-rise {s}")]),
         (
             service.rolling().is_some(),
-            &[
-                (1, "meshctl traffic rollout pause {s}"),
-                (1, "meshctl traffic rollout resume {s}"),
-                (2, "meshctl traffic rollout abort {s}"),
-            ],
+            &[(1, "meshctl run pause ROLLOUT:{s}"), (1, continue_rollout), (2, "meshctl run abort ROLLOUT:{s}")],
         ),
-        (
-            service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some()),
-            &[(12, "meshctl traffic rollout resume {s}")],
-        ),
+        (service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some()), &[(12, continue_rollout)]),
         (
             !service.workflows.is_empty(),
             &[
@@ -229,7 +224,7 @@ fn follow_ups(simulation: &Simulation, index: usize) -> Vec<(u64, &'static str)>
             service.manifest.primary() != Some(&service.active),
             &[(1, "meshctl failback {s} --yes"), (1, "meshctl failback {s} --in 90s")],
         ),
-        (service.drill().is_some(), &[(1, "meshctl drill {s} --end")]),
+        (service.drill().is_some(), &[(1, "meshctl run abort DRILL:{s}")]),
         (service.scheduled.is_some(), &[(1, "meshctl switchover {s} --cancel")]),
         (service.unreconciled().next().is_some(), &[(2, "meshctl run resolve {s}")]),
         (

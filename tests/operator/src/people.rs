@@ -66,7 +66,6 @@ impl Simulation {
         let (service, by, now) = (service_id(line.service), BY.to_owned(), self.now());
         let (reason, in_an_hour) = (|| "a reason".to_owned(), now.plus(Duration::from_secs(3600)));
         let (known, soon) = (self.service(line.service), now.plus(Duration::from_secs(90)));
-        let rollout = known.and_then(|it| it.rolling()).map(|(rollout, _)| rollout).ok_or("no rollout is in progress");
         let command = match verb(text) {
             "switchover" if line.has("--cancel") || line.has("never") => {
                 let scheduled = known.and_then(|it| it.scheduled.as_ref()).ok_or("nothing is scheduled")?;
@@ -111,14 +110,6 @@ impl Simulation {
                 Command::Reconcile { run, note: reason(), by }
             }
             "traffic rollout start" => return self.workflow(&line, Workflow::Rollout { name: "west".to_owned() }),
-            "traffic rollout pause" => Command::Pause { run: rollout?.run.clone(), by },
-            "traffic rollout resume" if rollout?.held => Command::Retry { run: rollout?.run.clone(), by },
-            "traffic rollout resume" => Command::Resume { run: rollout?.run.clone(), by },
-            "traffic rollout abort" => Command::Abort { run: rollout?.run.clone(), by, reason: reason() },
-            "drill" if line.has("--end") => {
-                let drill = known.and_then(|it| it.drill()).ok_or("no drill is in progress")?;
-                Command::Abort { run: drill.run.clone(), by, reason: reason() }
-            }
             "drill" => {
                 let kind = if line.has("--rehearse") { Kind::Rehearse } else { Kind::Switchover };
                 return self.workflow(&line, Workflow::Drill { kind, until: in_an_hour });

@@ -37,7 +37,6 @@ const RPCS: &[(&str, &[&str])] = &[
     ("Unfreeze", &["unfreeze"]),
     ("Acknowledge", &["service reset-cooldown"]),
     ("StartRun", &["traffic rollout start", "drill"]),
-    ("ControlRun", &["traffic rollout pause", "traffic rollout resume", "traffic rollout abort"]),
     ("TestNotices", &["alert test"]),
     ("AcknowledgeNotices", &["alert ack"]),
     ("Reconcile", &["run resolve"]),

@@ -12,8 +12,8 @@ pub(super) fn remedies(service: &Service, alert: &Episode) -> Vec<Remedy> {
     } else if alert.subjects().any(|region| region == active.as_str()) {
         let failover = Remedy::new(format!("Move it to {to}"), format!("meshctl failover {id} --to {to}"));
         remedies.extend((to != active && service.armed).then_some(failover));
-    } else if service.rolling().is_some() {
-        let abort = format!("meshctl traffic rollout abort {id} --reason \"{} fails\"", alert.subject);
+    } else if let Some((rollout, _)) = service.rolling() {
+        let abort = rollout.rollback_command(&format!("{} fails", alert.subject));
         remedies.insert(0, Remedy::new("Roll the traffic back", abort));
     } else if !service.shares.is_empty() && service.armed {
         remedies.insert(
@@ -27,8 +27,14 @@ pub(super) fn remedies(service: &Service, alert: &Episode) -> Vec<Remedy> {
 pub(super) fn of_blocked_rollback(service: &Service) -> Vec<Remedy> {
     let id = &service.manifest.service;
     let mut remedies = vec![Remedy::new("See its checks and its traffic", format!("meshctl status {id} --rollout"))];
-    if service.rolling().is_some_and(|(rollout, _)| rollout.paused.is_some() || rollout.held) {
-        remedies.push(Remedy::new("Let the traffic go back", format!("meshctl traffic rollout resume {id}")));
+    if let Some((rollout, _)) = service.rolling().filter(|(rollout, _)| rollout.paused.is_some() || rollout.held) {
+        let run = &rollout.run;
+        let command = if rollout.paused.is_some() {
+            format!("meshctl run resume {run}")
+        } else {
+            format!("meshctl run retry {run}")
+        };
+        remedies.push(Remedy::new("Let the traffic go back", command));
     }
     remedies
         .extend(service.current_run.iter().map(|run| Remedy::new("See the run", format!("meshctl run show {run}"))));

@@ -321,14 +321,16 @@ fn updated(service: &Service, manifest: &Manifest, run: Option<&Run>) -> Result<
         if !manifest.rollout(&rollout.name).is_some_and(goes_on) {
             return Err(conflict(format!(
                 "rollout {name} of {id} is still in progress: only its soak times, gates and rollback checks can \
-                 change now. `meshctl traffic rollout abort {id}` ends it",
+                 change now. A rollback ends it: `{command}`",
+                command = rollout.rollback_command("new manifest"),
                 name = rollout.name
             )));
         }
         if !goes_back_alike(rollout, service, manifest) {
             return Err(conflict(format!(
                 "rollout {name} of {id} is still in progress, and with the new manifest it could not be rolled back: \
-                 the records for {before} cannot change until it ends. `meshctl traffic rollout abort {id}` ends it",
+                 the records for {before} cannot change until it ends. A rollback ends it: `{command}`",
+                command = rollout.rollback_command("new manifest"),
                 name = rollout.name,
                 before = rollout.before
             )));

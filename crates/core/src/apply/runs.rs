@@ -70,8 +70,9 @@ impl Fleet {
             && rollout.wanted(spec).as_ref() != Some(&plan.shares)
         {
             return Err(conflict(format!(
-                "rollout {} of {id} controls its traffic: `meshctl traffic rollout abort {id}` ends it",
-                rollout.name
+                "rollout {} of {id} controls its traffic. A rollback ends it: `{}`",
+                rollout.name,
+                rollout.rollback_command("manual shift")
             )));
         }
         if !service.manifest.regions.contains_key(&plan.to) {

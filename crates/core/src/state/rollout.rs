@@ -89,6 +89,20 @@ impl Service {
 }
 
 impl Rollout {
+    /// The command that starts, continues or follows the rollback. A second abort would give the rollback up.
+    pub(crate) fn rollback_command(&self, reason: &str) -> String {
+        let run = &self.run;
+        if self.phase != Phase::RollingBack {
+            format!("meshctl run abort {run} --reason \"{reason}\"")
+        } else if self.paused.is_some() {
+            format!("meshctl run resume {run}")
+        } else if self.held {
+            format!("meshctl run retry {run}")
+        } else {
+            format!("meshctl run watch {run}")
+        }
+    }
+
     /// The shares that the rollout is moving to, or has reached.
     pub fn wanted(&self, spec: &RolloutSpec) -> Option<Shares> {
         if matches!(self.phase, Phase::RollingBack | Phase::RolledBack) {

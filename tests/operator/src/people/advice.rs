@@ -76,6 +76,8 @@ impl Simulation {
         let role = match service {
             Some(service) if service.procedure.as_ref() == Some(&run.id) => "PROCEDURE",
             Some(service) if service.closing.values().any(|closing| closing.run == run.id) => "FENCE",
+            Some(service) if service.rolling().is_some_and(|(rollout, _)| rollout.run == run.id) => "ROLLOUT",
+            Some(service) if service.drill().is_some_and(|drill| drill.run == run.id) => "DRILL",
             Some(service) if service.workflows.contains(&run.id) => "WORKFLOW",
             _ => "RUN",
         };
@@ -86,6 +88,8 @@ impl Simulation {
         let service = self.service(line.service).ok_or("no such service")?;
         let id = match line.words.get(2).and_then(|word| word.split(':').next()) {
             Some("PROCEDURE") => service.procedure.as_ref(),
+            Some("ROLLOUT") => service.rolling().map(|(rollout, _)| &rollout.run),
+            Some("DRILL") => service.drill().map(|drill| &drill.run),
             Some("WORKFLOW") => service.workflows.last(),
             Some("FENCE") => service.closing.values().next().map(|closing| &closing.run),
             _ => service.current_run.as_ref(),

@@ -35,6 +35,7 @@ impl Testbed {
                 "ACTIVE" => Some(REGIONS[self.active].to_owned()),
                 "STANDBY" => Some(REGIONS[1 - self.active].to_owned()),
                 "RUN" => self.run_where(|run| run["ended_at"].is_null() && run["kind"] != "fence", true).await?,
+                "DRILL" => self.run_where(|run| run["kind"] == "procedure drill", false).await?,
                 "FAILOVER" => self.run_where(|run| run["kind"] == "failover", false).await?,
                 word => Some(word.to_owned()),
             };

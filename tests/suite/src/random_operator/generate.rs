@@ -54,7 +54,7 @@ const DURING_A_RUN: Choices = &[
     (4, "cut standby"),
     (4, "stop-database standby"),
     (4, "meshctl freeze orders --for 10s --reason test"),
-    (2, "meshctl drill orders --end test"),
+    (2, "meshctl run abort DRILL --reason test"),
 ];
 const WITH_A_STOPPED_RUN: Choices = &[
     (8, "meshctl run resume RUN; wait"),

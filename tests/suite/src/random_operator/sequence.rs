@@ -31,7 +31,7 @@ pub enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// The arguments. `ACTIVE` and `STANDBY` are replaced by regions, `RUN` by the current or newest run, and `FAILOVER`
-    /// by the newest failover.
+    /// and `DRILL` by the newest of that kind.
     Meshctl(String),
     /// The nth command, in a circle, of those that the last command's output and `meshctl status` advise.
     Advice(usize),

@@ -185,6 +185,8 @@ async fn a_scheduled_switchover_starts_at_its_time_and_a_cancelled_one_never() {
 
     rig.ctl(&[&to_west[..], &[later.as_str()]].concat()).await.expect(0).says("maip switches over to us-west-2 at");
     rig.ctl(&["status"]).await.expect(0).says("switches over to us-west-2 at");
+    rig.ctl(&["run", "pause", "maip"]).await.expect(0).says("is paused");
+    rig.ctl(&["run", "resume", "maip"]).await.expect(0);
     rig.ctl(&[&to_west[..], &["never"]].concat()).await.expect(0).says("cancelled");
     let gone = rig.ctl(&["--json", "status", "maip"]).await.expect(0).json();
     assert_eq!(gone["scheduled"], Value::Null, "{gone}");
