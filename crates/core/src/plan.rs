@@ -542,7 +542,7 @@ impl PredictedLoss {
     /// The loss as text for people.
     pub fn in_words(&self) -> String {
         match self {
-            Self::Nothing => "nothing: no database is promoted".to_owned(),
+            Self::Nothing => "nothing: no lagging replica is promoted".to_owned(),
             Self::Lag { lag, age, observer, signal, .. } => format!(
                 "the writes of up to {} (lag {}{}, measured {} earlier by {observer})",
                 words(lag.saturating_add(*age)),

@@ -63,7 +63,7 @@ pub fn person(spiffe: &str) -> String {
 
 pub fn loss(loss: &PredictedLoss) -> String {
     match loss {
-        PredictedLoss::Nothing => "nothing: no database is promoted".to_owned(),
+        PredictedLoss::Nothing => "nothing: no lagging replica is promoted".to_owned(),
         PredictedLoss::Lag { lag, age, observer, signal, measured_at } => {
             let known = *measured_at > Timestamp::default();
             let by = if signal.is_empty() { String::new() } else { format!(" by {signal}") };
@@ -212,6 +212,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_lossless_plan_may_promote_a_database() {
+        assert_eq!(loss(&PredictedLoss::Nothing), "nothing: no lagging replica is promoted");
+        assert_eq!(loss(&PredictedLoss::Nothing), PredictedLoss::Nothing.in_words());
+    }
 
     #[test]
     fn a_fence_says_in_a_line_whose_sessions_it_ended() {
