@@ -29,7 +29,7 @@ pub use mesh_core::agent::journal::{Book, Entry, Event, IntentId, Ordered, Recor
 use frame::Frame;
 
 /// The first bytes of the file, which identify its type and format version.
-const MAGIC: &[u8; 8] = b"meshjnl1";
+const MAGIC: &[u8; 8] = b"meshjnl2";
 const FILE_NAME: &str = "journal";
 const NEW_FILE_NAME: &str = "journal.new";
 const LOCK_NAME: &str = "lock";
@@ -50,6 +50,11 @@ pub enum JournalError {
          certificate): a name is never used again after its journal was lost"
     )]
     Damaged { path: PathBuf, offset: u64, reason: String },
+    #[error(
+        "{path} has format {found}: another version of mesh-agent wrote it. Install that version, or move the data \
+         directory away and give the agent a new name"
+    )]
+    OtherFormat { path: PathBuf, found: char },
     #[error("a record of {bytes} bytes is larger than any that a mesh agent writes")]
     TooLarge { bytes: usize },
     /// After a failed write the content of the disk is unknown.
@@ -174,6 +179,11 @@ fn read_book(mut file: File, path: &Path) -> Result<(Option<JournalId>, Book), J
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(io_error("reading", path))?;
+    if let Some([found @ b'0'..=b'9', ..]) = bytes.strip_prefix(b"meshjnl")
+        && !bytes.starts_with(MAGIC)
+    {
+        return Err(JournalError::OtherFormat { path: path.to_owned(), found: char::from(*found) });
+    }
     // The file appears under its name only when its first bytes are synced.
     let mut rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged(0, "it does not begin with a journal header"))?;
     let (mut id, mut book) = (None, Book::default());

@@ -20,7 +20,7 @@ use crate::varint::read_length;
 
 const CHECKSUM_BYTES: u64 = 32;
 /// The format version, the same as a coordinator's.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 const BLOCK_BYTES: usize = 1024 * 1024;
 /// Maximum size of one record: the largest run that the core can hold.
 const RECORD_BYTES_MAX: u64 = 1024 * 1024 * 1024;

@@ -166,10 +166,17 @@ fn damage_before_the_last_record_refuses_to_start_and_says_what_to_do() {
 }
 
 #[test]
+fn a_journal_of_an_older_format_is_refused() {
+    let directory = tempfile::tempdir().expect("a directory");
+    std::fs::write(directory.path().join(FILE_NAME), b"meshjnl1").expect("writable");
+    assert!(matches!(open(directory.path()), Err(JournalError::OtherFormat { found: '1', .. })));
+}
+
+#[test]
 fn a_half_written_compaction_is_ignored() {
     let directory = tempfile::tempdir().expect("a directory");
     write(directory.path(), &story());
-    std::fs::write(directory.path().join(NEW_FILE_NAME), b"meshjnl1half").expect("writable");
+    std::fs::write(directory.path().join(NEW_FILE_NAME), b"meshjnl2half").expect("writable");
     assert_eq!(open(directory.path()).expect("opens").book(), &book_of(&story()));
 }
 

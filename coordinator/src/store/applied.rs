@@ -50,6 +50,12 @@ impl Applied {
         Ok(Self { db: opened, later: Later::start(fatal.clone(), write)?, fatal })
     }
 
+    /// The format version of the stored state, if it has a readable header.
+    pub fn format(&self) -> Option<u32> {
+        let db = self.db.clone();
+        contained(move || header(&db)).ok().flatten().map(|header| header.format)
+    }
+
     /// The point at which the stored history begins, according to the stored header.
     pub fn base(&self) -> Result<Point, String> {
         let db = self.db.clone();

@@ -260,7 +260,7 @@ pub fn header(summary: &Summary, base: Point, records: u64) -> v1::SnapshotHeade
 }
 
 /// The format version of snapshot files and of the summary in the store.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 
 /// The summary that a header holds, except for the number of audit records and the index of the last.
 pub fn summary(header: &v1::SnapshotHeader) -> Result<Summary, String> {

@@ -14,7 +14,7 @@ use super::StoreError;
 use super::applied::{Applied, HISTORY_BATCH};
 use super::fatal::Fatal;
 use super::history::{History, Point};
-use super::machine::Machine;
+use super::machine::{FORMAT, Machine};
 use super::position::{self, LogPosition};
 use super::snapshot::{self, SnapshotFile, Snapshots};
 use super::wal::Wal;
@@ -38,7 +38,14 @@ pub fn recover(
 ) -> Result<Recovered, StoreError> {
     let snapshot = snapshots.newest()?;
     history.expect(snapshot.as_ref().map_or(Point::default(), |snapshot| snapshot.base));
-    let kept = match stored(dir, wal, snapshot.as_ref(), history, fatal) {
+    let opened = dir.exists().then(|| Applied::open(dir, fatal.clone()));
+    // The log has no format version. Without a snapshot, a rebuild would misread the commands of another format.
+    if let Some(Ok(applied)) = &opened
+        && let Some(found) = applied.format().filter(|found| *found != FORMAT)
+    {
+        return Err(StoreError::OtherFormat { path: dir.to_owned(), found, known: FORMAT });
+    }
+    let kept = match opened.map_or(Ok(None), |applied| stored(applied?, wal, snapshot.as_ref(), history)) {
         Ok(found) => found,
         Err(reason) => {
             tracing::info!(reason, "the stored state is not used; it is built from the snapshot and the log");
@@ -77,16 +84,11 @@ pub fn restore(applied: &Applied, path: &Path) -> Result<Machine, StoreError> {
 
 /// Loads the stored state; the error says why it cannot be used. Returns `None` if no state is stored.
 fn stored(
-    dir: &Path,
+    applied: Applied,
     wal: &Wal,
     snapshot: Option<&SnapshotFile>,
     history: &History,
-    fatal: &Fatal,
 ) -> Result<Option<(Machine, Applied)>, String> {
-    if !dir.exists() {
-        return Ok(None);
-    }
-    let applied = Applied::open(dir, fatal.clone())?;
     history.expect(applied.base()?);
     history.forget_unknown_end().map_err(|error| error.to_string())?;
     let Some(machine) = applied.load(history.sealed())? else {

@@ -11,7 +11,7 @@ use super::super::StoreError;
 use super::super::snapshot::{Reader, Writer, read_first};
 use super::{Entry, Point};
 
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 #[derive(Clone, Debug)]
 pub struct Segment {

@@ -16,7 +16,7 @@ use crate::edits::{self, damage as damaged};
 use crate::scratch;
 use crate::target::{Shape, Target};
 
-const MAGIC: &[u8] = b"meshjnl1";
+const MAGIC: &[u8] = b"meshjnl2";
 
 pub fn target() -> Target {
     let reads = "records of the agent's journal, and the book that they add up to";
