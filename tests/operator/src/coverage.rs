@@ -1,6 +1,7 @@
 //! What the sequences reached: the commands that were accepted, and the pairs of features that met.
 //!
 //! Two features meet if both are in progress in one round, or if one is used while the other is in progress.
+//! A resource counts as in progress while the manifest has it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -11,9 +12,10 @@ use mesh_core::state::run::Cause;
 use mesh_core::state::{Command, Fleet};
 
 use crate::people::verb;
+use crate::setup::RESOURCE_OPTIONS;
 use crate::world::{Link, World};
 
-pub const FEATURES: [&str; 21] = [
+pub const FEATURES: [&str; 25] = [
     "failover",
     "switchover",
     "automatic",
@@ -35,6 +37,10 @@ pub const FEATURES: [&str; 21] = [
     "outage",
     "kill",
     "outsider",
+    "cache",
+    "capacity",
+    "events",
+    "throttle",
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -78,6 +84,7 @@ impl Coverage {
         *self.verbs.entry(verb.to_owned()).or_default() += 1;
         self.meet(match verb {
             "run approve" | "migrate cutover" | "migrate finish" => bit("approval"),
+            "turn-on" | "turn-off" => bit("outsider"),
             "apply" => bit("manifest"),
             "restore" => bit("restore"),
             "kill-leader" | "kill-agent" | "kill-before-next-call" | "kill-after-next-call" => bit("kill"),
@@ -109,6 +116,9 @@ impl Coverage {
             add("schedule", service.scheduled.as_ref().is_some_and(|it| it.missed.is_none()));
             add("freeze", fleet.frozen(id, fleet.now).is_some());
             add("restore", service.unconfirmed);
+        }
+        for option in RESOURCE_OPTIONS {
+            add(option, world.setup.declares(option));
         }
         add("emergency", has_emergency);
         add("services", fleet.services.len() > 1);

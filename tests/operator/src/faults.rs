@@ -10,7 +10,7 @@ use mesh_core::state::aws_event::AwsFacts;
 use crate::agent::CallFault;
 use crate::setup::{Engine, ORDERS, SERVICES, region_id, region_in};
 use crate::simulation::Simulation;
-use crate::world::{Gate, Link, Membership, Name, SECOND};
+use crate::world::{Gate, Link, Membership, Name, Resource, SECOND};
 
 impl Simulation {
     /// Returns an error if the fault hits nothing in this state.
@@ -42,6 +42,9 @@ impl Simulation {
             ("move-record", Some(region)) => {
                 let shares = [0, 1, 2].map(|other| if other == region { 100 } else { 0 });
                 application.name = Name { shares, changed_at: self.world.now, edited: true, ..application.name };
+            }
+            (verb @ ("turn-on" | "turn-off"), Some(region)) => {
+                self.resize_by_hand(words[1], region, verb == "turn-on")?
             }
             (verb, Some(region)) => self.fault_in(verb, region)?,
             (verb, None) => self.report_trouble(verb)?,
@@ -98,6 +101,19 @@ impl Simulation {
             _ => return Err(format!("nothing to {verb}")),
         }
         self.elect();
+        Ok(())
+    }
+
+    /// Capacity that is turned on gets larger than the manifest asks.
+    fn resize_by_hand(&mut self, name: &str, region: usize, is_on: bool) -> Result<(), String> {
+        let (resource, _) = Resource::ALL.into_iter().find(|(_, known)| *known == name).expect("a resource");
+        let world = &mut self.world;
+        let size = if is_on { 1 + u32::from(resource.is_capacity()) } else { 0 };
+        let exists = world.setup.declares(resource.option()) && !world.applications[ORDERS].destroyed[region];
+        if !exists || world.regions[region].link == Link::Lost || world.resource(resource, region).size == size {
+            return Err("nothing to change".to_owned());
+        }
+        world.resize(resource, region, size, true);
         Ok(())
     }
 

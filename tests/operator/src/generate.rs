@@ -7,7 +7,7 @@ use crate::coverage::Coverage;
 use crate::judge::Violations;
 use crate::plant::Bug;
 use crate::script::{LAST_LINE, Script};
-use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, ROUTINGS, SERVICES, Setup, region_of};
+use crate::setup::{KINDS, MODES, OPTIONS, ORDERS, REGIONS, RESOURCE_OPTIONS, ROUTINGS, SERVICES, Setup, region_of};
 use crate::simulation::Simulation;
 use crate::world::{Gate, Link};
 
@@ -95,6 +95,17 @@ const THEMES: [&[(u64, &str)]; 14] = [
     ],
 ];
 
+/// From this seed on, every fourth has resources. The earlier seeds are those that must find the other planted bugs.
+pub const FIRST_SEED_WITH_RESOURCES: u64 = 2_004;
+
+/// What outsiders do to each of [`RESOURCE_OPTIONS`].
+const RESOURCE_THEMES: [&[(u64, &str)]; RESOURCE_OPTIONS.len()] = [
+    &[(1, "turn-on cache {r}")],
+    &[(1, "turn-on tasks {o}"), (1, "turn-on instances {r}"), (1, "turn-off nodes {r}"), (1, "turn-off pods {r}")],
+    &[(2, "turn-on event-source {r}"), (1, "turn-off event-source {a}")],
+    &[(2, "turn-on stage {r}"), (1, "turn-off stage {a}")],
+];
+
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators", OOPSLA 2014).
 struct Rng(u64);
 
@@ -123,15 +134,23 @@ pub struct Played {
 
 pub fn play(seed: u64, bug: Option<Bug>) -> Played {
     let mut rng = Rng(seed.wrapping_mul(0xd134_2543_de82_ef95));
-    let options = u32::try_from(rng.below(1 << OPTIONS.len())).expect("few options");
+    let options = u32::try_from(rng.below(1 << (OPTIONS.len() - RESOURCE_OPTIONS.len()))).expect("few options");
     // Half of the sequences have the default.
     let routing = rng.below(2) * (1 + rng.below(ROUTINGS.len() - 1));
     let mut setup = Setup { kind: rng.below(KINDS.len()), mode: rng.below(MODES.len()), routing, options };
     let themes: Vec<usize> =
         (0..THEMES.len()).filter(|theme| rng.below(if *theme == 0 { 5 } else { 12 }) < 4).collect();
-    let lines: Vec<(u64, &str)> = themes.iter().flat_map(|theme| THEMES[*theme]).copied().collect();
+    let mut lines: Vec<(u64, &str)> = themes.iter().flat_map(|theme| THEMES[*theme]).copied().collect();
     if setup.has_table() || lines.iter().any(|(_, line)| line.contains("migrate")) {
         setup = setup.with("migration").expect("an option");
+    }
+    if seed >= FIRST_SEED_WITH_RESOURCES && seed.is_multiple_of(4) {
+        for (option, theme) in RESOURCE_OPTIONS.into_iter().zip(RESOURCE_THEMES) {
+            if rng.below(2) == 0 {
+                setup = setup.with(option).expect("an option");
+                lines.extend_from_slice(theme);
+            }
+        }
     }
     let mut simulation = Simulation::new(setup, bug, false);
     let mut script = Script { setup, lines: Vec::new() };

@@ -8,6 +8,7 @@ mod guard_at_effect;
 mod no_silent_outage;
 mod nothing_destroyed;
 mod one_writer;
+mod ready_to_serve;
 mod truthful;
 
 use std::collections::BTreeSet;
@@ -66,10 +67,15 @@ pub(crate) struct Judges {
     guard_at_effect: guard_at_effect::Judge,
     fence_stays: fence_stays::Judge,
     truthful: truthful::Judge,
+    ready_to_serve: ready_to_serve::Judge,
     no_silent_outage: no_silent_outage::Judge,
 }
 
 impl Judges {
+    pub fn record_line(&mut self, line: &str) {
+        self.ready_to_serve.record_line(line);
+    }
+
     pub fn record_call(&mut self, call: &Call<'_>) {
         self.guard_at_effect.record_call(call, &mut self.violations);
         nothing_destroyed::record_call(call, &mut self.violations);
@@ -90,6 +96,7 @@ impl Judges {
         one_writer::record_round(round, &mut self.violations);
         self.guard_at_effect.record_round(round);
         self.fence_stays.record_round(round, &mut self.violations);
+        self.ready_to_serve.record_round(round, &mut self.violations);
         self.truthful.record_round(round, &mut self.violations);
         self.no_silent_outage.record_round(round, &mut self.violations);
     }

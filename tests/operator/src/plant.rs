@@ -36,11 +36,13 @@ pub enum Bug {
     /// The leader's alerts about regions that serve are not committed.
     OutagesAreNotRaised,
     PagesAreDropped,
+    /// The steps that add capacity or admit requests end at once, and no fence is read that would show it.
+    ResourcesAreAssumed,
 }
 
 impl Bug {
     /// Each bug, with the invariant that must find it.
-    pub const ALL: [(Self, &str); 13] = [
+    pub const ALL: [(Self, &str); 14] = [
         (Self::FenceLeavesSessions, "OneWriter"),
         (Self::HealthIsAssumed, "GuardAtEffect"),
         (Self::ReplicaIsAssumed, "GuardAtEffect"),
@@ -54,6 +56,7 @@ impl Bug {
         (Self::LostWritesAreNotListed, "Truthful"),
         (Self::OutagesAreNotRaised, "NoSilentOutage"),
         (Self::PagesAreDropped, "NoSilentOutage"),
+        (Self::ResourcesAreAssumed, "ReadyToServe"),
     ];
 }
 
@@ -90,6 +93,7 @@ impl Simulation {
         let is_assumed = match self.bug {
             Some(Bug::ReplicaIsAssumed) => job.action.role() == Role::LookAtTarget,
             Some(Bug::CatchUpIsAssumed) => job.action.role() == Role::CatchUp,
+            Some(Bug::ResourcesAreAssumed) => matches!(job.action.role(), Role::Capacity | Role::Admit),
             _ => false,
         };
         if is_assumed { Observation::Satisfied { read_back: "{}".to_owned() } } else { observation }
@@ -97,7 +101,7 @@ impl Simulation {
 
     pub fn plant_in_sights(&self, sights: &mut Vec<Sight>) {
         sights.retain_mut(|sight| match (self.bug, &sight.signal.reading) {
-            (Some(Bug::FencesAreNotRead), Reading::Fence { .. })
+            (Some(Bug::FencesAreNotRead | Bug::ResourcesAreAssumed), Reading::Fence { .. })
             | (Some(Bug::NamesAreNotRead), Reading::Drift { .. }) => false,
             (Some(Bug::NoDataPasses), Reading::Unknown { .. }) => {
                 std::sync::Arc::make_mut(&mut sight.signal).reading = Reading::Passing { latency: Default::default() };

@@ -5,6 +5,7 @@
 mod aurora;
 mod postgres;
 mod rds;
+mod resources;
 
 use mesh_core::kinds::ResourceStep;
 use mesh_core::kinds::dns::DnsStep;
@@ -28,6 +29,7 @@ pub fn observe(world: &World, job: &Job, accepted: bool) -> Observation {
         Action::Resource(ResourceStep::Dns(step)) => {
             observe_name(&world.applications[service_of(&job.service)].name, job, step)
         }
+        Action::Resource(step) => resources::observe(world, job, step),
         Action::HookFence { .. } => done_if(world.regions[region].hook_closed),
         Action::HookUnfence { .. } => done_if(!world.regions[region].hook_closed),
         Action::RunProgram { .. } => done_if(accepted),
@@ -55,6 +57,7 @@ pub fn call(world: &mut World, job: &Job) -> CallResult {
             let changed_at = if shares == name.shares { name.changed_at } else { world.now };
             *name = Name { shares, ttl, token: job.token, changed_at, edited: false };
         }
+        Action::Resource(step) => resources::call(world, job, step),
         Action::HookFence { .. } => world.regions[region].hook_closed = true,
         Action::HookUnfence { .. } => world.regions[region].hook_closed = false,
         // It only notes where the copy back begins.

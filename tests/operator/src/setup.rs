@@ -25,7 +25,7 @@ pub const KINDS: [&str; 8] =
 /// How the name of `orders` is moved. The other services use the first.
 pub const ROUTINGS: [&str; 4] = ["route53-records", "route53-health", "rfc2136", "mesh-dns"];
 pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
-pub const OPTIONS: [&str; 8] = [
+pub const OPTIONS: [&str; 12] = [
     "passive-standby",
     "three-regions",
     "two-agents",
@@ -34,7 +34,13 @@ pub const OPTIONS: [&str; 8] = [
     "deep-check",
     "drills",
     "short-ttl",
+    "cache",
+    "capacity",
+    "events",
+    "throttle",
 ];
+/// The last of [`OPTIONS`]: resources of `orders` beside its data.
+pub const RESOURCE_OPTIONS: [&str; 4] = ["cache", "capacity", "events", "throttle"];
 
 /// Written as words: a kind, an automatic mode, a routing, and any options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +79,15 @@ impl Setup {
 
     pub fn has(self, option: &str) -> bool {
         self.options & (1 << OPTIONS.iter().position(|known| *known == option).expect("an option")) != 0
+    }
+
+    pub const fn has_resources(self) -> bool {
+        self.options >> (OPTIONS.len() - RESOURCE_OPTIONS.len()) != 0
+    }
+
+    /// Whether the manifest has this one of [`RESOURCE_OPTIONS`]. A `multi` service cannot have a throttle.
+    pub fn declares(self, option: &str) -> bool {
+        self.has_resources() && self.has(option) && (option != "throttle" || self.has_data())
     }
 
     pub fn engine(self) -> Option<Engine> {
@@ -119,6 +134,10 @@ impl Setup {
             let yaml = self.yaml(service);
             mesh_manifest::parse(&yaml, "manifest.yaml").unwrap_or_else(|problems| panic!("{problems:?} in\n{yaml}"))
         };
+        // These setups rarely repeat, and would only fill the memory.
+        if self.has_resources() {
+            return parse();
+        }
         PARSED.with_borrow_mut(|parsed| parsed.entry((self, service)).or_insert_with(parse).clone())
     }
 
@@ -186,41 +205,79 @@ policy:
             ));
             line(if is_single { "standby-serves: everything" } else { "" });
         }
+        let mut resources = if service == ORDERS { self.resources_of_orders() } else { Vec::new() };
         match engine {
             Some(Engine::Postgres) => {
                 let servers =
                     each(&|region| format!("{{ host: pg.{region}.example.com, user: mesh, data-directory: /pg }}"));
-                line(&format!("resources: [{{ name: database, postgresql: {{ instances: {servers} }} }}]"));
+                resources.push(format!("{{ name: database, postgresql: {{ instances: {servers} }} }}"));
             }
             Some(Engine::Rds) => {
                 let groups = "security-groups: [sg-open], closed-security-group: sg-closed, subnet-group: private";
                 let instances = each(&|region| format!("{{ instance: db-{region}, {groups} }}"));
-                line(&format!("resources: [{{ name: database, rds: {{ instances: {instances} }} }}]"));
+                resources.push(format!("{{ name: database, rds: {{ instances: {instances} }} }}"));
             }
             Some(Engine::Aurora) => {
                 let clusters = each(&|region| format!("db-{region}"));
-                line(&format!(
-                    "resources: [{{ name: database, aurora: {{ global-cluster: db, clusters: {clusters} }} }}]"
-                ));
+                resources.push(format!("{{ name: database, aurora: {{ global-cluster: db, clusters: {clusters} }} }}"));
             }
             None => {}
+        }
+        if !resources.is_empty() {
+            line(&format!("resources: [{}]", resources.join(", ")));
         }
         if service == FRONT {
             line("depends-on: [orders]");
         }
         if service == ORDERS {
+            let fences = self.fences_of_orders();
+            if !fences.is_empty() {
+                line(&format!("fence: [{}]", fences.join(", ")));
+            }
             self.options_of_orders().into_iter().for_each(line);
         }
         yaml
     }
 
+    /// A YAML map with the entry for each region, in which `#` is the number of the region.
+    fn by_region(self, entry: &str) -> String {
+        let numbered = |region: usize| format!("{}: {}", REGIONS[region], entry.replace('#', &region.to_string()));
+        format!("{{ {} }}", (0..self.regions()).map(numbered).collect::<Vec<_>>().join(", "))
+    }
+
+    fn resources_of_orders(self) -> Vec<String> {
+        let cluster =
+            "{ cluster: c#, node-group: g, nodes: { min: 1, max: 2, desired: 1 }, namespace: app, replicas: 1 }";
+        let resources = [
+            ("cache", "cache, elasticache: { global-datastore: cache, groups", "cache-#"),
+            ("capacity", "tasks, ecs: { services", "{ cluster: c#, service: app, tasks: 1 }"),
+            ("capacity", "pods, eks: { clusters", cluster),
+            ("capacity", "instances, auto-scaling: { at-least: 1, groups", "group-#"),
+            ("events", "events, lambda-event-source: { mappings", "[mapping-#]"),
+        ];
+        let declared = resources.into_iter().filter(|(option, ..)| self.declares(option));
+        declared.map(|(_, start, entry)| format!("{{ name: {start}: {} }} }}", self.by_region(entry))).collect()
+    }
+
+    fn fences_of_orders(self) -> Vec<String> {
+        let fence = match KINDS[self.kind] {
+            "postgres-lease" => Some("{ lease-endpoint: { reaction: 1s } }"),
+            "postgres-two-fences" => Some("{ lease-endpoint: { reaction: 1s } }, { active: postgresql-read-only }"),
+            "table" => Some("{ hook: stop-writers }"),
+            _ => None,
+        };
+        let throttle = self.declares("throttle").then(|| {
+            let stages = self.by_region("{ api: api#, stage: prod, rate: 100, burst: 50 }");
+            format!("{{ api-gateway-throttle: {{ name: stage, stages: {stages} }} }}")
+        });
+        fence.map(str::to_owned).into_iter().chain(throttle).collect()
+    }
+
     fn options_of_orders(self) -> Vec<&'static str> {
-        let mut lines = vec![match KINDS[self.kind] {
-            "postgres-lease" => "fence: [{ lease-endpoint: { reaction: 1s } }]\nlease: { length: 5s, margin: 1s }",
-            "postgres-two-fences" => "fence: [{ lease-endpoint: { reaction: 1s } }, { active: postgresql-read-only }]",
-            "table" => "fence: [{ hook: stop-writers }]",
-            _ => "",
-        }];
+        let mut lines = Vec::new();
+        if KINDS[self.kind] == "postgres-lease" {
+            lines.push("lease: { length: 5s, margin: 1s }");
+        }
         if self.has("drills") {
             lines.push("drills: { every: 1d, window: sat 03:00-05:00, kind: switchover }");
         }

@@ -100,7 +100,10 @@ impl Simulation {
             None => self.fault(line),
         };
         match result {
-            Ok(()) => self.coverage.record_line(line),
+            Ok(()) => {
+                self.coverage.record_line(line);
+                self.judges.record_line(line);
+            }
             Err(refusal) => {
                 self.trace(|| format!("  refused: {refusal}"));
                 self.people.refusal = refusal;

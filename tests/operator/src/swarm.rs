@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::ops::Range;
 
 use crate::coverage::Coverage;
 use crate::generate;
@@ -24,7 +23,7 @@ pub struct Finding {
 }
 
 impl Swarm {
-    pub fn play(seeds: Range<u64>, bug: Option<Bug>) -> Self {
+    pub fn play(seeds: impl Iterator<Item = u64>, bug: Option<Bug>) -> Self {
         let mut swarm = Self::default();
         for seed in seeds {
             let played = generate::play(seed, bug);

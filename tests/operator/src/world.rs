@@ -2,12 +2,14 @@
 
 mod database;
 mod global_cluster;
+mod resources;
 mod writes;
 
 use mesh_core::model::ids::Token;
 
 pub use database::Database;
 pub use global_cluster::Membership;
+pub use resources::{Resource, ResourceState};
 pub use writes::Writes;
 
 use crate::setup::{FRONT, ORDERS, Setup};
@@ -31,6 +33,7 @@ pub enum Link {
 pub struct Region {
     pub link: Link,
     pub database: Database,
+    pub resources: [ResourceState; Resource::ALL.len()],
     /// `None`: it does not exist.
     pub table: Option<Writes>,
     /// The operator's hook has stopped the writers of the table.
@@ -119,6 +122,11 @@ impl World {
                 },
                 table: setup.has_table().then(Writes::default),
                 hook_closed: region > 0,
+                resources: [ResourceState {
+                    size: u32::from(region == 0),
+                    changed_at: START,
+                    ..ResourceState::default()
+                }; Resource::ALL.len()],
                 ..Region::default()
             }
         };
@@ -249,6 +257,7 @@ impl World {
     pub fn destroy(&mut self, region: usize) {
         self.applications[ORDERS].destroyed[region] = true;
         self.regions[region].table = None;
+        self.regions[region].resources = Default::default();
         self.regions[region].kept = Writes::default();
         self.regions[region].hook_closed = true;
         self.remove_database(region);

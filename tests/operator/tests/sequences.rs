@@ -111,7 +111,8 @@ fn each_planted_bug_is_found_by_its_invariant() {
             let found = generate::play(*seed, Some(bug)).violations;
             found.iter().any(|it| it.invariant == invariant && !generate::play(*seed, None).violations.contains(it))
         };
-        assert!((1..=PLANTED_SEEDS).any(|seed| finds(&seed)), "{invariant} does not find {bug:?}");
+        let first = if bug == Bug::ResourcesAreAssumed { generate::FIRST_SEED_WITH_RESOURCES } else { 1 };
+        assert!((first..first + PLANTED_SEEDS).any(|seed| finds(&seed)), "{invariant} does not find {bug:?}");
     }
 }
 

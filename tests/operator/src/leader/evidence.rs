@@ -14,7 +14,7 @@ use crate::agent::Agent;
 use crate::providers::answers;
 use crate::setup::{FRONT, ORDERS, region_id, region_of, service_of};
 use crate::simulation::Simulation;
-use crate::world::{Gate, Membership, Name, SECOND};
+use crate::world::{Gate, Membership, Name, Resource, SECOND};
 
 impl Simulation {
     pub fn evidence(&self) -> Evidence {
@@ -85,7 +85,14 @@ impl Simulation {
             report(&format!("{RECORDS}www"), self.read_name(service), world.now);
         }
         for fence in self.fences.iter().filter(|_| agent.region == region && index == ORDERS) {
-            report(fence, self.read_fence(region), world.now);
+            let reading = if fence.ends_with("api-gateway-close-stage") {
+                self.read_resource(Resource::Stage, region)
+            } else if fence.ends_with("lambda-disable-events") {
+                self.read_resource(Resource::EventSource, region)
+            } else {
+                self.read_fence(region)
+            };
+            report(fence, reading, world.now);
         }
         let database = &world.regions[region].database;
         if index != FRONT && agent.region == region && database.source.is_some() && database.is_running() {
@@ -114,6 +121,16 @@ impl Simulation {
         let is_known = |region: &RegionId| service.shares.is_empty() || *region != service.active;
         let leads_to = shares.iter().position(|share| *share == 100).map(region_id).filter(is_known);
         Reading::Drift { reason: "the name has other records".to_owned(), leads_to }
+    }
+
+    fn read_resource(&self, resource: Resource, region: usize) -> Reading {
+        let found = self.world.resource(resource, region);
+        let (state, open_for) = match found.size {
+            _ if self.world.applications[ORDERS].destroyed[region] => (FenceState::Unknown, 0),
+            0 => (FenceState::Closed, 0),
+            _ => (FenceState::Open, self.world.now - found.changed_at),
+        };
+        Reading::Fence { state, open_for: Duration::from_millis(open_for) }
     }
 
     fn read_fence(&self, region: usize) -> Reading {

@@ -1,0 +1,32 @@
+//! Sequences with a cache, capacity, an event source and a throttle.
+
+use mesh_operator::coverage::FEATURES;
+use mesh_operator::generate::FIRST_SEED_WITH_RESOURCES;
+use mesh_operator::plant::Bug;
+use mesh_operator::script::Script;
+use mesh_operator::setup::RESOURCE_OPTIONS;
+use mesh_operator::swarm::Swarm;
+
+#[test]
+fn resources_meet_migrations_rollouts_and_outsiders_without_a_violation() {
+    let swarm = Swarm::play((FIRST_SEED_WITH_RESOURCES..).step_by(4).take(400), None);
+    let reports = swarm.reports(None);
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
+
+    let index = |feature: &str| FEATURES.iter().position(|known| *known == feature).unwrap();
+    for resource in RESOURCE_OPTIONS {
+        for other in ["migration", "rollout", "outsider"] {
+            assert!(swarm.coverage.pairs[index(resource)][index(other)] > 0, "{resource} never met {other}");
+        }
+    }
+}
+
+#[test]
+fn a_target_that_is_left_without_a_resource_is_found() {
+    for resource in RESOURCE_OPTIONS {
+        let script: Script = format!("rds off {resource}; meshctl switchover orders --to us-west-2").parse().unwrap();
+        assert!(script.play(None, false).is_empty(), "{script}");
+        let found = script.play(Some(Bug::ResourcesAreAssumed), false);
+        assert!(found.iter().any(|it| it.invariant == "ReadyToServe"), "{script}: {found:?}");
+    }
+}
