@@ -120,7 +120,7 @@ mod tests {
             "meshctl validate -f -",
             "meshctl apply maip.yaml --yes",
             "meshctl failover maip --to us-west-2",
-            "meshctl failover --to us-west-2 maip shop",
+            "meshctl failover --to us-west-2 maip wiki",
             "meshctl failover maip --to us-west-2 --show-plan -v",
             "meshctl traffic init maip",
             "meshctl service reprotect --postgresql-only --in us-east-1 maip",
@@ -135,11 +135,11 @@ mod tests {
 
     #[test]
     fn the_service_can_be_named_with_and_without_the_option() {
-        for line in ["meshctl failover maip shop --to r", "meshctl failover --to r --service shop --service maip shop"]
+        for line in ["meshctl failover maip wiki --to r", "meshctl failover --to r --service wiki --service maip wiki"]
         {
             let Command::Failover(args) = parsed(line).command else { panic!("{line}") };
             let names: Vec<String> = args.target.services.all().iter().map(ToString::to_string).collect();
-            assert_eq!(names, ["maip", "shop"], "{line}");
+            assert_eq!(names, ["maip", "wiki"], "{line}");
         }
     }
 

@@ -96,7 +96,7 @@ impl Recorder {
     fn failovers(&mut self) {
         let (plain, leased) = (
             self.service("maip", Vec::new()),
-            self.service("shop", vec![Fence::LeaseEndpoint { reaction: Duration::from_secs(5) }]),
+            self.service("wiki", vec![Fence::LeaseEndpoint { reaction: Duration::from_secs(5) }]),
         );
         self.run(&plain, WEST, None);
         self.run(&plain, EAST, Some(3));

@@ -199,7 +199,7 @@ mod tests {
     fn a_refused_retry_of_one_run_does_not_delay_the_abort_of_another() {
         let (run, by) = (|name| RunId::new(name).expect("a name"), || "mesh".to_owned());
         let retry = subject(&Command::Retry { run: run("maip-g1"), by: by() });
-        let abort = subject(&Command::Abort { run: run("shop-g1"), by: by(), reason: String::new() });
+        let abort = subject(&Command::Abort { run: run("wiki-g1"), by: by(), reason: String::new() });
         let mut proposals = Proposals::default();
         assert!(proposals.begin(&retry, Mono::ZERO));
         proposals.record_failure(retry, Mono::ZERO);

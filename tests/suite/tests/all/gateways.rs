@@ -19,7 +19,7 @@ use mesh_suite::rig::describe;
 use serde_json::{Value, json};
 
 const SHOP: &str = "shop";
-const NAME: &str = "shop.maip.example.com";
+const NAME: &str = "store.maip.example.com";
 const TTL: u32 = 60;
 const EAST: &str = "us-east-1";
 const WEST: &str = "us-west-2";

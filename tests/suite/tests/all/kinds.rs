@@ -21,7 +21,7 @@ use serde_json::Value;
 const EXAMPLE: &str = include_str!("../../../../examples/aurora.yaml");
 const KINDS: &str = include_str!("../../../double/worlds/kinds.json");
 const SHOP: &str = "shop";
-const NAME: &str = "shop.maip.example.com";
+const NAME: &str = "store.maip.example.com";
 const BALANCERS: [&str; 2] =
     ["maip-prod-alb.us-east-1.elb.amazonaws.com", "maip-prod-dr-alb.us-west-2.elb.amazonaws.com"];
 const EAST: &str = "us-east-1";

@@ -134,7 +134,7 @@ async fn until_phase(rig: &Rig, service: &str, phase: &str) -> Value {
 #[tokio::test]
 async fn the_blue_green_runbook_goes_to_lambda_and_back_when_errors_rise() {
     let mut rig = Rig::raise_empty().await;
-    let record = "shop.maip.example.com";
+    let record = "store.maip.example.com";
     let yaml = example(
         include_str!("../../../../examples/blue-green.yaml"),
         ("api.shop.example.com", record),

@@ -52,7 +52,7 @@ fn manifest(rig: &Rig) -> String {
     });
     let hosts = lines(&|region, _| format!("      {region}: {}\n", host(region)));
     format!(
-        "apiVersion: mesh/v1\nservice: shop\nwriter: single\n\
+        "apiVersion: mesh/v1\nservice: wiki\nwriter: single\n\
          regions: {{ {EAST}: primary, {WEST}: standby, {EU}: standby }}\n\
          standbys: {{ {WEST}: {{ rank: 1 }}, {EU}: {{ rank: 2 }} }}\nobjectives: {{ rto: 15m, rpo: 5m }}\n\
          checks:\n  - name: port\n    tcp:\n      addresses:\n{addresses}    interval: 1s\n    timeout: 500ms\n\
@@ -65,10 +65,10 @@ fn manifest(rig: &Rig) -> String {
 /// `failover` without a region, as soon as the mesh has seen that a standby is ready.
 async fn begin(rig: &Rig) -> RunId {
     let deadline = Instant::now() + LONG;
-    while rig.ctl(&["failover", "shop", "--show-plan"]).await.code != 0 {
+    while rig.ctl(&["failover", "wiki", "--show-plan"]).await.code != 0 {
         assert!(Instant::now() < deadline, "no standby was ready");
     }
-    let said = rig.ctl(&["--json", "failover", "shop", "--yes", "--no-wait"]).await.expect(0);
+    let said = rig.ctl(&["--json", "failover", "wiki", "--yes", "--no-wait"]).await.expect(0);
     said.json()["runs"][0].as_str().and_then(|run| run.parse().ok()).expect("a run was started")
 }
 
@@ -76,8 +76,8 @@ async fn begin(rig: &Rig) -> RunId {
 async fn if_the_target_is_lost_on_the_way_the_next_standby_takes_over_with_one_writer() {
     let mut rig = Rig::raise_empty_in(&world()).await;
     Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(5, &[&host(EAST)]).build()).await;
-    rig.adopt("shop", &manifest(&rig)).await;
-    rig.ctl(&["traffic", "init", "shop", "--yes"]).await.expect(0);
+    rig.adopt("wiki", &manifest(&rig)).await;
+    rig.ctl(&["traffic", "init", "wiki", "--yes"]).await.expect(0);
 
     let fence = rig.fault("rds", EAST, "ModifyDBInstance", "hold-before").await;
     let run = begin(&rig).await;

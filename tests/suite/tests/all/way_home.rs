@@ -234,9 +234,9 @@ fn manifest_of_three_regions() -> String {
             "        {region}: {{ instance: {id}, security-groups: [sg-open-{region}], closed-security-group: sg-closed-{region}{more} }}\n"
         )
     };
-    let instances = [(EAST, PRIMARY, ""), (WEST, REPLICA, ""), (EU, "shop-eu", ", subnet-group: databases")];
+    let instances = [(EAST, PRIMARY, ""), (WEST, REPLICA, ""), (EU, "wiki-eu", ", subnet-group: databases")];
     format!(
-        "apiVersion: mesh/v1\nservice: shop\nwriter: single\nregions: {{ {EAST}: primary, {WEST}: standby, {EU}: standby }}\n\
+        "apiVersion: mesh/v1\nservice: wiki\nwriter: single\nregions: {{ {EAST}: primary, {WEST}: standby, {EU}: standby }}\n\
          objectives: {{ rto: 15m, rpo: 5m }}\nresources:\n  - name: database\n    rds:\n      instances:\n{}\
          policy: {{ protect: automatic }}\n",
         instances.map(instance).concat()
@@ -260,20 +260,20 @@ async fn first_protect(rig: &Rig, service: &ServiceId) -> RunId {
 async fn the_mesh_protects_the_region_that_was_left_and_a_person_names_a_third_one() {
     let mut rig = Rig::raise_empty_in(&world_with_a_third_network()).await;
     rig.look_often().await;
-    rig.adopt("shop", &manifest_of_three_regions()).await;
-    let moved = rig.ctl(&["failover", "shop", "--to", WEST, "--yes"]).await.expect(0);
-    moved.says("`meshctl service reprotect shop` makes us-east-1 a standby again");
+    rig.adopt("wiki", &manifest_of_three_regions()).await;
+    let moved = rig.ctl(&["failover", "wiki", "--to", WEST, "--yes"]).await.expect(0);
+    moved.says("`meshctl service reprotect wiki` makes us-east-1 a standby again");
 
-    let run = first_protect(&rig, &ServiceId::new("shop").expect("a name")).await;
+    let run = first_protect(&rig, &ServiceId::new("wiki").expect("a name")).await;
     let run = rig.until_settled(&run).await;
     assert_eq!(run.state, RunState::Done, "{}", describe(&run));
     assert_eq!((run.requested_by.as_str(), run.plan.to.as_str()), (BY_MESH, EAST));
     let writer = format!("{WEST}/{REPLICA}");
     assert_eq!(instance(&rig, EAST, PRIMARY).await["source"], writer);
-    assert_eq!(instance(&rig, EU, "shop-eu").await, Value::Null, "only a person adds a region");
+    assert_eq!(instance(&rig, EU, "wiki-eu").await, Value::Null, "only a person adds a region");
 
-    done(&rig, &["service", "reprotect", "shop", "--in", EU, "--yes"]).await;
-    let replica = instance(&rig, EU, "shop-eu").await;
+    done(&rig, &["service", "reprotect", "wiki", "--in", EU, "--yes"]).await;
+    let replica = instance(&rig, EU, "wiki-eu").await;
     assert_eq!(replica["source"], writer, "{replica}");
     assert_eq!(replica["security_groups"][0]["id"], "sg-open-eu-central-1", "{replica}");
     assert_one_writer(&rig, WEST, EAST).await;

@@ -32,7 +32,7 @@ fn asked(fleet: &mut Fleet, second: u64) -> Vec<String> {
 
 fn with_another_service(change: impl FnOnce(&mut Vec<Notice>)) -> Fleet {
     let (mut fleet, mut manifest) = (fleet(), maip());
-    manifest.service = service("shop");
+    manifest.service = service("wiki");
     (manifest.writer, manifest.resources) = (crate::manifest::WriterMode::Multi, Vec::new());
     change(&mut manifest.notices);
     let manifest = Box::new(manifest);
@@ -90,7 +90,7 @@ fn people_who_share_a_topic_get_one_notification_for_all_their_services() {
         notices
             .iter_mut()
             .flat_map(|notice| notice.topics_mut().values_mut())
-            .for_each(|topic| topic.push_str("-shop"));
+            .for_each(|topic| topic.push_str("-wiki"));
     };
     let mut separate = with_another_service(own);
     assert!(noted(&mut separate, 10, &[3]));
