@@ -20,7 +20,7 @@ use serde_json::Value;
 
 const EXAMPLE: &str = include_str!("../../../../examples/aurora.yaml");
 const KINDS: &str = include_str!("../../../double/worlds/kinds.json");
-const SHOP: &str = "shop";
+const STORE: &str = "store";
 const NAME: &str = "store.maip.example.com";
 const BALANCERS: [&str; 2] =
     ["maip-prod-alb.us-east-1.elb.amazonaws.com", "maip-prod-dr-alb.us-west-2.elb.amazonaws.com"];
@@ -41,6 +41,7 @@ fn world() -> String {
 /// The example with a name in the double's zone, and with the demo's load balancers. They do not serve the shop, so nobody asks them.
 fn manifest() -> String {
     let text = EXAMPLE.replace("Z0123456789SHOPEXAMPLE", ZONE).replace("www.shop.example.com", NAME);
+    let text = text.replace("service: shop", "service: store");
     let text = text.replace("shop-1.us-east-1.elb.amazonaws.com", BALANCERS[0]);
     let text = text.replace("shop-2.us-west-2.elb.amazonaws.com", BALANCERS[1]);
     let (head, rest) = text.split_once("\nchecks:\n").expect("it has checks");
@@ -49,7 +50,7 @@ fn manifest() -> String {
 }
 
 async fn begin(rig: &Rig, region: &str) -> RunId {
-    let said = rig.ctl(&["--json", "failover", SHOP, "--to", region, "--yes", "--no-wait"]).await.expect(0);
+    let said = rig.ctl(&["--json", "failover", STORE, "--to", region, "--yes", "--no-wait"]).await.expect(0);
     RunId::new(said.json()["runs"][0].as_str().expect("a run was started")).expect("a name")
 }
 
@@ -111,9 +112,9 @@ async fn give_up(rig: &Rig, run: &RunId) {
 async fn a_service_moves_there_and_back_without_loss_and_with_loss_only_when_two_people_accept_it() {
     let mut rig = Rig::raise_in(&world()).await;
     Foreign::new(&rig).await.upsert(set(NAME, RrType::Cname).values(30, &[BALANCERS[0]]).build()).await;
-    rig.adopt(SHOP, &manifest()).await;
-    rig.ctl(&["traffic", "init", "--service", SHOP, "--yes"]).await.expect(0);
-    limit_to_manifest(&rig, &rig.path("shop.yaml").display().to_string()).await;
+    rig.adopt(STORE, &manifest()).await;
+    rig.ctl(&["traffic", "init", "--service", STORE, "--yes"]).await.expect(0);
+    limit_to_manifest(&rig, &rig.path("store.yaml").display().to_string()).await;
 
     move_to(&rig, WEST).await;
     assert_served_from(&rig, WEST).await;
