@@ -11,6 +11,7 @@ use crate::kinds::dns::Mechanism;
 use crate::manifest::{Manifest, Resource, TrafficRecord, WriterMode};
 use crate::model::ids::{AgentId, RegionId, ServiceId};
 use crate::plan::shift;
+use crate::plan::workflow::Workflow;
 use crate::planner::validation;
 use crate::state::run::{Run, RunState};
 use crate::state::{AgentRecord, Authority, AuthorityState, Entity, Fleet, Refusal, Removed, Reply, Service};
@@ -63,6 +64,7 @@ impl Fleet {
         let service = match current {
             Some(service) => {
                 self.check_migration_keeps(service, manifest)?;
+                self.check_failback_target(service, manifest)?;
                 updated(service, manifest, self.changing(service))?
             }
             None if self.services.len() >= SERVICES_MAX => {
@@ -94,6 +96,20 @@ impl Fleet {
         let reason = format!("version {version} of the manifest was stored");
         touched.extend(watching.into_iter().flat_map(|run| self.leave_clients(&run, &reason)));
         Ok(Change { reply: Reply::ManifestApplied { version }, touched, text })
+    }
+
+    /// A failback targets the region that was the primary when it was requested.
+    fn check_failback_target(&self, service: &Service, manifest: &Manifest) -> Result<(), Refusal> {
+        let is_outdated = |run: &&Run| {
+            matches!(run.plan.workflow, Some(Workflow::Failback { .. })) && manifest.primary() != Some(&run.plan.to)
+        };
+        self.workflows(service).find(is_outdated).map_or(Ok(()), |Run { id, plan, .. }| {
+            Err(conflict(format!(
+                "the new manifest has another primary region, but failback {id} still targets {}: wait for it, or run \
+                 `meshctl run abort {id} --reason \"new primary\"`",
+                plan.to
+            )))
+        })
     }
 
     /// A migration plans its cutover and its rollback from the newest manifest, weeks after its own plan. So what they move

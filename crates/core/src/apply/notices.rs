@@ -144,8 +144,10 @@ impl Fleet {
             }
             RunState::Running | RunState::Unwinding | RunState::Held { .. } | RunState::Refused { .. } => return,
         };
+        let warning = service.stranded_rollout_warning(run);
+        let text = warning.as_ref().map_or_else(|| text.clone(), |warning| format!("{text} {warning}"));
         let mut episode = Episode::event(kind, now, run.id.as_str(), to, &text, &service.manifest);
-        if run.unwind.as_ref().is_some_and(|unwind| unwind.by == BY_MESH) {
+        if warning.is_some() || run.unwind.as_ref().is_some_and(|unwind| unwind.by == BY_MESH) {
             episode = episode.for_every_receiver(&service.manifest, true);
         } else if kind == Kind::Moved || !matches!(run.cause, Cause::Automatic { .. }) {
             // A step of the run publishes the result there, or the run was manual and never announced there.

@@ -138,6 +138,22 @@ impl Service {
         self.is_rolling_back() && run.plan.kind == PlanKind::Shift
     }
 
+    /// A move ends a rollout when it starts. If the move is rolled back, the rollout's weights return without its checks.
+    pub(crate) fn stranded_rollout_warning(&self, run: &Run) -> Option<String> {
+        let rollout = self.rollout.as_ref().filter(|it| it.phase == Phase::Ended && it.since == run.started_at)?;
+        let (id, shares) = (&self.manifest.service, self.shares_now());
+        let weights: Vec<String> =
+            rollout.before.weights().iter().map(|(name, weight)| format!("{name}={weight}")).collect();
+        (run.unwind.is_some() && shares != rollout.before).then(|| {
+            format!(
+                "The run ended rollout {}: traffic stays at {shares}, and no check rolls it back. To restore it, run \
+                 `meshctl traffic shift {id} {}`.",
+                rollout.name,
+                weights.join(" ")
+            )
+        })
+    }
+
     pub(crate) fn is_rolling_back(&self) -> bool {
         self.rolling().is_some_and(|(rollout, _)| rollout.phase == Phase::RollingBack)
     }

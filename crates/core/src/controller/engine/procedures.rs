@@ -13,6 +13,7 @@ use crate::plan::{Direction, Plan, PlanKind, Step};
 use crate::planner::plan_shift;
 use crate::policy::progress::other_runs::wanted;
 use crate::policy::progress::{self, timing};
+use crate::state::alert::Kind;
 use crate::state::run::{BY_MESH, Cause, Run, RunState, Work, WorkState};
 use crate::state::soak::GateResult;
 use crate::state::{Command, Fleet, Service};
@@ -84,6 +85,10 @@ fn evaluate(fleet: &Fleet, service: &Service, run: &Run, step: &Step, evidence: 
         None if gates.is_empty() => Verdict::Unknown("the manifest has no check for it".to_owned()),
         None => gate::ask_about(service, Some(&step.region), &gates, evidence),
     };
+    let verdict = match misdirected_traffic(service, run, step) {
+        Some(reason) if verdict == Verdict::Passes => Verdict::Unknown(reason),
+        Some(_) | None => verdict,
+    };
     let result = verdict.result();
     let cause = match verdict {
         Verdict::Passes => None,
@@ -109,6 +114,17 @@ fn evaluate(fleet: &Fleet, service: &Service, run: &Run, step: &Step, evidence: 
     }
     let result = work.soak.due(result, lasting, observed_since, now).or(is_change(work, result).then_some(result))?;
     Some(Command::RecordGates { run: run.id.clone(), step: step.id.clone(), result, detail: cause.unwrap_or_default() })
+}
+
+/// Why the region of a rollout or drill may not receive the traffic under test. Passing checks then prove nothing.
+fn misdirected_traffic(service: &Service, run: &Run, step: &Step) -> Option<String> {
+    run.plan.workflow.as_ref()?;
+    let (id, shares) = (&run.plan.service, service.shares_now());
+    if service.open_alert(Kind::DnsDrift).is_some() {
+        return Some(format!("a DNS name has drifted (`meshctl traffic repair {id}`)"));
+    }
+    let is_partial = run.plan.is_drill() && shares.weight_in(&service.manifest, &step.region) < shares.total();
+    is_partial.then(|| format!("{} does not receive all traffic ({shares})", step.region))
 }
 
 /// Whether the result replaces the committed one. A missing result does not replace a failure.

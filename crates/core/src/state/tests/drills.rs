@@ -410,3 +410,13 @@ fn people_are_notified_once_that_a_drill_is_overdue_and_it_is_over_when_one_has_
     assert_eq!(alerts::items(&fleet, at(late + 3 * DAY)), []);
     assert!(maip(&fleet).episodes[&Attention::Drill].ended.is_some());
 }
+
+#[test]
+fn a_drill_fails_if_its_target_does_not_receive_all_traffic() {
+    let (mut fleet, second) = away();
+    fleet.services.get_mut(&service("maip")).expect("the service").shares =
+        crate::plan::shift::Shares::split(WEST, 1, EAST);
+    evaluate(&mut fleet, &Probes::default(), second, 3_000);
+    let ended = last(&fleet).ended.clone().expect("it ended");
+    assert!(ended.result == Outcome::Failed && ended.reason.contains("does not receive all traffic"), "{ended:?}");
+}

@@ -13,6 +13,7 @@ use crate::health::signal::{Reading, Signal};
 use crate::health::{Doubt, Evidence, Observer, Sight};
 use crate::manifest::{Check, Probe, RecordData, RecordSet, Vantage, Variant, WriterMode};
 use crate::plan::shift::Shares;
+use crate::state::alert::{DriftPhase, Kind};
 use crate::state::{Command, Fleet, RefusalCode};
 
 const HOUR: u64 = 3600;
@@ -388,4 +389,29 @@ fn a_rollback_that_was_proposed_before_a_pause_is_refused() {
     let rollback = procedures::due(&fleet, &evidence(HOUR, Passes, Fails), &|_| HASH);
     order(&mut fleet, HOUR, Order::Pause);
     assert_eq!(refused(&mut fleet, at(HOUR), &rollback[0]), RefusalCode::Precondition);
+}
+
+#[test]
+fn time_during_dns_drift_is_no_soak_time() {
+    let mut fleet = begun();
+    let (kind, phase, text) = (Kind::DnsDrift, DriftPhase::Blocked, "the record was edited".to_owned());
+    accepted(
+        &mut fleet,
+        at(200),
+        &Command::NoteDrift { service: service("maip"), kind, region: region(EAST), phase, text },
+    );
+    settle(&mut fleet, 201, Passes, Passes);
+    settle(&mut fleet, 100 * HOUR, Passes, Passes);
+    assert_eq!((now(&fleet).stage, now(&fleet).phase), (0, Phase::Unknown));
+}
+
+#[test]
+fn people_are_paged_if_an_aborted_move_leaves_the_weights_of_a_rollout() {
+    let mut fleet = begun();
+    let failover = start(&fleet, WEST);
+    accepted(&mut fleet, at(HOUR), &failover);
+    let run = fleet.services[&service("maip")].current_run.clone().expect("the failover");
+    accepted(&mut fleet, at(HOUR + 1), &Command::Abort { run, by: "ann".to_owned(), reason: "a mistake".to_owned() });
+    let alert = &fleet.services[&service("maip")].episodes[&Kind::RolledBack];
+    assert!(alert.pages && alert.text.contains("`meshctl traffic shift maip us-east-1="), "{alert:?}");
 }

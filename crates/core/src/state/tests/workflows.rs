@@ -478,3 +478,13 @@ fn newest(fleet: &Fleet) -> &Run {
 fn child(fleet: &Fleet) -> &Run {
     &fleet.runs[newest(fleet).children().next().expect("a run")]
 }
+
+#[test]
+fn the_primary_region_cannot_change_during_a_failback() {
+    use crate::manifest::RegionRole::{Primary, Standby};
+    let mut fleet = started(failback(Some(at(50_000))));
+    let (mut manifest, expected_version) = (Box::new(maip(&fleet).manifest.clone()), maip(&fleet).version);
+    manifest.regions.extend([(region(EAST), Standby), (region(WEST), Primary)]);
+    let command = Command::ApplyManifest { manifest, source: String::new(), by: "ann".to_owned(), expected_version };
+    assert_eq!(refused(&mut fleet, at(DUE), &command), RefusalCode::Conflict);
+}
