@@ -246,6 +246,9 @@ impl Builder<'_> {
     fn look(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
         let mut looks = self.look_at_writers()?;
         looks.extend(self.look_at_resources()?);
+        let (manifest, to) = (self.manifest, self.to);
+        let stages = manifest.throttles().filter_map(|throttle| throttle.preflight(to));
+        looks.extend(self.place_all(stages, to, &BTreeSet::new(), manifest.policy.gate_timeout)?);
         looks.extend(self.look_at_names()?);
         Ok(looks)
     }

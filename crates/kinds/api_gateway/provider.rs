@@ -122,6 +122,9 @@ fn decide(job: &Job, found: &Stage) -> Observation {
         Ok(note) => note,
         Err(reason) => return Observation::blocked(reason),
     };
+    if !job.action.mutates() {
+        return Observation::Satisfied { read_back: read_back(found, note.as_ref()) };
+    }
     let generation = job.token.generation.0;
     if let Some(newer) = note.as_ref().filter(|note| note.generation > generation) {
         return Observation::Superseded { found: format!("closed at generation {}", newer.generation) };

@@ -51,6 +51,9 @@ pub struct Throttle {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 pub enum StageStep {
+    /// The preflight check: the stage exists, and the mesh can unfence it.
+    #[serde(rename = "api-gateway-check")]
+    Check { api: String, stage: String },
     /// UpdateStage: blocks the requests of every route, and notes the former limits on the stage.
     #[serde(rename = "api-gateway-close")]
     Close { api: String, stage: String },
@@ -72,7 +75,7 @@ impl ApiStage {
 impl StageStep {
     /// The API and the stage that it acts on.
     pub fn target(&self) -> (&str, &str) {
-        let (Self::Close { api, stage } | Self::Open { api, stage, .. }) = self;
+        let (Self::Check { api, stage } | Self::Close { api, stage } | Self::Open { api, stage, .. }) = self;
         (api, stage)
     }
 }
@@ -80,6 +83,7 @@ impl StageStep {
 impl StepSpec for StageStep {
     fn name(&self) -> &'static str {
         match self {
+            Self::Check { .. } => "api-gateway-check",
             Self::Close { .. } => "api-gateway-close",
             Self::Open { .. } => "api-gateway-open",
         }
@@ -87,6 +91,7 @@ impl StepSpec for StageStep {
 
     fn role(&self) -> Role {
         match self {
+            Self::Check { .. } => Role::Look,
             Self::Close { .. } => Role::StopRequests,
             Self::Open { .. } => Role::Admit,
         }
@@ -99,6 +104,7 @@ impl StepSpec for StageStep {
 
     fn details(&self, _: fn(Duration) -> String) -> String {
         match self {
+            Self::Check { api, stage } => format!("stage {stage} of API {api}"),
             Self::Close { api, stage } => {
                 format!("stage {stage} of API {api}: rate and burst 0 for every route, the former limits noted on it")
             }
@@ -110,6 +116,7 @@ impl StepSpec for StageStep {
 
     fn read_back(&self) -> &'static str {
         match self {
+            Self::Check { .. } => "the stage exists, and its API is an HTTP API",
             Self::Close { .. } => "rate and burst of the stage and of each route of its own are 0",
             Self::Open { .. } => "the former limits are in force, and the stage lets requests through",
         }
@@ -125,6 +132,13 @@ impl StepSpec for StageStep {
 }
 
 impl<'m> ApiGateway<'m> {
+    /// The preflight check of the target's stage.
+    pub fn preflight(self, to: &RegionId) -> Option<(&'m str, Draft)> {
+        let ApiStage { api, stage, .. } = self.stages.get(to)?;
+        let action = ResourceStep::ApiGateway(StageStep::Check { api: api.clone(), stage: stage.clone() });
+        Some((self.name, Draft::new(format!("check stage {stage} of API {api}"), action)))
+    }
+
     /// The step that closes the stage of a region, with the name of its fence.
     pub fn stop_requests(self, from: &RegionId) -> Option<(&'m str, Draft)> {
         let found = self.stages.get(from)?;

@@ -178,3 +178,12 @@ fn a_variable_of_somebody_else_is_left_alone() {
     found.variables.insert(NOTE.to_owned(), "blue".to_owned());
     assert_eq!((kind(&close(), &found), kind(&open(), &found)), ("blocked", "blocked"));
 }
+
+#[test]
+fn the_preflight_check_accepts_a_fenced_stage_but_no_websocket_api() {
+    let step = StageStep::Check { api: "a1".to_owned(), stage: "prod".to_owned() };
+    let job = test_jobs::job("api-gateway-check-web", Action::Resource(ResourceStep::ApiGateway(step)));
+    assert!(matches!(decide(&job, &stage(SHUT, &[])), Observation::Satisfied { .. }));
+    let websocket = Stage { protocol: "WEBSOCKET".to_owned(), ..stage(UNSET, &[]) };
+    assert!(matches!(decide(&job, &websocket), Observation::Blocked { .. }));
+}

@@ -29,8 +29,8 @@ impl Judge {
         for (resource, name) in Resource::ALL.into_iter().filter(|(it, _)| world.setup.declares(it.option())) {
             let lacks = |region: usize| {
                 let state = world.resource(resource, region);
-                // A known gap: a shift does not open the stage of a standby.
-                let is_needed = service.is_some_and(|it| resource.is_capacity() || region_of(&it.active) == region);
+                let is_per_region = resource.is_capacity() || resource == Resource::Stage;
+                let is_needed = service.is_some_and(|it| is_per_region || region_of(&it.active) == region);
                 is_needed && application.name.shares[region] > 0 && state.size == 0 && !state.edited
             };
             let since = self.lacking[resource as usize].update((0..3).any(lacks), world.now);

@@ -144,7 +144,11 @@ fn gaining<'m>(manifest: &'m Manifest, before: &Shares, after: &Shares) -> Vec<&
 
 /// Whether the old region may fail its checks because this run has closed it.
 fn has_closed_old_region(run: &Run) -> bool {
-    let closing = |step: &&Step| leaves_old_region(&run.plan, step) || step.action == Action::Grant;
+    // A region still serves its clients after its event sources or its cache have moved.
+    let stops_clients =
+        |step: &Step| step.action.role() != Role::StopRequests || step.action.properties().stops_all_requests;
+    let closing =
+        |step: &&Step| (leaves_old_region(&run.plan, step) && stops_clients(step)) || step.action == Action::Grant;
     let mut works = run.plan.steps.iter().filter(closing).filter_map(|step| run.steps.get(&step.id));
     works.any(|work| work.undo.is_some() || work.forward.state == WorkState::Done)
 }

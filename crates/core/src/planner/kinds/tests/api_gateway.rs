@@ -3,11 +3,12 @@ use std::time::Duration;
 
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
-use crate::manifest::{Fence, Fencing, Manifest, WriterMode};
+use crate::manifest::{Fence, Fencing, Manifest, StandbyServes, WriterMode};
 use crate::model::ids::StepId;
+use crate::plan::shift::Shares;
 use crate::plan::{Action, Plan, ResourceStep, Reversibility, Step};
 use crate::planner::validation::check;
-use crate::planner::{Evidence, plan_failover};
+use crate::planner::{Evidence, plan_failover, plan_shift};
 use crate::state::Service;
 
 fn stage(api: &str) -> ApiStage {
@@ -111,4 +112,21 @@ fn a_service_that_every_region_writes_is_not_throttled() {
     assert!(check(&multi).iter().any(|problem| problem.path == "fence"));
     let plan = plan(multi);
     assert!(plan.steps.iter().all(|step| !step.id.as_str().starts_with("api-gateway")), "{:?}", plan.steps);
+}
+
+#[test]
+fn the_stage_of_the_target_is_checked_before_the_fence() {
+    let plan = plan(manifest(vec![throttle("web")]));
+    let preflight = step(&plan, "api-gateway-check-web");
+    assert_eq!(preflight.region, region(WEST));
+    assert!(step(&plan, "api-gateway-close-web").after.contains(&preflight.id));
+}
+
+#[test]
+fn no_traffic_is_shifted_to_a_throttled_standby() {
+    for (fences, is_allowed) in [(Vec::new(), true), (vec![throttle("web")], false)] {
+        let manifest = Manifest { standby_serves: StandbyServes::Reads, ..manifest(fences) };
+        let current = Service { manifest, ..fleet().services[&service("maip")].clone() };
+        assert_eq!(plan_shift(&current, &Shares::split(WEST, 10, EAST)).is_ok(), is_allowed);
+    }
 }
