@@ -246,20 +246,27 @@ impl Builder<'_> {
     fn look(&mut self) -> Result<BTreeSet<StepId>, PlanError> {
         let mut looks = self.look_at_writers()?;
         looks.extend(self.look_at_resources()?);
-        let (manifest, to) = (self.manifest, self.to);
-        let stages = manifest.throttles().filter_map(|throttle| throttle.preflight(to));
-        looks.extend(self.place_all(stages, to, &BTreeSet::new(), manifest.policy.gate_timeout)?);
+        if self.has_grant() {
+            let (manifest, to) = (self.manifest, self.to);
+            let checks = manifest.throttles().filter_map(|throttle| throttle.preflight(to));
+            looks.extend(self.place_all(checks, to, &BTreeSet::new(), manifest.policy.gate_timeout)?);
+        }
         looks.extend(self.look_at_names()?);
         Ok(looks)
     }
 
+    /// Whether a move fences the old region and grants write authority to the target.
+    fn has_grant(&self) -> bool {
+        let manifest = self.manifest;
+        manifest.writer == WriterMode::Single && (manifest.fence.is_leased() || manifest.promoted().next().is_some())
+    }
+
     /// Fence the old region, grant, promote, admit.
     fn move_writer(&mut self, looks: &BTreeSet<StepId>) -> Result<Moved, PlanError> {
-        let single = self.manifest.writer == WriterMode::Single;
-        let leased = self.manifest.fence.is_leased() && single;
-        if !(leased || single && self.manifest.promoted().next().is_some()) {
+        if !self.has_grant() {
             return Ok(Moved::default());
         }
+        let leased = self.manifest.fence.is_leased();
         let mut closed = self.close_writers(looks)?;
         let hooks: Vec<String> = self.manifest.fence.hooks().map(str::to_owned).collect();
         for hook in hooks.iter().filter(|_| leased) {

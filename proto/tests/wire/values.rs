@@ -770,6 +770,7 @@ pub fn gateway_actions() -> Vec<Action> {
     let (api, stage) = ("a1b2c3d4e5".to_owned(), "$default".to_owned());
     let open = Throttle { rate: 1001, burst: 502 };
     vec![
+        Action::Resource(ResourceStep::ApiGateway(StageStep::Check { api: api.clone(), stage: stage.clone() })),
         Action::Resource(ResourceStep::ApiGateway(StageStep::Close { api: api.clone(), stage: stage.clone() })),
         Action::Resource(ResourceStep::ApiGateway(StageStep::Open { api, stage, open })),
     ]

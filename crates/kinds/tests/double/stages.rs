@@ -153,5 +153,8 @@ async fn what_is_no_http_api_is_left_to_a_hook() {
         let seen = rig.observe(&other).await;
         let Observation::Blocked { reason } = &seen else { panic!("{seen:?}") };
         assert!(reason.to_string().contains(words) && reason.to_string().contains("`hook`"), "{reason}");
+        let check = StageStep::Check { api: api.to_owned(), stage: stage.to_owned() };
+        other.action = Action::Resource(ResourceStep::ApiGateway(check));
+        assert!(matches!(rig.observe(&other).await, Observation::Blocked { .. }), "{api}/{stage}");
     }
 }

@@ -20,8 +20,10 @@ pub fn observe(world: &World, job: &Job, step: &ResourceStep) -> Observation {
     if job.action.mutates() && state.generation > Some(job.token.generation) {
         return Observation::Superseded { found: "a newer generation".to_owned() };
     }
-    let has_old_note =
-        resource == Resource::Stage && state.generation.is_some() && state.generation != token(job, step);
+    let has_old_note = job.action.mutates()
+        && resource == Resource::Stage
+        && state.generation.is_some()
+        && state.generation != token(job, step);
     match desired_size(world, job, step) {
         None => blocked("someone has changed its size, or the former size is not known"),
         Some(size) if size != state.size || has_old_note => done_if(false),
