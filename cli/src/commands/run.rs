@@ -119,7 +119,13 @@ pub async fn abort(context: &Context, name: &RunId, reason: &str, yes: bool) -> 
         && answer.run.state.is_terminal()
         && let Ok(Some(service)) = mesh.find_service(&now.plan.service).await
     {
-        context.output.note(&drill::ended_early(&service));
+        let is_undone = match drill::outlasting(&service) {
+            Some(child) => mesh.run(child).await.ok().map(|child| child.unwind.is_some()),
+            None => Some(false),
+        };
+        if let Some(is_undone) = is_undone {
+            context.output.note(&drill::ended_early(&service, is_undone));
+        }
     }
     said(context, &answer.run, "is being aborted")
 }

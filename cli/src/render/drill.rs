@@ -47,12 +47,15 @@ pub fn outlasting(service: &Service) -> Option<&RunId> {
     service.current_run.as_ref().filter(|current| *current == run)
 }
 
-/// The message for a person who has just ended the drill.
-pub fn ended_early(service: &Service) -> String {
+/// The message for a person who has just ended the drill. `is_undone`: its run is rolling back.
+pub fn ended_early(service: &Service, is_undone: bool) -> String {
     let (id, active) = (&service.manifest.service, &service.active);
     let Some((run, drill)) = outlasting(service).zip(service.drills.last()) else {
         return format!("the drill of {id} is over: {id} stays in {active}");
     };
+    if is_undone {
+        return format!("the drill of {id} has ended, and its run {run} is rolling back: see `meshctl run show {run}`");
+    }
     let undo = format!("meshctl run abort {run} --reason \"the drill is over\"");
     format!(
         "the drill of {id} has ended, but its run {run} continues: {}. To undo what can still be undone:\n  {undo}",

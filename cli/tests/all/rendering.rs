@@ -662,9 +662,11 @@ fn who_ends_a_drill_reads_whether_its_run_still_moves_the_service() {
         ended: None,
     };
     service.drills.push(drill);
-    assert_eq!(drill::ended_early(&service), "the drill of maip is over: maip stays in us-east-1");
+    assert_eq!(drill::ended_early(&service, false), "the drill of maip is over: maip stays in us-east-1");
     service.current_run = Some(out);
-    let text = drill::ended_early(&service);
+    let text = drill::ended_early(&service, true);
+    assert!(text.contains("maip-g2 is rolling back") && !text.contains("abort"), "{text}");
+    let text = drill::ended_early(&service, false);
     assert!(
         text.contains("its run maip-g2 continues: out to us-west-2") && text.contains("meshctl run abort maip-g2"),
         "{text}"
