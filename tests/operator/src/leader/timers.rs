@@ -11,7 +11,7 @@ use mesh_core::controller::request::{self, Planned, RunRequest};
 use mesh_core::controller::schedule;
 use mesh_core::health::loss::{self, Onset};
 use mesh_core::health::{Evidence, Verdict};
-use mesh_core::model::ids::{Generation, IntentSeq, RegionId, ServiceId, Token};
+use mesh_core::model::ids::{Generation, IntentSeq, RegionId, RunId, ServiceId, Token};
 use mesh_core::model::step_output::Findings;
 use mesh_core::plan::job::{Job, Observation};
 use mesh_core::plan::workflow::Workflow;
@@ -70,24 +70,26 @@ impl Simulation {
     }
 
     pub fn start(&mut self, plan: Plan, by: &str, cause: Cause) -> Result<(), String> {
+        self.start_with_parent(plan, by, cause, None)
+    }
+
+    fn start_with_parent(&mut self, plan: Plan, by: &str, cause: Cause, parent: Option<RunId>) -> Result<(), String> {
         self.leader.as_ref().ok_or("no coordinator answers")?;
         let (loss, safety) = request::measure(&self.fleet, &plan, &self.evidence());
         let (plan_hash, by, approvals) = (hash(&plan), by.to_owned(), Vec::new());
-        self.commit(Command::StartRun {
-            plan: Box::new(plan),
-            plan_hash,
-            by,
-            cause,
-            loss,
-            safety,
-            approvals,
-            parent: None,
-        })
+        self.commit(Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent })
     }
 
-    fn start_due(&mut self, id: &ServiceId, kind: PlanKind, to: &RegionId, by: &str) -> Result<(), String> {
+    fn start_due(
+        &mut self,
+        id: &ServiceId,
+        kind: PlanKind,
+        to: &RegionId,
+        by: &str,
+        parent: Option<RunId>,
+    ) -> Result<(), String> {
         let plan = self.plan(id, &RunRequest::new(kind, Some(to.clone())));
-        let started = plan.and_then(|plan| self.start(plan, by, Cause::Asked));
+        let started = plan.and_then(|plan| self.start_with_parent(plan, by, Cause::Asked, parent));
         started.inspect_err(|refusal| self.trace(|| format!("the {kind} of {id} cannot start: {refusal}")))
     }
 
@@ -101,7 +103,7 @@ impl Simulation {
             self.propose(Command::SetTtls { service, short });
         }
         for (id, active) in schedule::unwritten(&self.fleet, now) {
-            self.start_due(&id, PlanKind::TrafficRepair, &active, BY_MESH).ok();
+            self.start_due(&id, PlanKind::TrafficRepair, &active, BY_MESH, None).ok();
         }
     }
 
@@ -157,7 +159,7 @@ impl Simulation {
                     Err("a region fails".to_owned())
                 }
                 Requires::Readiness if self.standby(&due.service).is_none() => Err("no standby is ready".to_owned()),
-                _ => self.start_due(&due.service, due.kind, &due.to, &due.by),
+                _ => self.start_due(&due.service, due.kind, &due.to, &due.by, Some(due.procedure.clone())),
             };
             started.unwrap_or_else(|reason| starter.record_refusal(&due, &reason, now));
         }
@@ -185,7 +187,7 @@ impl Simulation {
             let watch = Watch::after(known.watch.as_ref(), found.with(again.as_ref()), self.now());
             readiness::due(&self.fleet, id, &watch).into_iter().for_each(|command| self.propose(command));
             if let Some(Again::Begin { region }) = again {
-                self.start_due(id, PlanKind::Protect, &region, BY_MESH).ok();
+                self.start_due(id, PlanKind::Protect, &region, BY_MESH, None).ok();
             }
             let due_at = now + if is_first_bad { CHECK_SOON } else { CHECK_EVERY };
             known = Readiness { of, due_at, looks: Some(looks), watch: Some(watch) };
