@@ -1,5 +1,6 @@
 //! A coordinator, as `coordinator/src/main.rs` wires it, on one simulated host.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use crate::upkeep::Upkeep;
 /// Where the person asks who founds the mesh.
 const FOUNDED_AT: u64 = 1;
 const FOUND_AGAIN: Duration = Duration::from_millis(500);
+const COUNT_SESSIONS_EVERY: Duration = Duration::from_millis(250);
 /// Where snapshots matter: some seconds of a seed.
 const SNAPSHOT_EVERY: u64 = 20;
 /// Longer than any run: looks at standbys change nothing outside.
@@ -89,6 +91,17 @@ impl Coordinator {
             biased;
             served = served => Ok(served?),
             ended = tasks.join_next() => anyhow::bail!("a task ended: {ended:?}"),
+            never = self.count_forwarded_sessions(&node) => match never {},
+        }
+    }
+
+    async fn count_forwarded_sessions(&self, node: &Node) -> Infallible {
+        let mut before = 0;
+        loop {
+            tokio::time::sleep(COUNT_SESSIONS_EVERY).await;
+            let forwarded = node.sessions.passed_on();
+            (before..forwarded).for_each(|_| self.site.judge().count("session forwarded"));
+            before = forwarded;
         }
     }
 

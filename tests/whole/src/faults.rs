@@ -33,6 +33,8 @@ pub enum Kind {
     AgentCrash,
     /// An agent is parted from every coordinator.
     AgentCut,
+    /// An agent is cut off from the current leader only, so another coordinator forwards its session.
+    LeaderCut,
     /// An agent's disk takes long to sync.
     AgentStall,
     /// All of a region is parted from all others, people included.
@@ -86,6 +88,7 @@ impl Kind {
             Self::Clock => "clock",
             Self::AgentCrash => "agent-crash",
             Self::AgentCut => "agent-cut",
+            Self::LeaderCut => "leader-cut",
             Self::AgentStall => "agent-stall",
             Self::RegionCut => "region-cut",
             Self::RegionLost => "region-lost",
@@ -122,6 +125,13 @@ pub fn loss(rng: &mut StdRng, to: Duration) -> Fault {
     let kind = if rng.random() { Kind::RegionLost } else { Kind::RegionCut };
     let at = Duration::from_millis(rng.random_range(4_500..6_500));
     Fault { kind, at, lasts: to - at, one: 1, other: 2, agent: AGENTS_AFTER + 1, much: 0 }
+}
+
+/// In one seed of five. It lasts long enough for the agent to give up its session and a direct attempt.
+pub fn leader_cut(rng: &mut StdRng, from: Duration, to: Duration) -> Option<Fault> {
+    let at = from + Duration::from_millis(rng.random_range(0..3_000));
+    let agent = AGENTS_AFTER + rng.random_range(1..=AGENTS.len() as u64);
+    rng.random_ratio(1, 5).then_some(Fault { agent, ..Fault::of(Kind::LeaderCut, at, to - at, 1) })
 }
 
 /// Of `count` coordinators, between `from` and `to`.

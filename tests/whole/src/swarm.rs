@@ -18,7 +18,9 @@ const TWICE_EVERY: u64 = 100;
 /// Fewer seeds than this need not have every kind of fault.
 const ALL_KINDS_FROM: u64 = 100;
 /// What came about in none of so many seeds was not looked at.
-const SOMETIMES: [&str; 16] = [
+const SOMETIMES: [&str; 18] = [
+    "leader-cut",
+    "session forwarded",
     "run done",
     "run compensated",
     "rejoin begun",

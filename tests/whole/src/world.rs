@@ -178,6 +178,7 @@ fn simulate(wanted: Wanted) -> anyhow::Result<Report> {
         faults.push(faults::loss(&mut apart, FAULTS_TO));
     }
     faults.extend(more);
+    faults.extend(faults::leader_cut(&mut apart, FAULTS_FROM, FAULTS_TO));
     faults.sort_by_key(|fault| fault.at);
     let mut world = World {
         sim,
@@ -281,12 +282,16 @@ impl World<'_> {
         self.members().0.iter().any(|(_, replica)| going(replica))
     }
 
+    /// The leader with the highest term.
+    fn leader(&self) -> Option<(u64, Arc<Consensus>)> {
+        let leaders = self.site.coordinators().into_iter().filter(|(_, replica)| replica.leadership().borrow().is_self);
+        leaders.max_by_key(|(_, replica)| replica.leadership().borrow().term)
+    }
+
     /// The members that run, as the newest leader has it, and how many there are.
     fn members(&self) -> (Vec<(u64, Arc<Consensus>)>, usize) {
         let mut running = self.site.coordinators();
-        let leads = |(_, replica): &&(u64, Arc<Consensus>)| replica.leadership().borrow().is_self;
-        let newest = running.iter().filter(leads).max_by_key(|(_, replica)| replica.leadership().borrow().term);
-        let voters: BTreeSet<u64> = match newest {
+        let voters: BTreeSet<u64> = match self.leader() {
             Some((_, leader)) => {
                 let members = leader.membership().members;
                 members.into_iter().filter(|member| member.voter).map(|member| member.id).collect()
@@ -397,6 +402,11 @@ impl World<'_> {
                     (0..=COUNT).filter(|id| *id != fault.one).for_each(|id| want(fault.one, id, Link::Parted))
                 }
                 Kind::AgentCut => (1..=COUNT).for_each(|id| want(id, fault.agent, Link::Parted)),
+                Kind::LeaderCut => {
+                    if let Some((leader, _)) = self.leader() {
+                        want(leader, fault.agent, Link::Parted);
+                    }
+                }
                 Kind::RegionCut => {
                     let inside = hosts_of(fault.one);
                     let outside = || [0].into_iter().chain(hosts()).filter(|host| !inside.contains(host));
