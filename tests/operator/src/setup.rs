@@ -90,6 +90,11 @@ impl Setup {
         self.has_resources() && self.has(option) && (option != "throttle" || self.has_data())
     }
 
+    /// With a cache, us-west-2 has no stage. That allows a rollout to it, so that throttles also meet rollouts.
+    pub fn has_stage(self, region: usize) -> bool {
+        self.declares("throttle") && (region != 1 || !self.has("cache"))
+    }
+
     pub fn engine(self) -> Option<Engine> {
         match KINDS[self.kind] {
             "postgres" | "postgres-lease" | "postgres-two-fences" => Some(Engine::Postgres),
@@ -200,9 +205,11 @@ policy:
         let has_weights = matches!(routing, "route53-records" | "mesh-dns");
         if has_weights && (!is_single || !self.has("passive-standby")) {
             let steps = format!("[{{ percent: 50, soak: {SOAK}s }}, {{ percent: 100, soak: {SOAK}s }}]");
-            line(&format!(
-                "rollouts: [{{ name: west, to: us-west-2, steps: {steps}, gates: [gate], rollback: [errors] }}]"
-            ));
+            if service != ORDERS || !self.has_stage(1) {
+                line(&format!(
+                    "rollouts: [{{ name: west, to: us-west-2, steps: {steps}, gates: [gate], rollback: [errors] }}]"
+                ));
+            }
             line(if is_single { "standby-serves: everything" } else { "" });
         }
         let mut resources = if service == ORDERS { self.resources_of_orders() } else { Vec::new() };
@@ -267,8 +274,9 @@ policy:
             _ => None,
         };
         let throttle = self.declares("throttle").then(|| {
-            let stages = self.by_region("{ api: api#, stage: prod, rate: 100, burst: 50 }");
-            format!("{{ api-gateway-throttle: {{ name: stage, stages: {stages} }} }}")
+            let stage = |at: usize| format!("{}: {{ api: api{at}, stage: prod, rate: 100, burst: 50 }}", REGIONS[at]);
+            let stages: Vec<String> = (0..self.regions()).filter(|at| self.has_stage(*at)).map(stage).collect();
+            format!("{{ api-gateway-throttle: {{ name: stage, stages: {{ {} }} }} }}", stages.join(", "))
         });
         fence.map(str::to_owned).into_iter().chain(throttle).collect()
     }

@@ -30,3 +30,9 @@ fn a_target_that_is_left_without_a_resource_is_found() {
         assert!(found.iter().any(|it| it.invariant == "ReadyToServe"), "{script}: {found:?}");
     }
 }
+
+#[test]
+fn a_shift_sends_no_clients_to_a_closed_stage() {
+    let script: Script = "rds off throttle; meshctl traffic shift orders us-west-2=100".parse().unwrap();
+    assert!(script.play(None, false).is_empty(), "{script}");
+}

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::manifest::problems::RECORD_SETS_MAX;
 use crate::manifest::{Manifest, RecordKind, RecordSet, Routing, StandbyServes, TrafficRecord, WriterMode};
 use crate::model::ids::RegionId;
+use crate::plan::Action;
 
 /// Route 53's highest weight.
 pub const WEIGHT_MAX: u32 = 255;
@@ -155,6 +156,12 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
             ));
         };
         let reads_only = manifest.writer == WriterMode::Single && region != active;
+        if reads_only && let Some(fence) = fence_of_all_requests(manifest, region) {
+            return Err(format!(
+                "the fence {fence} can block all requests to {region} while it is a standby, and a shift does not open \
+                 it: move the service with `meshctl switchover {id} --to {region}`"
+            ));
+        }
         if reads_only && manifest.standby_serves == StandbyServes::Nothing {
             return Err(format!(
                 "{active} alone writes for {id}, and its manifest does not say that {region} may serve clients without the \
@@ -164,6 +171,12 @@ pub fn check(manifest: &Manifest, active: &RegionId, shares: &Shares) -> Result<
         }
     }
     manifest.shared_names().try_for_each(|record| answers(manifest, record, shares).map(drop))
+}
+
+/// The name of a fence that stops all requests to the region, not only writes.
+fn fence_of_all_requests<'m>(manifest: &'m Manifest, region: &RegionId) -> Option<&'m str> {
+    let mut fences = manifest.throttles().filter_map(|throttle| throttle.stop_requests(region));
+    fences.find_map(|(name, draft)| Action::from(draft.action).properties().stops_all_requests.then_some(name))
 }
 
 /// One record set of the mixture, with its exact part.

@@ -24,13 +24,6 @@ pub fn plan_shift(service: &Service, shares: &Shares) -> Result<Plan, PlanError>
     }
     let gaining = shares::gaining(service, shares);
     let to = target(service, &gaining)?;
-    if to != active && manifest.throttles().any(|throttle| throttle.stages.contains_key(to)) {
-        return Err(unfit(format!(
-            "the fence of {0} throttles {to} while it is a standby, so clients would be rejected there: use `meshctl \
-             switchover {0} --to {to}`",
-            manifest.service
-        )));
-    }
     let mut builder = Builder { manifest, from: active, to, target_is_new: false, steps: Vec::new() };
     let mut ready = BTreeSet::new();
     if !gaining.is_empty() {

@@ -1,4 +1,4 @@
-//! ReadyToServe: between runs, a region that has clients has its capacity. The active one also has an open stage, an
+//! ReadyToServe: between runs, a region that has clients has its capacity and an open stage. The active one also has an
 //! enabled event source and the primary of the cache. Otherwise a person is paged.
 
 use super::{Round, Since, Violation, Violations};
@@ -29,8 +29,10 @@ impl Judge {
         for (resource, name) in Resource::ALL.into_iter().filter(|(it, _)| world.setup.declares(it.option())) {
             let lacks = |region: usize| {
                 let state = world.resource(resource, region);
-                let is_per_region = resource.is_capacity() || resource == Resource::Stage;
-                let is_needed = service.is_some_and(|it| is_per_region || region_of(&it.active) == region);
+                let is_needed = service.is_some_and(|it| match resource == Resource::Stage {
+                    true => world.setup.has_stage(region),
+                    false => resource.is_capacity() || region_of(&it.active) == region,
+                });
                 is_needed && application.name.shares[region] > 0 && state.size == 0 && !state.edited
             };
             let since = self.lacking[resource as usize].update((0..3).any(lacks), world.now);

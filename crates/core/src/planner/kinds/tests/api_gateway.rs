@@ -3,9 +3,9 @@ use std::time::Duration;
 
 use crate::fixtures::{EAST, WEST, fleet, maip, region, service};
 use crate::kinds::api_gateway::{ApiStage, StageStep, Throttle};
-use crate::manifest::{Fence, Fencing, Manifest, StandbyServes, WriterMode};
+use crate::manifest::{Fence, Fencing, Manifest, StandbyServes, Variant, WriterMode};
 use crate::model::ids::StepId;
-use crate::plan::shift::Shares;
+use crate::plan::shift::{self, Shares};
 use crate::plan::{Action, Plan, ResourceStep, Reversibility, Step};
 use crate::planner::validation::check;
 use crate::planner::{Evidence, plan_failover, plan_shift};
@@ -128,5 +128,18 @@ fn no_traffic_is_shifted_to_a_throttled_standby() {
         let manifest = Manifest { standby_serves: StandbyServes::Reads, ..manifest(fences) };
         let current = Service { manifest, ..fleet().services[&service("maip")].clone() };
         assert_eq!(plan_shift(&current, &Shares::split(WEST, 10, EAST)).is_ok(), is_allowed);
+    }
+}
+
+#[test]
+fn traffic_is_not_shifted_to_a_standby_with_a_throttle() {
+    let mut manifest = Manifest { standby_serves: StandbyServes::Everything, ..manifest(vec![throttle("web")]) };
+    let answers = manifest.traffic[0].active[&region(EAST)].clone();
+    manifest.traffic[0].variants.insert("green".to_owned(), Variant { region: region(EAST), answers });
+    let shift_to = |to: &str, active: &str| shift::check(&manifest, &region(active), &Shares::whole(to));
+    for (to, active, standby) in [(EAST, EAST, WEST), ("green", EAST, WEST), (WEST, WEST, EAST)] {
+        assert_eq!(shift_to(to, active), Ok(()));
+        let reason = shift_to(to, standby).expect_err("its stage may be closed");
+        assert!(reason.contains("the fence web can block all requests"), "{reason}");
     }
 }
